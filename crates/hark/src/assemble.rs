@@ -20,17 +20,15 @@ use door_http::{HostName, Origin};
 use model::{NodeId, Site};
 use seglog::disk::RealDisk;
 use seglog::{Sealer, Store};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output;
+use terminal::url::UrlText;
 use tokio::task::JoinHandle;
 
 pub(crate) use banner::Banner;
 pub(crate) use engine::{Engine, is_data_directory, lock as lock_directory, open_stopped};
-pub(crate) use node::start;
-
 use finding::PeerAddress;
-
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output;
-use crate::url::UrlText;
+pub(crate) use node::start;
 
 /// The name of a node that was given none.
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use door_http::dto::UnavailableAnswer;
-
-use crate::output::note;
-use crate::text::counted;
+use terminal::output::note;
+use terminal::text::counted;
 
 /// Most partitions that are named; the others are counted.
 const NAMED_MAX: usize = 12;

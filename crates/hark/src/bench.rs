@@ -27,17 +27,17 @@ use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Out, note};
+use terminal::stop::StopSignal;
+use terminal::units::{Size, Span};
+use terminal::url::UrlText;
 
 use self::machine::Limits;
 use self::report::Report;
 pub(crate) use self::report::Times;
 use self::scratch::Scratch;
-use crate::commands::stop::StopSignal;
 use crate::config::Settings;
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::{Out, note};
-use crate::units::{Size, Span};
-use crate::url::UrlText;
 
 /// Options of every measurement.
 #[derive(Debug, Args)]

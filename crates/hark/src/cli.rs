@@ -12,6 +12,7 @@ use std::ffi::OsString;
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::bench;
 use crate::commands::{
@@ -19,7 +20,6 @@ use crate::commands::{
     subscribe, subscription, topic, verify,
 };
 use crate::config::CommonOptions;
-use crate::exit::{CODES_HELP, Outcome};
 
 /// Publish and subscribe: durable topics in one program, the node and its command line.
 #[derive(Debug, Parser)]

@@ -20,16 +20,15 @@ use door_http::dto::StatusAnswer;
 use parking_lot::Mutex;
 use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::url::{ServerUrl, UrlText};
 use tokio::time::{Instant, timeout};
-
-pub(crate) use error::CallError;
-pub(crate) use patience::Patience;
-pub(crate) use request::Request;
 
 use self::servers::{Server, Servers};
 use self::soon::Doubling;
-use crate::exit::{Failure, Outcome, While as _};
-use crate::url::{ServerUrl, UrlText};
+pub(crate) use error::CallError;
+pub(crate) use patience::Patience;
+pub(crate) use request::Request;
 
 /// A server that does not take the connection within this time counts as not there.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -17,21 +17,19 @@ pub(crate) mod subscription;
 pub(crate) mod topic;
 pub(crate) mod verify;
 
-pub(crate) mod stop;
-
 use std::future::Future;
 
 use inquire::InquireError;
 use model::TopicName;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::Out;
+use terminal::text::{harmless, quoted};
+use terminal::url::UrlText;
 
 use crate::bench;
 use crate::cli::Command;
 use crate::client::Client;
 use crate::config::Settings;
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::Out;
-use crate::text::{harmless, quoted};
-use crate::url::UrlText;
 
 /// What a command that talks to a node works with.
 #[derive(Debug)]

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::{Deserialize, Deserializer};
+use terminal::exit::{Failure, Outcome};
+use terminal::output::Format;
+use terminal::url::UrlText;
 
 use crate::commands::serve::ServeOptions;
-use crate::exit::{Failure, Outcome};
 use crate::hand_written;
-use crate::output::Format;
-use crate::url::UrlText;
 
 /// The server that commands talk to when nobody names one.
 pub(crate) const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";
@@ -227,7 +227,7 @@ mod tests {
             "sevrer = 1",
         ] {
             let failure = load(text, ClientOptions::default()).unwrap_err();
-            assert_eq!(failure.exit, crate::exit::Exit::Config);
+            assert_eq!(failure.exit, terminal::exit::Exit::Config);
             assert!(failure.message.contains("sevrer"), "{failure}");
         }
     }

@@ -2,8 +2,7 @@
 
 use model::limits::{HTTP_CONNECTIONS_MAX, SEGMENT_FILES_OPEN_MAX};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::exit::{Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 
 /// As many as all connections and many segment files need.
 const WANTED: u64 = 65_536;

@@ -6,6 +6,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
+use terminal::exit::{Failure, Outcome, While as _};
 use tracing::Subscriber;
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::filter::{EnvFilter, LevelFilter, ParseError};
@@ -16,7 +17,6 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer, fmt};
 
 use self::fields::Harmless;
-use crate::exit::{Failure, Outcome, While as _};
 
 /// A log file that grows past this is set aside.
 const FILE_BYTES_MAX: u64 = 64 << 20;

@@ -11,20 +11,14 @@ mod client;
 mod commands;
 mod config;
 mod discovery;
-mod exit;
 mod files;
 mod hand_written;
 mod logging;
 mod majority;
-mod output;
-mod text;
-mod time;
-mod units;
-mod url;
 
 use std::process::ExitCode;
 
-use crate::exit::{Exit, Outcome};
+use terminal::exit::{Exit, Outcome};
 
 /// Publishing a small message takes dozens of small allocations, on whatever thread.
 #[global_allocator]
@@ -36,7 +30,7 @@ fn main() -> ExitCode {
         Ok(()) => Exit::Ok.into(),
         Err(failure) => {
             if !failure.message.is_empty() {
-                output::note(&format!("hark: {}", failure.message));
+                terminal::output::note(&format!("hark: {}", failure.message));
             }
             failure.exit.into()
         }

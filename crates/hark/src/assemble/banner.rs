@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use model::NodeId;
 use serde::{Deserialize, Serialize};
+use terminal::text::CORNER_DIGITS_MIN;
 
 use super::NODE_NAME_DEFAULT;
-use crate::text::CORNER_DIGITS_MIN;
 
 /// Enough of a cluster's identity to tell two apart.
 const CLUSTER_DIGITS: usize = 8;

@@ -10,8 +10,8 @@ use seglog::disk::{Disk as _, RealDisk};
 use seglog::log::{LogOptions, LogStore};
 use seglog::{Sealer, SqliteOptions, SqliteStore, Store, StoreError};
 use serde::Deserialize;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
 
-use crate::exit::{Exit, Failure, Outcome, While as _};
 use crate::files::Shares;
 
 /// Names the engine in the data directory: with the other one it would look empty.

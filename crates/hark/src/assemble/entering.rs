@@ -12,6 +12,8 @@ use catalog::{Catalog, Node, Outcome as Taken, Refusal};
 use control::{Control, ControlError, Introduction};
 use model::ClusterId;
 use peer::{Peers, Target};
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output;
 
 use self::twin::Twin;
 use self::wanted::{check_wanted, missed_recovery};
@@ -20,8 +22,6 @@ use super::finding::{
     Answer, Candidate, Found, PeerAddress, Question, Rules, Search, Seeker, Seeking, Sources, Stage,
 };
 use super::wiring::{self, AddressBook, Heard, Late, Links, Standing, Unanswered, Way};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 
 /// A member that starts again tells others where it is this often, until the cluster has registered it.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);

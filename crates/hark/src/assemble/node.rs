@@ -16,17 +16,16 @@ use control::Control;
 use door_http::{BrokerMapListener, HostName, Origin, ServerOptions};
 use memory::{Memory, Plan};
 use peer::Peers;
+use terminal::exit::{Outcome, While as _};
+use terminal::output;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-
-pub(crate) use start::start;
 
 use self::arrival::Arrival;
 use self::guard::Guard;
 use super::banner::Banner;
-use crate::exit::{Outcome, While as _};
 use crate::files::Shares;
-use crate::output;
+pub(crate) use start::start;
 
 /// How long another node may take to become the controller instead of this one.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use door_http::dto::StatusAnswer;
 use rustix::process::{Pid, Signal, kill_process};
+use terminal::exit::{Failure, Outcome, While as _};
 
 use super::connection::{Connection, request};
 use crate::assemble::Banner;
-use crate::exit::{Failure, Outcome, While as _};
 
 /// How long a node may take to become ready, or to end.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -7,6 +7,8 @@ mod usage;
 use std::time::Instant;
 
 use clap::Args;
+use terminal::exit::{Outcome, While as _};
+use terminal::units::Span;
 use tokio::task::JoinSet;
 
 pub(super) use self::nodes::Nodes;
@@ -15,8 +17,6 @@ use super::connection::{Connection, request};
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
-use crate::exit::{Outcome, While as _};
-use crate::units::Span;
 
 /// Requests for new topics that are under way together.
 const AT_ONCE: u32 = 16;

@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use terminal::exit::{Failure, Outcome, While as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::exit::{Failure, Outcome, While as _};
 
 /// The largest answer taken.
 const ANSWER_BYTES_MAX: usize = 64 << 20;

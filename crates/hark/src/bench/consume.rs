@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use broker::{Broker, Fetch};
 use clap::Args;
 use model::{Offset, PartitionIndex, TopicName};
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::units::Size;
 
 use super::produce::{Load, produce};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, some_bytes};
-use crate::exit::{Failure, Outcome, While as _};
-use crate::units::Size;
 
 const FETCH_BYTES: usize = 4 << 20;
 /// One burst of the tail: small enough to be in memory still when it is read.

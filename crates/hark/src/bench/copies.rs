@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use door_http::dto::{ReplicaAnswer, ReplicasAnswer};
+use terminal::exit::{Failure, Outcome, While as _};
 use tokio::time::sleep;
 
 use super::child::Node;
 use super::connection::{Connection, request};
-use crate::exit::{Failure, Outcome, While as _};
 
 /// How long the copies may take.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);

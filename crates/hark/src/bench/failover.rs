@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use clap::{Args, ValueEnum};
+use terminal::exit::{Failure, Outcome};
 
 use super::cluster::Nodes;
 use super::connection::{Connection, request};
@@ -10,7 +11,6 @@ use super::copies::{Led, PATIENCE, whole};
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, count_bar};
-use crate::exit::{Failure, Outcome};
 
 const TOPIC: &str = "failover";
 

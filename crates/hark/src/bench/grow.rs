@@ -3,6 +3,8 @@
 use std::time::Instant;
 
 use clap::Args;
+use terminal::exit::Outcome;
+use terminal::units::Size;
 
 use super::cluster::{Nodes, make_topics};
 use super::connection::{Connection, request};
@@ -11,8 +13,6 @@ use super::http::{Flood, publish};
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, count_bar, some_bytes};
-use crate::exit::Outcome;
-use crate::units::Size;
 
 /// Over which topics are made.
 const CONNECTIONS: usize = 16;

@@ -7,6 +7,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use clap::Args;
 use reqwest::Url;
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::units::Size;
+use terminal::url::UrlText;
 use tokio::task::JoinSet;
 
 use super::child::Node;
@@ -15,9 +18,6 @@ use super::local::RECORD_BYTES;
 use super::produce::{Load, produce};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, some_bytes};
-use crate::exit::{Failure, Outcome, While as _};
-use crate::units::Size;
-use crate::url::UrlText;
 
 /// Messages of one request.
 const LINES: usize = 1024;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use terminal::exit::{Failure, Outcome, While as _};
 use tokio::sync::{mpsc, watch};
 
 use super::child::Node;
@@ -11,7 +12,6 @@ use super::connection::{Connection, request};
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
-use crate::exit::{Failure, Outcome, While as _};
 
 /// Polls that connect at the same time, so that the node's accept queue is not overrun.
 const CONNECTING_AT_ONCE: usize = 200;
@@ -59,7 +59,7 @@ pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
     let after = node.resident_bytes()?;
     let each = after.saturating_sub(before) as f64 / f64::from(args.count.max(1));
     let name = format!("{} idle long polls, memory of the node each", args.count);
-    let beside = format!("{} before", crate::units::Size(before));
+    let beside = format!("{} before", terminal::units::Size(before));
     session.report.bytes(&name, each, beside);
 
     let mut times = Times::new();

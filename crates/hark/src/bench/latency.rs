@@ -11,6 +11,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use terminal::exit::Outcome;
+use terminal::mode::ModeArg;
+use terminal::output::note;
+use terminal::units::{Size, Span};
 use tokio::time::Instant;
 
 use self::delivery::Reader;
@@ -24,10 +28,6 @@ use super::report::{Report, Times};
 use super::scratch::Scratch;
 use super::{Session, at_least_one};
 use crate::assemble::Engine;
-use crate::commands::topic::ModeArg;
-use crate::exit::Outcome;
-use crate::output::note;
-use crate::units::{Size, Span};
 
 /// Not measured, beside those that are: the first ones find everything cold.
 const WARM_UP_PERCENT: u32 = 10;

@@ -5,12 +5,12 @@ use std::path::Path;
 use broker::{Broker, NewTopic, TopicSettings};
 use bytes::Bytes;
 use model::{Mode, Record, Timestamp, TopicName};
+use terminal::exit::{Failure, Outcome, While as _};
 use wire::{Batch, BatchBuilder};
 
 use super::machine::noise;
 use crate::assemble::{self, NodePlan};
 use crate::commands::serve::{ServeOptions, plan};
-use crate::exit::{Failure, Outcome, While as _};
 
 /// Bytes of one record's value.
 pub(super) const RECORD_BYTES: usize = 1024;

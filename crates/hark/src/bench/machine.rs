@@ -5,11 +5,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use terminal::exit::{Outcome, While as _};
 use tokio::task::yield_now;
 
 use super::report::Times;
 use super::scratch::Scratch;
-use crate::exit::{Outcome, While as _};
 
 const LARGE: usize = 1 << 20;
 const SMALL: usize = 4096;

@@ -1,12 +1,12 @@
 //! The same small batches to one partition and evenly to many.
 
 use clap::Args;
+use terminal::exit::Outcome;
+use terminal::units::Size;
 
 use super::produce::{Load, Rates, produce};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, local, some_bytes};
-use crate::exit::Outcome;
-use crate::units::Size;
 
 /// Written before the clock starts, so that the journal's ring has grown to its size: what is asked is
 /// the rate that lasts.

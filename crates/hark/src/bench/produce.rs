@@ -9,14 +9,14 @@ use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use model::{PartitionIndex, TopicName};
 use parking_lot::Mutex;
+use terminal::exit::{Outcome, While as _};
+use terminal::units::Size;
 use tokio::task::JoinSet;
 use wire::Batch;
 
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, some_bytes};
-use crate::exit::{Outcome, While as _};
-use crate::units::Size;
 
 /// The parts of a run whose slowest is told: a rate that is not held shows there.
 const PARTS: u64 = 10;

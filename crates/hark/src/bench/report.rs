@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
+use terminal::output::Table;
 
 use super::machine::Limits;
-use crate::output::Table;
 
 /// The results of one run.
 #[derive(Debug, Serialize)]
@@ -71,7 +71,7 @@ impl Report {
 
     /// A size.
     pub(super) fn bytes(&mut self, name: &str, bytes: f64, beside: impl Into<String>) {
-        let shown = crate::units::Size(bytes as u64).to_string();
+        let shown = terminal::units::Size(bytes as u64).to_string();
         self.push(name, bytes, "bytes", shown, beside);
     }
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::exit::{Outcome, While as _};
-use crate::output::note;
+use terminal::exit::{Outcome, While as _};
+use terminal::output::note;
 
 /// A fresh directory, removed with all it holds when dropped.
 #[derive(Debug)]

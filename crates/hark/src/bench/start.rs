@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use door_http::dto::PollAnswer;
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::units::Size;
 
 use super::child::Node;
 use super::connection::{Connection, request};
 use super::http::{Flood, publish};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, some_bytes};
-use crate::exit::{Failure, Outcome, While as _};
-use crate::units::Size;
 
 /// How long a node stands idle before its memory is read.
 const IDLE: Duration = Duration::from_secs(2);

@@ -4,12 +4,12 @@
 use std::ffi::OsString;
 
 use clap::builder::Styles;
+use terminal::exit::Outcome;
+use terminal::output::{Format, Out, note};
+use terminal::text::harmless;
+use terminal::url::UrlText;
 
 use super::{command, read};
-use crate::exit::Outcome;
-use crate::output::{Format, Out, note};
-use crate::text::harmless;
-use crate::url::UrlText;
 
 /// Prints the answer to these arguments, and ends the process.
 pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {

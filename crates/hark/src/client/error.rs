@@ -2,12 +2,12 @@
 
 use door_http::dto::{ErrorAnswer, ErrorBody};
 use reqwest::StatusCode;
+use terminal::exit::{Exit, Failure};
+use terminal::text::escaped;
+use terminal::url::ServerUrl;
 use thiserror::Error;
 
 use super::Request;
-use crate::exit::{Exit, Failure};
-use crate::text::escaped;
-use crate::url::ServerUrl;
 
 /// Why there is no answer to work with.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

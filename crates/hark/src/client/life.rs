@@ -3,8 +3,9 @@
 use std::future::Future;
 use std::time::Duration;
 
+use terminal::url::ServerUrl;
+
 use super::{CallError, Client};
-use crate::url::ServerUrl;
 
 /// An answer that takes longer makes the client ask for a sign of life.
 const LOOK_AFTER: Duration = Duration::from_secs(1);

@@ -7,8 +7,7 @@ use model::limits::CURSOR_IN_HEAD_BYTES_MAX;
 use reqwest::{Method, Url, header};
 use serde::Serialize;
 use serde_json::Value;
-
-use crate::url::ServerUrl;
+use terminal::url::ServerUrl;
 
 /// Time that a node has for an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,8 +5,7 @@
 //! server it has to say that it is of the same cluster.
 
 use reqwest::Url;
-
-use crate::url::ServerUrl;
+use terminal::url::ServerUrl;
 
 /// Most servers in one list.
 const SERVERS_MAX: usize = 1024;

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde::de::DeserializeOwned;
+use terminal::url::ServerUrl;
 
 use super::servers::Server;
 use super::{CallError, Client, Request, decode};
-use crate::url::ServerUrl;
 
 /// A server that takes longer is not waited for alone.
 const SOON: Duration = Duration::from_secs(1);

@@ -2,10 +2,10 @@
 
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
+use terminal::exit::Outcome;
+use terminal::output::{Format, Out};
 
 use crate::cli::Cli;
-use crate::exit::Outcome;
-use crate::output::{Format, Out};
 
 /// Options of `hark completions`.
 #[derive(Debug, Args)]

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use clap::Args;
 use door_http::{HostName, Registry as _};
 use serde_json::json;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Format, Out};
+use terminal::stop::StopSignal;
 use tokio::net::TcpListener;
 
 use super::serve::http_address;
-use super::stop::StopSignal;
 use crate::config::Settings;
 use crate::discovery::{FileRegistry, push};
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::{Format, Out};
 
 /// Options of `hark discovery`.
 #[derive(Debug, Args)]

@@ -14,6 +14,8 @@ use door_http::dto::PublishLine;
 use door_http::record_answer;
 use model::TopicName;
 use seglog::Store;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Out, note};
 use tokio::sync::mpsc;
 
 use self::present::Present;
@@ -23,8 +25,6 @@ use super::{Context, program};
 use crate::assemble::{lock_directory, open_stopped};
 use crate::client::Client;
 use crate::config::Settings;
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::{Out, note};
 
 /// Messages that are handed over together.
 const CHUNK_RECORDS: usize = 1000;

@@ -5,12 +5,12 @@ mod table;
 use clap::Subcommand;
 use door_http::dto::{DeletedAnswer, GroupAnswer, GroupsAnswer, ResetRequest};
 use model::TopicName;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::{Format, Out, Table, note};
+use terminal::text::escaped;
 
 use super::Context;
 use crate::client::Request;
-use crate::exit::{Failure, Outcome};
-use crate::output::{Format, Out, Table, note};
-use crate::text::escaped;
 
 /// How many partitions get a note below the table.
 const NOTES_MAX: usize = 20;

@@ -7,11 +7,11 @@ use model::NodeId;
 use peer::SecurityError;
 use peer::pki::{self, Holder, Made};
 use serde_json::json;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::{self, Format, Out};
+use terminal::text::quoted;
 
 use crate::config::Settings;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{self, Format, Out};
-use crate::text::quoted;
 
 /// Most certificates made at once.
 const NODES_MAX: u16 = 1024;

@@ -6,12 +6,12 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use door_http::dto::LastAnswer;
 use model::TopicName;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::Format;
 
 use super::Context;
 use super::subscribe::Shower;
 use crate::client::Request;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::Format;
 
 /// A key that was written long ago takes its time to be found.
 const SEARCH_MAX: Duration = Duration::from_secs(600);

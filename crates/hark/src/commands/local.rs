@@ -14,14 +14,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use model::NodeId;
-
-use process::Signal;
-use roster::{LocalNode, Roster};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::Out;
+use terminal::units::Span;
 
 use crate::config::Settings;
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::Out;
-use crate::units::Span;
+use process::Signal;
+use roster::{LocalNode, Roster};
 
 /// How long a node has to end after it was asked to, before it is killed.
 const PATIENCE: Duration = Duration::from_secs(20);

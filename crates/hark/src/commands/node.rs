@@ -9,16 +9,15 @@ use std::io::IsTerminal as _;
 use clap::{Args, Subcommand};
 use door_http::dto::ClusterAnswer;
 use model::NodeId;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::text::CORNER_DIGITS_MIN;
 
 use self::add::AddArgs;
 use self::recover::RecoverArgs;
+pub(super) use self::show::{cluster_rows, nodes_table};
 use super::{Context, prompt, with_client};
 use crate::client::Request;
 use crate::config::Settings;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::text::CORNER_DIGITS_MIN;
-
-pub(super) use self::show::{cluster_rows, nodes_table};
 
 /// What to do with nodes.
 #[derive(Debug, Subcommand)]

@@ -29,12 +29,12 @@ use clap::builder::BoolishValueParser;
 use door_http::dto::Receipt;
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, PartitionIndex, Record, TopicName};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::Table;
+use terminal::units::Span;
 use tokio::sync::mpsc::Receiver;
 
 use super::{Context, prompt, prompt_topic};
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::Table;
-use crate::units::Span;
 use courier::{Courier, Retry};
 use lanes::Lanes;
 

@@ -7,16 +7,15 @@ mod plan;
 use std::time::Duration;
 
 use model::limits::DISK_READS_MAX;
+use terminal::exit::{Exit, Outcome, While as _};
+use terminal::output::{self, Format, Out};
+use terminal::stop::StopSignal;
 
-pub(crate) use options::{ServeOptions, http_address};
-pub(crate) use plan::{plan, read_keys};
-
-use super::stop::StopSignal;
 use crate::assemble::{self, NodePlan};
 use crate::config::Settings;
-use crate::exit::{Exit, Outcome, While as _};
 use crate::logging;
-use crate::output::{self, Format, Out};
+pub(crate) use options::{ServeOptions, http_address};
+pub(crate) use plan::{plan, read_keys};
 
 /// The key itself may come from the environment, never from the command line, which every user of
 /// the machine can read.

@@ -12,11 +12,11 @@ use overlay::Peer;
 use overlay::spread::Timings;
 use overlay::swarm::{Options, Outcome as Spreading, Swarm};
 use serde::Serialize;
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::output::{Out, Table, note};
+use terminal::units::Span;
 
 use crate::config::Settings;
-use crate::exit::{Failure, Outcome, While as _};
-use crate::output::{Out, Table, note};
-use crate::units::Span;
 
 /// A million simulated nodes take about 7 GB of memory. A real cluster has at most 65,536 nodes.
 const NODES_MAX: u32 = 1_000_000;

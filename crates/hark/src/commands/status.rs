@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use door_http::dto::{CountersAnswer, StatusAnswer};
 use model::NodeId;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::{Format, Table};
+use terminal::text::counted;
+use terminal::time::{rfc3339, rough};
+use terminal::units::Size;
 
 use super::Context;
 use super::node::{cluster_rows, nodes_table};
 use crate::client::Request;
-use crate::exit::{Exit, Failure, Outcome};
 use crate::majority;
-use crate::output::{Format, Table};
-use crate::text::counted;
-use crate::time::{rfc3339, rough};
-use crate::units::Size;
 
 /// Asks and shows.
 pub(crate) async fn run(mut context: Context) -> Outcome {

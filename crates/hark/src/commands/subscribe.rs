@@ -26,6 +26,11 @@ use std::time::Duration;
 
 use door_http::dto::{StatusAnswer, TopicsAnswer};
 use model::{NodeId, Timestamp, TopicName};
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::{Format, note};
+use terminal::stop::end_in_any_case;
+use terminal::time::now;
+use terminal::units::Span;
 use tokio::time::timeout;
 use wire::cursor::Cursor;
 
@@ -37,14 +42,9 @@ pub(crate) use self::ends::Ends;
 pub(crate) use self::idle::Crowd;
 use self::outlet::{Outlet, is_reader_gone};
 pub(crate) use self::show::Shower;
-use super::stop::end_in_any_case;
 use super::{Context, answered, prompt_topic};
 use crate::away::Away;
 use crate::client::{CallError, Patience, Request};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{Format, note};
-use crate::time::now;
-use crate::units::Span;
 
 /// How long a server has to say what time it is.
 const TIME_PATIENCE: Duration = Duration::from_secs(2);

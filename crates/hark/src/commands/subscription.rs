@@ -3,11 +3,11 @@
 use clap::Args;
 use door_http::dto::{SubscribeRequest, SubscribersAnswer, SubscriptionAnswer, UnsubscribeRequest};
 use model::TopicName;
+use terminal::exit::Outcome;
+use terminal::output::{Format, Table};
 
 use super::Context;
 use crate::client::Request;
-use crate::exit::Outcome;
-use crate::output::{Format, Table};
 
 /// Options of `hark subscribe`.
 #[derive(Debug, Args)]

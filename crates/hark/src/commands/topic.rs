@@ -9,17 +9,17 @@ use door_http::dto::{
     CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, DeletedAnswer, IntegrityName,
     ModeName, ModeRequest, TopicAnswer, TopicConfig, TopicsAnswer,
 };
-use model::{Mode, NodeId, TopicName};
-use serde::Deserialize;
+use model::{NodeId, TopicName};
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::mode::ModeArg;
+use terminal::output::{Table, note};
+use terminal::text::escaped;
+use terminal::units::{Size, Span};
 
 use self::table::{ABOUT_LOGS, logs, partitions, publishers, summary};
 use super::{Context, prompt};
 use crate::away;
 use crate::client::Request;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{Table, note};
-use crate::text::escaped;
-use crate::units::{Size, Span};
 
 /// How many partitions get a note below the table.
 const NOTES_MAX: usize = 20;
@@ -176,32 +176,6 @@ pub(crate) enum IntegrityArg {
     Signed,
 }
 
-/// The word for a mode.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum ModeArg {
-    Leader,
-    Gossip,
-}
-
-impl ModeArg {
-    /// What it means.
-    pub(crate) const fn mode(self) -> Mode {
-        match self {
-            Self::Leader => Mode::Leader,
-            Self::Gossip => Mode::Gossip,
-        }
-    }
-
-    /// As servers read it.
-    pub(crate) const fn name(self) -> ModeName {
-        match self {
-            Self::Leader => ModeName::Leader,
-            Self::Gossip => ModeName::Gossip,
-        }
-    }
-}
-
 /// A value, or back to the default.
 #[derive(Debug, Clone, Copy)]
 struct OrDefault<T>(Option<T>);
@@ -275,7 +249,7 @@ async fn list(context: &mut Context) -> Outcome {
 
 async fn describe(name: &TopicName, context: &mut Context) -> Outcome {
     let topic = fetch(name, context).await?;
-    if context.out.format == crate::output::Format::Json {
+    if context.out.format == terminal::output::Format::Json {
         return context.out.json(&topic);
     }
     context.out.line(&summary(&topic).text())?;

@@ -28,6 +28,9 @@ use std::time::Duration;
 
 use door_http::dto::TopicAnswer;
 use futures_util::future::{try_join, try_join_all};
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::note;
+use terminal::stop::StopSignal;
 use tokio::time::Instant;
 
 use self::check::Check;
@@ -38,11 +41,8 @@ use self::nodes::Node;
 pub(crate) use self::options::VerifyArgs;
 use self::report::{Layout, Report};
 use self::run::{Run, State};
-use super::stop::StopSignal;
 use super::{Context, with_client};
 use crate::config::Settings;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::note;
 
 /// Writes, reads and reports.
 pub(crate) fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {

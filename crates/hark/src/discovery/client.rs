@@ -9,10 +9,9 @@ use model::NodeId;
 use model::limits::BROKER_MAP_BYTES_MAX;
 use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-
-use crate::exit::{Failure, Outcome, While as _};
-use crate::text::escaped;
-use crate::url::{ServerUrl, UrlText};
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::text::escaped;
+use terminal::url::{ServerUrl, UrlText};
 
 /// Time that the service has to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);

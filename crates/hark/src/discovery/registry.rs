@@ -9,11 +9,11 @@ use std::time::Duration;
 use door_http::dto::{BrokerEntry, BrokerMap};
 use door_http::{Registry, RegistryError};
 use futures_util::future::BoxFuture;
+use terminal::exit::{Failure, Outcome};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::book::Book;
-use crate::exit::{Failure, Outcome};
 use crate::hand_written;
 
 /// How long members of a cluster have to register with a service that starts with an empty map: it may have lost the
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(registry.map(), BrokerMap::default());
         fs::write(&gone, "a file").unwrap();
         let failure = FileRegistry::open(gone.join("brokers.json")).unwrap_err();
-        assert_eq!(failure.exit, crate::exit::Exit::Config);
+        assert_eq!(failure.exit, terminal::exit::Exit::Config);
     }
 
     #[test]
@@ -216,7 +216,7 @@ mod tests {
         ] {
             fs::write(&path, wrong).unwrap();
             let failure = FileRegistry::open(path.clone()).unwrap_err();
-            assert_eq!(failure.exit, crate::exit::Exit::Config);
+            assert_eq!(failure.exit, terminal::exit::Exit::Config);
             assert!(failure.message.contains("brokers.json: "), "{failure}");
         }
     }

@@ -3,13 +3,12 @@
 
 use std::fmt::{self, Debug};
 
+use terminal::text::escaped;
+use terminal::url::without_passwords;
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::Writer;
-
-use crate::text::escaped;
-use crate::url::without_passwords;
 
 /// Writes `message name=value name=value`.
 #[derive(Debug, Clone, Copy)]

@@ -2,10 +2,10 @@
 
 use model::ClusterId;
 use peer::{Rejection, RejectionCode, Side};
+use terminal::exit::{Exit, Failure, Outcome};
 
 use crate::assemble::finding::{Answer, Stage};
 use crate::assemble::wiring::Unanswered;
-use crate::exit::{Exit, Failure, Outcome};
 
 /// A member that talks to nobody learns from a refusal alone that it must not go on: its cluster knows a
 /// newer copy of its directory, or has given it up, or the peers that it was told of are all of another

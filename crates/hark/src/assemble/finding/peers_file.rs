@@ -10,9 +10,9 @@ use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use terminal::exit::{Failure, Outcome};
 
 use super::PeerAddress;
-use crate::exit::{Failure, Outcome};
 use crate::hand_written;
 
 /// Longest name of a node in the file.
@@ -273,6 +273,6 @@ mod tests {
                 .message
                 .starts_with("peers file /nowhere/peers.json: ")
         );
-        assert_eq!(failure.exit, crate::exit::Exit::Config);
+        assert_eq!(failure.exit, terminal::exit::Exit::Config);
     }
 }

@@ -9,15 +9,15 @@ use control::{Joined, NotJoined};
 use futures_util::future::BoxFuture;
 use model::ClusterId;
 use parking_lot::Mutex;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output;
+use terminal::text::escaped;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::seeking::{Entry, Output};
 use super::sources::Sources;
 use super::{Answer, Input, PeerAddress, Question, Seeking};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
-use crate::text::escaped;
 
 /// Between two looks at the sources.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use control::Control;
 use peer::Security;
 use peer::membership::{Gossip, GossipOptions, MemberId, Membership as _, Profile};
+use terminal::exit::{Failure, Outcome};
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 
@@ -16,7 +17,6 @@ use super::start::{Wires, no_member};
 use crate::assemble::banner::Entry;
 use crate::assemble::chores;
 use crate::assemble::entering::Entering;
-use crate::exit::{Failure, Outcome};
 
 /// A process on its way into its cluster, by itself; it stops when this is dropped.
 #[derive(Debug)]

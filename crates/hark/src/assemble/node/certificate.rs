@@ -3,9 +3,9 @@
 use control::Identity;
 use model::NodeId;
 use peer::Security;
+use terminal::exit::{Exit, Failure, Outcome};
 
 use crate::assemble::ClusterPlan;
-use crate::exit::{Exit, Failure, Outcome};
 
 /// Reads what protects the connections between nodes. A new node that was told no id takes the one in its
 /// certificate: under another id, no other node would talk to it.

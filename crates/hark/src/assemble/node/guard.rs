@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use control::Control;
 use peer::membership::Gossip;
+use terminal::exit::{Exit, Failure};
 
 use crate::assemble::wiring::{Late, Links};
-use crate::exit::{Exit, Failure};
 
 /// Between two looks at what rings no bell.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

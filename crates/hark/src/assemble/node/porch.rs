@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use door_http::Origin;
+use terminal::exit::Outcome;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
 
 use super::ports;
-use crate::exit::Outcome;
 
 /// A node that has its cluster sooner opens its door once: until then clients are turned away by the system, and try
 /// another node.

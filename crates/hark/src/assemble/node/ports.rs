@@ -4,11 +4,11 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use catalog::Addresses;
+use terminal::exit::{Exit, Failure, Outcome};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 use crate::assemble::finding::PeerAddress;
 use crate::assemble::{ClusterPlan, NodePlan};
-use crate::exit::{Exit, Failure, Outcome};
 
 /// Open sockets, and the addresses to tell others.
 #[derive(Debug)]

@@ -10,6 +10,7 @@ use door_http::BrokerMapListener;
 use model::NodeId;
 use peer::membership::Gossip;
 use peer::{PeerOptions, Peers, Security};
+use terminal::exit::{Failure, Outcome, While as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -27,7 +28,6 @@ use crate::assemble::wiring::{
 };
 use crate::assemble::{NodePlan, chores, engine, notices, open_broker, recover, refused};
 use crate::discovery;
-use crate::exit::{Failure, Outcome, While as _};
 
 /// A node that comes back is noticed after this time: agreement may have to wait for it.
 const BACKOFF_MAX: Duration = Duration::from_millis(300);

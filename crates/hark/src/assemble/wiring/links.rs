@@ -19,11 +19,11 @@ use model::{BootId, NodeId};
 use parking_lot::Mutex;
 use peer::membership::{Exchange, Gossip, Membership as _};
 use peer::{CallError, Delivery, Detours, Lane, Peers, RejectionCode, Service, Side, Target};
+use terminal::text::escaped;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{AddressBook, Late};
-use crate::text::escaped;
 
 /// Longest wait for the other side of an exchange of all that two nodes know.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);

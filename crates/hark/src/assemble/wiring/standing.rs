@@ -6,10 +6,10 @@ use std::sync::Arc;
 use catalog::RaftId;
 use model::NodeId;
 use parking_lot::Mutex;
+use terminal::text::CORNER_DIGITS_MIN;
 use tokio::sync::watch;
 
 use crate::assemble::finding::PeerAddress;
-use crate::text::CORNER_DIGITS_MIN;
 
 /// How far this process has come with its cluster. Clones are the same.
 #[derive(Debug, Clone)]

@@ -7,11 +7,11 @@ use catalog::Registration;
 use control::{Joined, NotJoined};
 use futures_util::future::BoxFuture;
 use peer::{CallError, Peers, Rejection, RejectionCode, Service, Target};
+use terminal::text::escaped;
 
 use crate::assemble::finding::{
     Answer, Asking, MessageError, NoAnswer, PeerAddress, Question, decode_joined, encode_join,
 };
-use crate::text::escaped;
 
 /// Longest wait for the answer to a question.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);

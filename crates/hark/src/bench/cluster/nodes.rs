@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use door_http::dto::ClusterAnswer;
 use model::limits::voters_among;
 use rustix::process::Signal;
+use terminal::exit::{Failure, Outcome, While as _};
 
 use crate::bench::child::Node;
-use crate::exit::{Failure, Outcome, While as _};
 
 /// How long anything may take that is waited for.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use terminal::exit::{Failure, Outcome, While as _};
+
 use super::nodes::Nodes;
-use crate::exit::{Failure, Outcome, While as _};
 
 /// The unit of processor time in `/proc`, on every Linux that Hark runs on.
 const TICK: Duration = Duration::from_millis(10);

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use reqwest::{Client, Response};
+use terminal::exit::{Failure, Outcome, While as _};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::bench::copies::PATIENCE;
 use crate::bench::report::Times;
 use crate::client::sse::Parser;
-use crate::exit::{Failure, Outcome, While as _};
 
 /// Follows a topic by server-sent events.
 #[derive(Debug)]

@@ -4,9 +4,10 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
+use terminal::exit::{Failure, Outcome};
+
 use crate::bench::machine::SmallWrites;
 use crate::bench::report::Times;
-use crate::exit::{Failure, Outcome};
 
 /// Between two writes, so that they ask little of the disk.
 const EVERY: Duration = Duration::from_millis(10);

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use terminal::exit::{Outcome, While as _};
 use tokio::task::JoinHandle;
 
 use super::schedule::Schedule;
 use crate::bench::connection::Connection;
 use crate::bench::http;
 use crate::bench::local::RECORD_BYTES;
-use crate::exit::{Outcome, While as _};
 
 /// Of batches, where a batch is more than one message.
 const BATCHES_PER_SECOND: u64 = 50;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use terminal::exit::Outcome;
 use tokio::time::Instant;
 
 use super::RATE_MIN;
@@ -12,7 +13,6 @@ use crate::bench::connection::{Connection, request};
 use crate::bench::count_bar;
 use crate::bench::local::RECORD_BYTES;
 use crate::bench::report::Times;
-use crate::exit::Outcome;
 
 /// Publishes the same message again and again over one connection.
 #[derive(Debug)]

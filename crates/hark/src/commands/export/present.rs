@@ -10,11 +10,11 @@ use broker::Delivered;
 use door_http::dto::{PollAnswer, RecordAnswer};
 use door_http::record_answer;
 use model::TopicName;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
 use wire::cursor::Cursor;
 
 use crate::client::{Client, Patience, Request};
 use crate::commands::subscribe::Ends;
-use crate::exit::{Exit, Failure, Outcome, While as _};
 
 /// How many messages are asked for at once.
 const RECORDS: usize = 5000;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use door_http::dto::{GroupAnswer, GroupCommitAnswer};
+use terminal::output::Table;
+use terminal::time::{now, rough};
 
 use crate::commands::subscribe::Crowd;
-use crate::output::Table;
-use crate::time::{now, rough};
 
 /// All groups.
 pub(super) fn list(groups: &[GroupAnswer]) -> Table {

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use door_http::dto::{ClusterAnswer, StatusAnswer};
 use model::NodeId;
 use model::limits::voters_among;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::note;
 
 use super::roster::{LocalNode, Roster};
 use super::show::{LOOK, ask_all, ended};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::note;
 
 /// Waits until every node sees all of them alive under one controller, and as many vote as should.
 pub(crate) async fn wait(roster: &mut Roster, patience: Duration) -> Outcome {

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use clap::Args as _;
 use rustix::process::{Pid, kill_process};
 use serde::{Deserialize, Serialize};
+use terminal::exit::{Failure, Outcome, While as _};
 
 use crate::commands::serve::{KEY_VARIABLE, ServeOptions};
-use crate::exit::{Failure, Outcome, While as _};
 
 /// How often it is looked whether a process has ended.
 const LOOK: Duration = Duration::from_millis(20);

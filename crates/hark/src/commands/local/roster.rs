@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use model::NodeId;
 use serde::{Deserialize, Serialize};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::text::{counted, quoted};
 
 use super::DIR_DEFAULT;
 use super::process::{Process, Signal};
 use crate::assemble::is_data_directory;
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::text::{counted, quoted};
 
 /// The file in the cluster's directory.
 const FILE: &str = "local.json";

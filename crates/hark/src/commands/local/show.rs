@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use door_http::dto::{NodeAnswer, StatusAnswer};
 use model::NodeId;
 use serde::Serialize;
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::output::{Format, Out, Table};
+use terminal::text::counted;
 
 use super::roster::{LocalNode, Roster};
 use super::{block_on, forming};
 use crate::client::{Client, Request};
-use crate::exit::{Failure, Outcome, While as _};
-use crate::output::{Format, Out, Table};
-use crate::text::counted;
 
 /// How often it is looked whether the cluster has formed.
 pub(super) const LOOK: Duration = Duration::from_millis(50);

@@ -9,12 +9,12 @@ use clap::Args;
 use door_http::dto::ClusterAnswer;
 use model::{NodeId, Site};
 use serde::Serialize;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::Format;
+use terminal::text::quoted;
 
 use crate::client::Request;
 use crate::commands::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::Format;
-use crate::text::quoted;
 
 /// What stands in the place of the new node's host, which only the person knows.
 const HOST: &str = "HOST";

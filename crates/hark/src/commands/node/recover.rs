@@ -13,12 +13,12 @@ use ::broker::seams::{Entropy as _, OsEntropy};
 use clap::Args;
 use control::{RecoverError, SqliteStore, Survivor};
 use model::ClusterId;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Format, Out};
 
 use self::show::{Action, RecoverAnswer};
 use crate::assemble::lock_directory;
 use crate::config::Settings;
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::{Format, Out};
 
 /// Options of `hark node recover`.
 #[derive(Debug, Args)]

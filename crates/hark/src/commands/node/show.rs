@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use door_http::dto::{ClusterAnswer, NodeAnswer};
 use model::NodeId;
-
-use crate::output::Table;
-use crate::text::CORNER_DIGITS_MIN;
-use crate::time::{now, rough};
-use crate::units::Size;
+use terminal::output::Table;
+use terminal::text::CORNER_DIGITS_MIN;
+use terminal::time::{now, rough};
+use terminal::units::Size;
 
 /// Every node, a row for each.
 pub(in crate::commands) fn nodes_table(cluster: &ClusterAnswer) -> Table {

@@ -7,15 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use door_http::dto::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic};
 use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
+use terminal::text::counted;
 use tokio::time::Instant;
 
 use super::Acks;
 use super::lanes::{Load, Terms};
 use super::ranges::Ranges;
 use crate::client::{CallError, Client, Patience, Request};
-use crate::exit::{Failure, Outcome};
-use crate::output::note;
-use crate::text::counted;
 
 /// Time that a server has to acknowledge a batch, before the same is sent to another.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);

@@ -10,14 +10,14 @@ use bytes::Bytes;
 use memchr::memchr2;
 use model::Record;
 use model::limits::BATCH_BYTES_MAX;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::note;
 use textfile::Utf8Reader;
 use tokio::sync::mpsc;
 
 use super::Shape;
 use super::json::{NotJson, Splitter};
 use super::lines::LineReader;
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::note;
 
 /// Chunks read ahead of the sender.
 const CHUNKS_WAITING_MAX: usize = 8;

@@ -9,10 +9,10 @@ use bytes::{Bytes, BytesMut};
 use memchr::{memchr_iter, memmem, memrchr};
 use model::Record;
 use model::limits::BATCH_BYTES_MAX;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
 
 use super::Shape;
 use super::input::Chunk;
-use crate::exit::{Exit, Failure, Outcome, While as _};
 
 /// The records of one read lie in a block of this size, unless a line is larger.
 const BLOCK_BYTES: usize = 256 * 1024;

@@ -6,9 +6,10 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use terminal::exit::{Outcome, While as _};
+
 use super::lanes::Load;
 use super::ranges::Ranges;
-use crate::exit::{Outcome, While as _};
 
 /// What has become of the input.
 #[derive(Debug)]

@@ -8,6 +8,11 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use model::{PartitionIndex, Record, Timestamp, TopicName};
 use serde::Serialize;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::Table;
+use terminal::stop::StopSignal;
+use terminal::text::counted;
+use terminal::units::Size;
 use tokio::sync::mpsc::Receiver;
 
 use super::PublishArgs;
@@ -17,11 +22,6 @@ use super::lanes::{Lanes, Load};
 use super::progress::Progress;
 use super::ranges::Ranges;
 use crate::commands::Context;
-use crate::commands::stop::StopSignal;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::Table;
-use crate::text::counted;
-use crate::units::Size;
 
 /// Batches under way at once, each to another partition.
 const SENDS_MAX: usize = 16;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::exit::{Exit, Failure};
-use crate::text::quoted;
+use terminal::exit::{Exit, Failure};
+use terminal::text::quoted;
 
 /// Words of refusals after which somebody may empty the directory.
 const ABOUT_DIRECTORIES: [&str; 5] = [

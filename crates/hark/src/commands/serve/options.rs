@@ -8,12 +8,12 @@ use clap::builder::BoolishValueParser;
 use door_http::{HostName, Origin};
 use model::{NodeId, Site};
 use serde::{Deserialize, Deserializer};
+use terminal::mode::ModeArg;
+use terminal::units::{Size, Span};
+use terminal::url::UrlText;
 
 use crate::assemble::Engine;
 use crate::assemble::finding::PeerAddress;
-use crate::commands::topic::ModeArg;
-use crate::units::{Size, Span};
-use crate::url::UrlText;
 
 /// Over the options for what clients make.
 const TOPICS: &str = "Topics and groups";

@@ -10,14 +10,13 @@ use std::time::Duration;
 use memory::Plan;
 use model::Mode;
 use model::limits::COMMIT_RETENTION_DEFAULT;
+use terminal::exit::{Failure, Outcome};
+use terminal::mode::ModeArg;
+use terminal::units::Span;
 
 pub(crate) use self::keys::read as read_keys;
-
 use super::ServeOptions;
 use crate::assemble::{NODE_NAME_DEFAULT, NodePlan};
-use crate::commands::topic::ModeArg;
-use crate::exit::{Failure, Outcome};
-use crate::units::Span;
 
 /// Copies of each partition, as far as there are nodes.
 const COPIES_DEFAULT: u16 = 3;

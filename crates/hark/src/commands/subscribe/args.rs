@@ -7,8 +7,7 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use door_http::{STARTS, parse_start};
 use model::{NodeId, Timestamp, TopicName};
-
-use crate::units::Span;
+use terminal::units::Span;
 
 /// Options of `hark sub`.
 #[derive(Debug, Args)]

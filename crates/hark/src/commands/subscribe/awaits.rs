@@ -1,9 +1,8 @@
 //! A topic that does not exist yet. The node waits for it, and a person who has mistyped its name must learn of that.
 
 use model::TopicName;
+use terminal::output::note;
 use wire::cursor::Cursor;
-
-use crate::output::note;
 
 /// Whether the topic is there, as the last answer said.
 #[derive(Debug)]

@@ -9,14 +9,14 @@ use bytes::{Buf as _, Bytes};
 use door_http::dto::{BatchesAnswer, BatchesPart};
 use memchr::memchr;
 use model::{Offset, PartitionIndex};
+use terminal::exit::Outcome;
+use terminal::output::note;
 use tokio::task::{JoinHandle, yield_now};
 use wire::Batch;
 
 use super::follow::Position;
 use super::{CHUNK_BYTES, Reading};
 use crate::client::{CallError, Client, Request};
-use crate::exit::Outcome;
-use crate::output::note;
 
 /// How long the server waits for something to deliver.
 const WAIT: Duration = Duration::from_secs(20);

@@ -3,10 +3,11 @@
 use std::future::{Future, pending};
 use std::time::Duration;
 
+use terminal::exit::Outcome;
+use terminal::stop::StopSignal;
+use terminal::units::Span;
+
 use super::outlet::{Reader, is_reader_gone};
-use crate::commands::stop::StopSignal;
-use crate::exit::Outcome;
-use crate::units::Span;
 
 /// Why a reading ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

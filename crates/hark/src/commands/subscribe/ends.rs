@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use door_http::dto::{GroupAnswer, TopicAnswer};
 use model::{PartitionIndex, TopicId, TopicName};
+use terminal::exit::{Exit, Failure, Outcome};
 use wire::cursor::Cursor;
 
 use crate::client::{Client, Patience, Request};
-use crate::exit::{Exit, Failure, Outcome};
 
 /// The ends of the partitions that are to be read.
 #[derive(Debug)]

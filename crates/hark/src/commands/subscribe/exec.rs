@@ -11,6 +11,10 @@ use std::time::Duration;
 
 use door_http::dto::{GroupAnswer, PollAnswer, RecordAnswer};
 use model::TopicName;
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::output::note;
+use terminal::stop::HURRY;
+use terminal::text::counted;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -23,10 +27,6 @@ use super::membership::{Membership, cursor, go_on, is_out};
 use super::{End, Ending, Reading, SubscribeArgs};
 use crate::client::{CallError, Request};
 use crate::commands::group::about;
-use crate::commands::stop::HURRY;
-use crate::exit::{Failure, Outcome, While as _};
-use crate::output::note;
-use crate::text::counted;
 
 /// How long commands may run on when `hark sub` is stopped. Most systems kill it after 30 seconds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(25);

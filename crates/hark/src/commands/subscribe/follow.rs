@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use door_http::dto::{GapAnswer, RecordAnswer, SocketFrame};
 use reqwest::Response;
+use terminal::exit::{Failure, Outcome};
 
 use super::batches;
 use super::{End, Ending, Reading, SubscribeArgs};
 use crate::client::sse::{Event, Parser};
 use crate::client::{CallError, Request};
-use crate::exit::{Failure, Outcome};
 
 /// A node sends a sign of life every 15 seconds; after this much silence the connection is dead.
 const SILENCE_MAX: Duration = Duration::from_secs(35);

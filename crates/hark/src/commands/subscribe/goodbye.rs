@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use door_http::dto::PollAnswer;
+use terminal::output::note;
+use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::asking::Doing;
@@ -10,8 +12,6 @@ use super::member::Member;
 use super::outlet::Reader;
 use super::{End, LAST_LINES_MAX};
 use crate::client::CallError;
-use crate::commands::stop::HURRY;
-use crate::output::note;
 
 /// How long a reader may take for what it has when the command is stopped, or when nobody can see what it does.
 pub(super) const READER_PATIENCE: Duration = Duration::from_secs(5);

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use door_http::dto::{GroupAnswer, PollAnswer};
 use model::TopicName;
+use terminal::output::note;
+use terminal::text::{counted, quoted};
 use tokio::time::Instant;
 
 use crate::client::{Client, Request};
 use crate::commands::group::about;
-use crate::output::note;
-use crate::text::{counted, quoted};
 
 /// How long a member has nothing before it is told: members come and go, and a rebalance takes a moment.
 const PATIENCE: Duration = Duration::from_secs(3);

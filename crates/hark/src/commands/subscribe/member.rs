@@ -7,6 +7,8 @@ use std::time::Duration;
 use door_http::dto::{GroupAnswer, PollAnswer, RecordAnswer};
 use model::PartitionIndex;
 use model::limits::{POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX};
+use terminal::exit::Outcome;
+use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 use wire::cursor::Cursor;
 
@@ -19,8 +21,6 @@ use super::pulse::{Beat, Pulse};
 use super::{End, Ending, Reading, SubscribeArgs};
 use crate::client::{CallError, Request};
 use crate::commands::group::about;
-use crate::commands::stop::HURRY;
-use crate::exit::Outcome;
 
 /// How long one poll waits. Short enough that a dead connection is noticed, long enough to be rare.
 const POLL_WAIT: Duration = Duration::from_secs(20);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use door_http::dto::{CommitAnswer, CommitRequest, UnsubscribeRequest};
 use model::limits::SESSION_TIMEOUT_DEFAULT;
+use terminal::exit::{Failure, Outcome};
 use wire::cursor::Cursor;
 
 use super::SubscribeArgs;
 use crate::client::{CallError, Client, Request};
-use crate::exit::{Failure, Outcome};
 
 /// How long a commit or a farewell may take.
 const LAST_WORD_MAX: Duration = Duration::from_secs(5);

@@ -13,13 +13,13 @@ use memchr::{memchr, memrchr};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, ioctl_fionread};
 use rustix::pipe::fcntl_getpipe_size;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::Out;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::asking::{Doing, look};
-use crate::exit::{Exit, Failure, Outcome, While as _};
-use crate::output::Out;
 
 /// A pipe takes this much whole or not at all (`PIPE_BUF`), so no line is cut off when the command ends.
 const WHOLE_BYTES: usize = 4096;

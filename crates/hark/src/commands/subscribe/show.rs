@@ -5,9 +5,8 @@ use base64::prelude::BASE64_STANDARD;
 use broker::Delivered;
 use door_http::dto::{Encoding, GapAnswer, RecordAnswer};
 use door_http::record_answer;
-
-use crate::exit::{Failure, Outcome};
-use crate::output::{Out, note};
+use terminal::exit::{Failure, Outcome};
+use terminal::output::{Out, note};
 
 /// How messages are shown, and how many still shall be.
 #[derive(Debug)]

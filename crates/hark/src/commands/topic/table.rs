@@ -1,11 +1,10 @@
 //! Tables about a topic.
 
 use door_http::dto::{CleanupName, IntegrityName, ModeName, TopicAnswer, TopicSummary};
-
-use crate::output::Table;
-use crate::text::escaped;
-use crate::time::rfc3339;
-use crate::units::{Size, Span};
+use terminal::output::Table;
+use terminal::text::escaped;
+use terminal::time::rfc3339;
+use terminal::units::{Size, Span};
 
 /// All topics.
 pub(super) fn list(topics: &[TopicSummary]) -> Table {

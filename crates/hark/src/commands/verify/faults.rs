@@ -9,6 +9,9 @@ use clap::ValueEnum;
 use door_http::dto::TopicAnswer;
 use model::NodeId;
 use serde::Serialize;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::note;
+use terminal::url::UrlText;
 use tokio::time::{Instant, sleep};
 
 use super::outages::millis;
@@ -18,9 +21,6 @@ use crate::commands::local::forming;
 use crate::commands::local::process::Signal;
 use crate::commands::local::roster::{LocalNode, Roster};
 use crate::config::SERVER_DEFAULT;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::note;
-use crate::url::UrlText;
 
 /// How long the cluster has to be whole again.
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);

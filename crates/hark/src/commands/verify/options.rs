@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 use model::TopicName;
+use terminal::exit::{Failure, Outcome};
+use terminal::mode::ModeArg;
+use terminal::units::{Size, Span};
 
 use super::faults::Fault;
 use super::message::{SIZE_MAX, SIZE_MIN};
 use crate::commands::local::{DIR_DEFAULT, DIR_VARIABLE};
-use crate::commands::topic::ModeArg;
-use crate::exit::{Failure, Outcome};
-use crate::units::{Size, Span};
 
 const WRITERS_MAX: u32 = 1_000;
 const MEMBERS_MAX: u32 = 100;

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use door_http::dto::PollAnswer;
+use terminal::exit::Outcome;
 use tokio::time::Instant;
 
 use super::check::Check;
@@ -11,7 +12,6 @@ use super::findings::Reading;
 use super::nodes::Node;
 use super::run::Run;
 use crate::client::{CallError, Request};
-use crate::exit::Outcome;
 
 /// Records of one answer, at most.
 const RECORDS_PER_POLL: u32 = 2_000;

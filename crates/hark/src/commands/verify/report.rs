@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use terminal::output::Table;
+use terminal::text::counted;
+use terminal::units::Size;
 
 use super::faults::Injected;
 use super::findings::{Example, Found, Problem};
 use super::outages::{Outage, millis};
 use super::run::{Counts, Run, State};
 use crate::bench::Times;
-use crate::output::Table;
-use crate::text::counted;
-use crate::units::Size;
 
 /// The results of a run.
 #[derive(Debug, Serialize)]

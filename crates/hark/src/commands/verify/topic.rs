@@ -5,14 +5,14 @@ use door_http::dto::{
     CommitAnswer, CreateTopicRequest, DeletedAnswer, ModeName, TopicAnswer, TopicConfig,
     UnsubscribeRequest,
 };
+use terminal::exit::Outcome;
+use terminal::output::note;
 
 use super::nodes::Node;
 use super::options::VerifyArgs;
 use crate::client::Request;
 use crate::commands::Context;
 use crate::commands::topic::delete_command;
-use crate::exit::Outcome;
-use crate::output::note;
 
 /// Ten years.
 const RETENTION_MS: u64 = 10 * 365 * 86_400_000;

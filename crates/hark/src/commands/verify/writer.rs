@@ -7,6 +7,7 @@ use door_http::dto::BatchReceipt;
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
+use terminal::exit::{Exit, Failure, Outcome};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::message::{Message, Series};
@@ -15,7 +16,6 @@ use super::run::Run;
 use crate::client::Client;
 use crate::commands::publish::courier::{Courier, Retry, Undelivered};
 use crate::commands::publish::lanes::{Lanes, Load};
-use crate::exit::{Exit, Failure, Outcome};
 
 /// A writer pauses while this many bytes wait for their acknowledgement.
 const BYTES_AHEAD_MAX: usize = 8 << 20;

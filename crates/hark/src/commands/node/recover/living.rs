@@ -7,10 +7,10 @@ use catalog::Node;
 use control::Survivor;
 use door_http::dto::StatusAnswer;
 use futures_util::future::join_all;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output;
 
 use crate::client::{Client, Request};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 
 /// How long a node has to tell how it is.
 const ANSWER: Duration = Duration::from_secs(2);

@@ -6,9 +6,8 @@ use catalog::RaftId;
 use control::Survivor;
 use model::{ClusterId, NodeId};
 use serde::Serialize;
-
-use crate::output::Table;
-use crate::text::{CORNER_DIGITS_MIN, counted};
+use terminal::output::Table;
+use terminal::text::{CORNER_DIGITS_MIN, counted};
 
 /// What is to be done with a survivor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

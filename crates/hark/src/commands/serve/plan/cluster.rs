@@ -3,11 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use model::{NodeId, Site};
+use terminal::exit::{Failure, Outcome};
 
 use super::super::ServeOptions;
 use crate::assemble::ClusterPlan;
 use crate::assemble::finding::{PEER_PORT_DEFAULT, PeerAddress, PeersFile};
-use crate::exit::{Failure, Outcome};
 
 /// Longest name of a rack.
 const RACK_BYTES_MAX: usize = 64;
@@ -208,7 +208,7 @@ mod tests {
             change(&mut options);
             let failure = plan(&options).unwrap_err();
             assert!(failure.message.contains(named), "{named}: {failure}");
-            assert_eq!(failure.exit, crate::exit::Exit::Config);
+            assert_eq!(failure.exit, terminal::exit::Exit::Config);
         }
     }
 }

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use seglog::Sealer;
+use terminal::exit::{Failure, Outcome};
 use zeroize::Zeroizing;
 
 use super::super::KEY_VARIABLE;
-use crate::exit::{Failure, Outcome};
 
 /// Reads the keys, if there are any: before the node writes anything, so that a mistake leaves nothing
 /// behind.

@@ -15,13 +15,13 @@ use door_http::dto::{Encoding, HeaderValue, PublishRequest, Receipt, RecordAnswe
 use model::TopicName;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process_group};
+use terminal::exit::{Failure, Outcome, While as _};
+use terminal::output::note;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::client::{Client, Patience, Request};
-use crate::exit::{Failure, Outcome, While as _};
-use crate::output::note;
 
 /// First and longest pause before a command runs again.
 const PAUSE_FIRST: Duration = Duration::from_millis(500);

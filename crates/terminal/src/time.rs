@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 const MILLIS_PER_DAY: i64 = 86_400_000;
 
 /// Milliseconds since 1970 as `2026-11-20T21:58:12.000Z`.
-pub(crate) fn rfc3339(millis: i64) -> String {
+pub fn rfc3339(millis: i64) -> String {
     let (year, month, day) = civil(millis.div_euclid(MILLIS_PER_DAY));
     let of_day = millis.rem_euclid(MILLIS_PER_DAY);
     let (seconds, millis) = (of_day / 1000, of_day % 1000);
@@ -14,7 +14,7 @@ pub(crate) fn rfc3339(millis: i64) -> String {
 }
 
 /// The two largest units of a length of time: `3d 4h`, `12m 5s`, `0s`.
-pub(crate) fn rough(duration: Duration) -> String {
+pub fn rough(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let units = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
     let mut rest = seconds;
@@ -30,7 +30,7 @@ pub(crate) fn rough(duration: Duration) -> String {
 }
 
 /// Milliseconds since 1970.
-pub(crate) fn now() -> i64 {
+pub fn now() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     i64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }

@@ -6,16 +6,16 @@ use std::fmt::Write as _;
 use crate::url::without_passwords;
 
 /// Binary digits of a node's id, at least: a corner of a cube of eight is the least that is shown.
-pub(crate) const CORNER_DIGITS_MIN: usize = 3;
+pub const CORNER_DIGITS_MIN: usize = 3;
 
 /// So many things of this name, as in `1 line` and `2 lines`.
-pub(crate) fn counted(count: u64, name: &str) -> String {
+pub fn counted(count: u64, name: &str) -> String {
     let ending = if count == 1 { "" } else { "s" };
     format!("{count} {name}{ending}")
 }
 
 /// A word as it is typed in a shell.
-pub(crate) fn quoted(word: &str) -> String {
+pub fn quoted(word: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte);
     if !word.is_empty() && word.bytes().all(is_plain) {
         return word.to_owned();
@@ -25,7 +25,7 @@ pub(crate) fn quoted(word: &str) -> String {
 
 /// `text` with everything escaped that a terminal would obey instead of showing: control
 /// characters (but not the tab) and the marks that turn the direction of writing.
-pub(crate) fn escaped(text: &str) -> Cow<'_, str> {
+pub fn escaped(text: &str) -> Cow<'_, str> {
     if !text.chars().any(is_dangerous) {
         return Cow::Borrowed(text);
     }
@@ -42,13 +42,13 @@ pub(crate) fn escaped(text: &str) -> Cow<'_, str> {
 
 /// A sentence of this program, or several lines, as a person may see it: whatever it repeats from outside is escaped, and
 /// shows no password. Line ends stay.
-pub(crate) fn harmless(text: &str) -> String {
+pub fn harmless(text: &str) -> String {
     let text = without_passwords(text);
     text.split('\n').map(escaped).collect::<Vec<_>>().join("\n")
 }
 
 /// The same for one line of JSON, which stays JSON: what is dangerous stands inside of its strings.
-pub(crate) fn escaped_json(json: &str) -> Cow<'_, str> {
+pub fn escaped_json(json: &str) -> Cow<'_, str> {
     if !json.chars().any(is_dangerous) {
         return Cow::Borrowed(json);
     }

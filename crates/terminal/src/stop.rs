@@ -17,7 +17,7 @@ const HANGUP: &str = "SIGHUP";
 
 /// Ctrl-C, the polite signal of an init system, or the end of the terminal.
 #[derive(Debug)]
-pub(crate) struct StopSignal {
+pub struct StopSignal {
     interrupt: Signal,
     terminate: Signal,
     /// None when the process was started to outlive its terminal, as `nohup` does.
@@ -25,11 +25,11 @@ pub(crate) struct StopSignal {
 }
 
 /// How long a command has for its last words when somebody does not want to wait.
-pub(super) const HURRY: Duration = Duration::from_millis(500);
+pub const HURRY: Duration = Duration::from_millis(500);
 
 /// Ends the process this long after the first signal, or soon after the next one, even when the command cannot: nobody may
 /// be reading its complaints.
-pub(super) fn end_in_any_case(patience: Duration) -> Outcome {
+pub fn end_in_any_case(patience: Duration) -> Outcome {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.while_doing("listen for signals")?;
     std::thread::spawn(move || {
@@ -48,7 +48,8 @@ pub(super) fn end_in_any_case(patience: Duration) -> Outcome {
 }
 
 impl StopSignal {
-    pub(crate) fn new() -> Outcome<Self> {
+    /// Starts to listen. Needs a runtime.
+    pub fn new() -> Outcome<Self> {
         let listen = |kind| signal(kind).while_doing("listen for signals");
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
@@ -62,7 +63,7 @@ impl StopSignal {
 
     /// Returns at the first signal. A second one ends the process at once, which loses nothing
     /// that was acknowledged. Only a terminal that is closed may send its signal several times.
-    pub(super) async fn received(mut self) {
+    pub async fn received(mut self) {
         let name = self.next().await;
         tracing::info!(signal = name, "stopping; a second signal stops at once");
         tokio::spawn(async move {
@@ -72,7 +73,7 @@ impl StopSignal {
     }
 
     /// Returns when somebody does not want to wait: at a signal that comes some time after the first.
-    pub(super) async fn again(&mut self) {
+    pub async fn again(&mut self) {
         let first = Instant::now();
         while first.elapsed() < TOGETHER {
             self.next().await;
@@ -80,12 +81,12 @@ impl StopSignal {
     }
 
     /// Whether Ctrl-C was pressed and not heard yet.
-    pub(super) fn is_interrupted(&mut self) -> bool {
+    pub fn is_interrupted(&mut self) -> bool {
         self.interrupt.recv().now_or_never().is_some()
     }
 
     /// Returns at the next signal, with its name.
-    pub(crate) async fn next(&mut self) -> &'static str {
+    pub async fn next(&mut self) -> &'static str {
         let hangup = async {
             match &mut self.hangup {
                 Some(hangup) => hangup.recv().await,

@@ -9,12 +9,12 @@ use serde::Deserialize;
 /// A length of time: a whole number and `ms`, `s`, `m`, `h` or `d`; a number alone is seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
-pub(crate) struct Span(pub Duration);
+pub struct Span(pub Duration);
 
 /// A number of bytes: a whole number, alone or with `B`, `KB`, `MB`, `GB`, `KiB`, `MiB`, `GiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
-pub(crate) struct Size(pub u64);
+pub struct Size(pub u64);
 
 /// In a file a plain number needs no quotes.
 #[derive(Deserialize)]

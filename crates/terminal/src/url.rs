@@ -13,15 +13,15 @@ const HIDDEN: &str = "***";
 /// One address or several, separated by commas, as a person wrote them: they may be invalid.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct UrlText(String);
+pub struct UrlText(String);
 
 /// The address of one server.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct ServerUrl(Url);
+pub struct ServerUrl(Url);
 
 impl UrlText {
     /// The text with its password, for parsing only.
-    pub(crate) fn exposed(&self) -> &str {
+    pub fn exposed(&self) -> &str {
         &self.0
     }
 }
@@ -52,12 +52,12 @@ impl fmt::Debug for UrlText {
 
 impl ServerUrl {
     /// The URL with its password, for requests only.
-    pub(crate) const fn exposed(&self) -> &Url {
+    pub const fn exposed(&self) -> &Url {
         &self.0
     }
 
     /// Its host and port.
-    pub(crate) fn place(&self) -> &str {
+    pub fn place(&self) -> &str {
         let authority = self.0.authority();
         authority
             .rsplit_once('@')
@@ -84,7 +84,7 @@ impl fmt::Debug for ServerUrl {
 }
 
 /// A text of others, such as an error of a parser that repeats its input, without the passwords of the URLs in it.
-pub(crate) fn without_passwords(text: &str) -> Cow<'_, str> {
+pub fn without_passwords(text: &str) -> Cow<'_, str> {
     if !(text.contains("://") && text.contains('@')) {
         return Cow::Borrowed(text);
     }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 /// Exit codes. They never change their meaning; `hark --help` and the README list them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Exit {
+pub enum Exit {
     /// Done.
     Ok = 0,
     /// Failed for a reason that has no code of its own.
@@ -33,7 +33,7 @@ pub(crate) enum Exit {
 }
 
 /// The last lines of `hark --help`.
-pub(crate) const CODES_HELP: &str = "\
+pub const CODES_HELP: &str = "\
 Exit codes:
     0  done
     1  failed
@@ -49,7 +49,7 @@ Exit codes:
 
 /// Why a command failed: what its process answers, and what it tells the person.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub struct Failure {
     /// The code.
     pub exit: Exit,
     /// The message; empty when there is nobody left to tell.
@@ -57,11 +57,11 @@ pub(crate) struct Failure {
 }
 
 /// What every command returns.
-pub(crate) type Outcome<T = ()> = Result<T, Failure>;
+pub type Outcome<T = ()> = Result<T, Failure>;
 
 impl Failure {
     /// A failure of this kind.
-    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
+    pub fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self {
             exit,
             message: message.into(),
@@ -69,17 +69,17 @@ impl Failure {
     }
 
     /// A failure without a code of its own.
-    pub(crate) fn failed(message: impl Into<String>) -> Self {
+    pub fn failed(message: impl Into<String>) -> Self {
         Self::new(Exit::Failed, message)
     }
 
     /// A wrong command line that the parser could not see.
-    pub(crate) fn usage(message: impl Into<String>) -> Self {
+    pub fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message)
     }
 
     /// A wrong configuration.
-    pub(crate) fn config(message: impl Into<String>) -> Self {
+    pub fn config(message: impl Into<String>) -> Self {
         Self::new(Exit::Config, message)
     }
 }
@@ -93,7 +93,7 @@ impl fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 /// Adds what was tried to an error of the system.
-pub(crate) trait While<T> {
+pub trait While<T> {
     /// `what` is a verb phrase: `"read the config file"`.
     fn while_doing(self, what: impl fmt::Display) -> Outcome<T>;
 }

@@ -16,7 +16,7 @@ const BUFFER_BYTES: usize = 16 * 1024;
 /// How to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Format {
+pub enum Format {
     /// Aligned columns for a person.
     #[default]
     Table,
@@ -26,7 +26,7 @@ pub(crate) enum Format {
 
 /// Standard output, buffered.
 #[derive(Debug)]
-pub(crate) struct Out {
+pub struct Out {
     /// How to show.
     pub format: Format,
     /// Whether a person is looking.
@@ -38,13 +38,13 @@ pub(crate) struct Out {
 
 /// Rows under a header. Cells are aligned to the left.
 #[derive(Debug, Default)]
-pub(crate) struct Table {
+pub struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Out {
     /// Standard output in this format.
-    pub(crate) fn new(format: Format) -> Outcome<Self> {
+    pub fn new(format: Format) -> Outcome<Self> {
         let stdout = io::stdout();
         // Past the standard library's own buffer, which looks for line ends.
         let file = stdout
@@ -60,21 +60,17 @@ impl Out {
     }
 
     /// Writes nothing from now on, but keeps it for [`kept`](Self::kept).
-    pub(crate) fn keep(&mut self) {
+    pub fn keep(&mut self) {
         self.kept = Some(Vec::new());
     }
 
     /// What was shown since it was last taken out of here.
-    pub(crate) fn kept(&mut self) -> &mut Vec<u8> {
+    pub fn kept(&mut self) -> &mut Vec<u8> {
         self.kept.get_or_insert_default()
     }
 
     /// Shows a value as the table or as JSON.
-    pub(crate) fn show(
-        &mut self,
-        value: &impl Serialize,
-        table: impl FnOnce() -> Table,
-    ) -> Outcome {
+    pub fn show(&mut self, value: &impl Serialize, table: impl FnOnce() -> Table) -> Outcome {
         match self.format {
             Format::Json => self.json(value),
             Format::Table => self.line(&table().text()),
@@ -82,7 +78,7 @@ impl Out {
     }
 
     /// One line of JSON.
-    pub(crate) fn json(&mut self, value: &impl Serialize) -> Outcome {
+    pub fn json(&mut self, value: &impl Serialize) -> Outcome {
         let text = serde_json::to_string(value).while_doing("write JSON")?;
         if self.terminal {
             // JSON itself lets some characters stand that a terminal obeys.
@@ -94,13 +90,13 @@ impl Out {
     }
 
     /// One line for a person, or several. What a node said may be part of it, so it is made harmless.
-    pub(crate) fn line(&mut self, text: &str) -> Outcome {
+    pub fn line(&mut self, text: &str) -> Outcome {
         self.bytes(harmless(text).as_bytes())?;
         self.bytes(b"\n")
     }
 
     /// Text from outside: escaped when it goes to a terminal.
-    pub(crate) fn foreign(&mut self, text: &str) -> Outcome {
+    pub fn foreign(&mut self, text: &str) -> Outcome {
         if self.terminal {
             self.bytes(escaped(text).as_bytes())
         } else {
@@ -109,7 +105,7 @@ impl Out {
     }
 
     /// The contents of a message: escaped text on a terminal, their own bytes anywhere else.
-    pub(crate) fn content(&mut self, bytes: &[u8]) -> Outcome {
+    pub fn content(&mut self, bytes: &[u8]) -> Outcome {
         match self.terminal {
             true => self.foreign(&String::from_utf8_lossy(bytes)),
             false => self.bytes(bytes),
@@ -117,7 +113,7 @@ impl Out {
     }
 
     /// Bytes as they are.
-    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Outcome {
+    pub fn bytes(&mut self, bytes: &[u8]) -> Outcome {
         match &mut self.kept {
             Some(kept) => kept.extend_from_slice(bytes),
             None => self.to.write_all(bytes)?,
@@ -126,21 +122,21 @@ impl Out {
     }
 
     /// Hands everything to the system.
-    pub(crate) fn flush(&mut self) -> Outcome {
+    pub fn flush(&mut self) -> Outcome {
         Ok(self.to.flush()?)
     }
 }
 
 impl Table {
     /// A table with this header.
-    pub(crate) fn new(header: &[&str]) -> Self {
+    pub fn new(header: &[&str]) -> Self {
         Self {
             rows: vec![header.iter().map(|&cell| cell.to_owned()).collect()],
         }
     }
 
     /// Adds a row.
-    pub(crate) fn row<C: ToString>(&mut self, cells: impl IntoIterator<Item = C>) {
+    pub fn row<C: ToString>(&mut self, cells: impl IntoIterator<Item = C>) {
         self.rows.push(
             cells
                 .into_iter()
@@ -150,7 +146,7 @@ impl Table {
     }
 
     /// The aligned lines, without a line end after the last.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let widths = self.widths();
         let lines: Vec<String> = self.rows.iter().map(|row| aligned(row, &widths)).collect();
         lines.join("\n")
@@ -179,7 +175,7 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
 
 /// Says something to the person beside the output: progress, warnings, what happens next. What a
 /// server said may be part of it, so it is made harmless.
-pub(crate) fn note(text: &str) {
+pub fn note(text: &str) {
     // There is nobody to tell that standard error is closed.
     let _ = writeln!(io::stderr(), "{}", harmless(text));
 }

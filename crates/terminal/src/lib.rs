@@ -1,0 +1,10 @@
+//! What all commands share: exit codes, output, units and signals.
+
+pub mod exit;
+pub mod mode;
+pub mod output;
+pub mod stop;
+pub mod text;
+pub mod time;
+pub mod units;
+pub mod url;
