@@ -8,9 +8,7 @@ use model::{Mode, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use seglog::{Store, StoreError};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::api::{
-    Extent, NewTopic, PartitionDescription, TopicChanges, TopicDescription, TopicSettings,
-};
+use crate::api::{Extent, NewTopic, PartitionDescription, TopicChanges, TopicDescription};
 use crate::blocking::unblock;
 use crate::error::{FetchError, TopicError};
 use crate::inner::Inner;
@@ -106,12 +104,8 @@ impl Inner {
             found => return Ok((found?, false)),
         }
         let topic = NewTopic {
-            name: name.clone(),
-            partitions: None,
-            replication_factor: None,
-            in_sync_min: None,
             mode: self.options.default_mode,
-            settings: TopicSettings::default(),
+            ..NewTopic::named(name.clone())
         };
         match self.create_topic(topic).await {
             Ok(_) => Ok((self.find_topic(name).await?, true)),

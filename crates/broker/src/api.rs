@@ -70,12 +70,40 @@ pub struct NewTopic {
     pub partitions: Option<u32>,
     /// How many copies of each partition; `None` for as many as the node gives to topics that do not say.
     pub replication_factor: Option<u16>,
-    /// The promise; only [`Mode::Leader`] is taken.
+    /// Its mode.
     pub mode: Mode,
     /// How many copies must be in sync before a record is acknowledged; `None` for half of them.
     pub in_sync_min: Option<u16>,
     /// Settings.
     pub settings: TopicSettings,
+    /// Whether it is compacted or signed.
+    pub kind: TopicKind,
+}
+
+/// How a topic treats its batches. It cannot be both compacted and signed: a compacted batch has no signature.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TopicKind {
+    /// It keeps them as they come.
+    Plain,
+    /// It keeps only the newest record of each key.
+    Compacted,
+    /// The publishing node signs them, so that no other node can change them. For gossiped topics only.
+    Signed,
+}
+
+impl NewTopic {
+    /// A plain topic in leader mode, with the node's defaults.
+    pub fn named(name: TopicName) -> Self {
+        Self {
+            name,
+            partitions: None,
+            replication_factor: None,
+            mode: Mode::Leader,
+            in_sync_min: None,
+            settings: TopicSettings::default(),
+            kind: TopicKind::Plain,
+        }
+    }
 }
 
 /// A topic as it is.

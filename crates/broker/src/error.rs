@@ -30,6 +30,8 @@ pub use self::node::{NodeError, OpenError};
 pub enum Fault {
     /// The request can never succeed as it is.
     Caller,
+    /// The caller lacks the right.
+    Denied,
     /// The thing named does not exist.
     Missing,
     /// It clashes with what is there.
@@ -41,6 +43,24 @@ pub enum Fault {
     /// The node cannot until somebody mends it.
     Node,
 }
+
+/// The caller lacks the right for an operation. Nothing was done.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct Denied(pub(crate) String);
+
+macro_rules! from_denied {
+    ($($name:ident as $base:ident),*) => {$(
+        impl From<Denied> for $name {
+            fn from(Denied(why): Denied) -> Self {
+                $base::Denied(why).into()
+            }
+        }
+    )*};
+}
+from_denied!(TopicError as TopicError, PublishError as TopicError);
+from_denied!(FetchError as FetchError, GroupError as FetchError);
+from_denied!(NodeError as NodeError);
 
 /// Why a topic could not be made, changed, described or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -90,8 +110,12 @@ pub enum TopicError {
     /// The store has stopped.
     #[error("the store has stopped: {0}")]
     Stopped(String),
+    /// See [`Denied`].
+    #[error("{0}")]
+    Denied(String),
 }
 codes!(TopicError {
+    Self::Denied(_) => "not_authorized", Denied;
     Self::Unknown(_) => "unknown_topic", Missing;
     Self::Exists(_) => "topic_exists", Conflict;
     Self::Replaced(_) => "topic_replaced", Conflict;
@@ -259,8 +283,12 @@ pub enum FetchError {
     /// The disk refused.
     #[error("read failed: {0}")]
     Io(String),
+    /// See [`Denied`].
+    #[error("{0}")]
+    Denied(String),
 }
 codes!(FetchError {
+    Self::Denied(_) => "not_authorized", Denied;
     Self::UnknownTopic(_) => "unknown_topic", Missing;
     Self::Partition { .. } => "unknown_partition", Missing;
     Self::OutOfRange { .. } => "offset_out_of_range", Conflict;

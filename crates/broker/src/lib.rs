@@ -13,7 +13,7 @@
 //! What blocks runs off the async workers: the store's reads and changes, and `hark.db`. Futures may
 //! be dropped at any point: what was accepted is finished, and what was taken is given back.
 //!
-//! Where to start: [`Broker`].
+//! Where to start: [`Broker`] runs it, and [`Client`] has its operations.
 
 mod admin;
 mod ages;
@@ -25,6 +25,7 @@ mod blocking;
 mod bond;
 mod broker;
 mod budget;
+mod client;
 mod clocks;
 mod compaction;
 mod confirm;
@@ -81,13 +82,13 @@ pub use api::*;
 pub use bond::bind;
 pub use broker::Broker;
 pub use catalog::NodeState;
+pub use client::*;
 pub use error::*;
 pub use group::reread_progress;
 pub use health::{Condition, NodeHealth};
 pub use interest::quietly;
 pub use nodes::NodeChange;
 pub use publish::check_records;
-pub use publishers::Source;
 #[doc(hidden)]
 pub use remote::reread;
 pub use seglog::{DiskSpace, Health, Wait, Waits};

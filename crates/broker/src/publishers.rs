@@ -24,13 +24,13 @@ const FORGOTTEN_SHARE: usize = 10;
 
 /// Where messages come from.
 #[derive(Debug, Clone, Copy)]
-pub struct Source<'a> {
+pub(crate) struct Source<'a> {
     /// The address of the client.
-    pub client: IpAddr,
+    pub(crate) client: IpAddr,
     /// What its program calls itself.
-    pub agent: Option<&'a str>,
+    pub(crate) agent: Option<&'a str>,
     /// The number that an idempotent producer has from the cluster.
-    pub producer: Option<ProducerId>,
+    pub(crate) producer: Option<ProducerId>,
 }
 
 /// The publishers that this node has heard.

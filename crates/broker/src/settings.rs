@@ -132,14 +132,7 @@ mod tests {
     use super::*;
 
     fn topic() -> NewTopic {
-        NewTopic {
-            name: "t".parse().unwrap(),
-            partitions: None,
-            replication_factor: None,
-            in_sync_min: None,
-            mode: Mode::Leader,
-            settings: TopicSettings::default(),
-        }
+        NewTopic::named("t".parse().unwrap())
     }
 
     #[test]

@@ -54,12 +54,13 @@ async fn main() -> Result<()> {
         clock,
         Arc::new(OsEntropy),
     );
+    let broker = broker.await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     let options = door_http::ServerOptions::default();
     tokio::spawn(door_http::serve(
         listener,
-        broker.await?,
+        broker.client(Arc::new(broker::AllowAll)),
         options,
         std::future::pending(),
     ));

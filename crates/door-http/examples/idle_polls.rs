@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use broker::seams::{OsEntropy, SystemClock};
-use broker::{Alone, Broker, BrokerOptions, NewTopic, Publish, TopicSettings};
+use broker::{Acks, Alone, Broker, BrokerOptions, NewTopic, Publish, TopicSettings};
 use model::{Mode, Record};
 use seglog::{LogOptions, LogStore, RealDisk};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -34,7 +34,7 @@ async fn node(count: usize) -> Result<()> {
     let options = door_http::ServerOptions::default();
     tokio::spawn(door_http::serve(
         listener,
-        broker.clone(),
+        broker.client(Arc::new(broker::AllowAll)),
         options,
         std::future::pending(),
     ));
@@ -45,7 +45,7 @@ async fn node(count: usize) -> Result<()> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
-    while broker.counters().polls_waiting < count as u64 {
+    while broker.monitor().counters().polls_waiting < count as u64 {
         if child.try_wait()?.is_some() {
             bail!("the clients have ended");
         }
@@ -75,7 +75,7 @@ async fn node(count: usize) -> Result<()> {
         partition: None,
         records: vec![record],
     };
-    broker.publish(publish).await?;
+    broker.publish(publish, Acks::Usual).await?;
     let pipe = child.stdout.take().context("no pipe from the clients")?;
     for line in BufReader::new(pipe).lines() {
         writeln!(stdout, "{}", line?)?;
@@ -103,12 +103,8 @@ async fn open(data: &std::path::Path) -> Result<Broker> {
     let alone = Alone::open(data, clock.clone(), entropy.clone()).await?;
     let broker = Broker::open(data, store, alone, options, clock, entropy).await?;
     let topic = NewTopic {
-        name: "t".parse()?,
         partitions: Some(1),
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named("t".parse()?)
     };
     broker.create_topic(topic).await?;
     Ok(broker)

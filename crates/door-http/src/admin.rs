@@ -1,19 +1,19 @@
 //! Topics: making, listing, changing, deleting; their last record, and where they are kept.
 
-use axum::extract::{FromRequest, Request, State};
+use axum::extract::{FromRequest, Request};
 use axum::http::{Method, StatusCode, Uri};
-use broker::{CopyChanges, TopicError, TopicSettings, check_settings};
+use broker::{CopyChanges, TopicSettings, check_settings};
 use model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
 use crate::convert::{
-    Places, changes, copy_changes, followers, mode_name, mode_of, new_topic, numbers,
-    partition_answer, publishers, record_answer, topic_answer, topic_summary,
+    changes, copy_changes, followers, mode_name, mode_of, new_topic, numbers, partition_answer,
+    publishers, record_answer, topic_answer, topic_summary,
 };
 use crate::door::{Door, UNCOUNTED_BYTES};
 use crate::dto::{
     CleanupName, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer,
-    IntegrityName, LastAnswer, ModeName, ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicsAnswer,
+    LastAnswer, ModeName, ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicsAnswer,
 };
 use crate::error::{Code, Refusal};
 use crate::input::{Json, OfFirstRelease, Query, Topic, refuse_body};
@@ -36,7 +36,7 @@ pub(crate) struct CreateQuery {
 
 /// `POST /admin/topics`: by query (`?name=&partitions=&rf=&mode=`) or by body, not both.
 pub(crate) async fn create(
-    State(door): State<Door>,
+    door: Door,
     Query(query): Query<CreateQuery>,
     client: OfFirstRelease,
     request: Request,
@@ -53,7 +53,7 @@ pub(crate) async fn create(
             }
         }
         None if query.partitions.is_none() && query.rf.is_none() && query.mode.is_none() => {
-            let Json(request, _) = Json::from_request(request, &door).await?;
+            let Json(request, _) = Json::from_request(request, &()).await?;
             request
         }
         None => {
@@ -63,27 +63,17 @@ pub(crate) async fn create(
             ));
         }
     };
-    let new = new_topic(&request, door.broker().default_mode())?;
-    let is_signed = request.config.integrity == Some(IntegrityName::Signed);
-    let topic = match request.config.cleanup {
-        Some(CleanupName::Compact) if is_signed => {
-            let why =
-                "a topic cannot be both signed and compacted: a compacted batch has no signature";
-            return Err(TopicError::Setting(why.to_owned()).into());
-        }
-        Some(CleanupName::Compact) => Box::pin(door.broker().create_compacted(new)).await?,
-        _ if is_signed => Box::pin(door.broker().create_signed(new)).await?,
-        _ => door.broker().create_topic(new).await?,
-    };
+    let new = new_topic(&request, door.client().default_mode())?;
+    let topic = door.client().create_topic(new).await?;
     Ok(reply::json(
         StatusCode::CREATED,
-        &client.shown(topic_answer(&topic, &places(&door))),
+        &client.shown(topic_answer(&topic, &door.client().addresses())),
     ))
 }
 
 /// `GET /admin/topics`, `GET /topics`
-pub(crate) async fn list(State(door): State<Door>, Query(NoQuery {}): Query<NoQuery>) -> Reply {
-    let topics = door.broker().topics_detailed().await;
+pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+    let topics = door.client().topics_detailed().await;
     reply::ok(&TopicsAnswer {
         topics: topics.iter().map(topic_summary).collect(),
     })
@@ -91,20 +81,20 @@ pub(crate) async fn list(State(door): State<Door>, Query(NoQuery {}): Query<NoQu
 
 /// `GET /admin/topics/{topic}`
 pub(crate) async fn describe(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
     client: OfFirstRelease,
 ) -> Reply {
-    let topic = door.broker().topic_detailed(&topic).await?;
-    let mut answer = topic_answer(&topic, &places(&door));
-    answer.publishers = publishers(&topic, door.broker().now());
+    let topic = door.client().topic_detailed(&topic).await?;
+    let mut answer = topic_answer(&topic, &door.client().addresses());
+    answer.publishers = publishers(&topic, door.client().now());
     reply::ok(&client.shown(answer))
 }
 
 /// `PATCH /admin/topics/{topic}`
 pub(crate) async fn configure(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
     client: OfFirstRelease,
@@ -114,39 +104,39 @@ pub(crate) async fn configure(
     // Before the copies are changed, so that a refusal changes nothing.
     check_settings(&TopicSettings::default().with(&changes))?;
     if let Some(partitions) = request.partitions {
-        Box::pin(door.broker().repartition(&topic, partitions)).await?;
+        door.client().repartition(&topic, partitions).await?;
     }
     if copies != CopyChanges::default() {
-        door.broker().configure_copies(&topic, copies).await?;
+        door.client().configure_copies(&topic, copies).await?;
     }
     if let Some(cleanup) = request.cleanup {
         let is_on = cleanup == Some(CleanupName::Compact);
-        door.broker().set_compaction(&topic, is_on).await?;
+        door.client().set_compaction(&topic, is_on).await?;
     }
-    let topic = door.broker().configure_topic(&topic, changes).await?;
-    reply::ok(&client.shown(topic_answer(&topic, &places(&door))))
+    let topic = door.client().configure_topic(&topic, changes).await?;
+    reply::ok(&client.shown(topic_answer(&topic, &door.client().addresses())))
 }
 
 /// `POST /admin/topics/{topic}/mode`
 pub(crate) async fn switch_mode(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
     Json(request, _room): Json<ModeRequest>,
 ) -> Reply {
     let mode = mode_of(request.mode);
-    let switched = door.broker().switch_mode(&topic, mode, request.partitions);
-    let topic = Box::pin(switched).await?;
-    reply::ok(&topic_answer(&topic, &places(&door)))
+    let switched = door.client().switch_mode(&topic, mode, request.partitions);
+    let topic = switched.await?;
+    reply::ok(&topic_answer(&topic, &door.client().addresses()))
 }
 
 /// `DELETE /admin/topics/{topic}`
 pub(crate) async fn delete(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
 ) -> Reply {
-    door.broker().delete_topic(&topic).await?;
+    door.client().delete_topic(&topic).await?;
     reply::ok(&DeletedAnswer {
         deleted: topic.to_string(),
     })
@@ -154,7 +144,7 @@ pub(crate) async fn delete(
 
 /// `POST /admin/topics/{topic}/delete-records`
 pub(crate) async fn delete_records(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
     Json(request, _room): Json<DeleteRecordsRequest>,
@@ -163,10 +153,10 @@ pub(crate) async fn delete_records(
         .ok_or_else(|| Refusal::new(Code::InvalidRequest, "'before' is past every offset"))?;
     let partition = PartitionIndex(request.partition);
     let left = door
-        .broker()
+        .client()
         .delete_records(&topic, partition, before)
         .await?;
-    reply::ok(&partition_answer(&left, &places(&door)))
+    reply::ok(&partition_answer(&left, &door.client().addresses()))
 }
 
 /// Of which key the newest message is wanted; of all of them when left out.
@@ -178,19 +168,19 @@ pub(crate) struct LastQuery {
 
 /// `GET /topics/{topic}/last`
 pub(crate) async fn last(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
     Query(query): Query<LastQuery>,
 ) -> Reply {
     if method == Method::HEAD {
-        door.broker().topic_detailed(&topic).await?;
+        door.client().topic_detailed(&topic).await?;
         return Ok(reply::head("application/json"));
     }
     let read = async {
         Ok(match query.key {
-            Some(key) => door.broker().last_of_key(&topic, &key.into()).await?,
-            None => door.broker().last(&topic).await?,
+            Some(key) => door.client().last_of_key(&topic, &key.into()).await?,
+            None => door.client().last(&topic).await?,
         })
     };
     let last = match by_link {
@@ -203,7 +193,7 @@ pub(crate) async fn last(
     };
     match last {
         Some(last) if last.record.size() > UNCOUNTED_BYTES => {
-            let id = door.broker().topic(&topic)?.id;
+            let id = door.client().topic(&topic)?.id;
             paced::last(&door, topic, id, last, &answer)
         }
         last => {
@@ -215,16 +205,16 @@ pub(crate) async fn last(
 
 /// `GET /replicas/{topic}`
 pub(crate) async fn replicas(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
 ) -> Reply {
-    let topic = door.broker().topic_detailed(&topic).await?;
-    let places = places(&door);
+    let topic = door.client().topic_detailed(&topic).await?;
+    let addresses = door.client().addresses();
     let partitions = topic.partitions.iter().map(|partition| ReplicaAnswer {
         partition: partition.index.0,
         leader: partition.leader.map(|node| node.0),
-        leader_http: places.get(partition.leader),
+        leader_http: partition.leader.and_then(|id| addresses.get(&id).cloned()),
         epoch: partition.leader_epoch.0,
         replicas: numbers(&partition.replicas),
         isr: numbers(&partition.isr),
@@ -238,9 +228,4 @@ pub(crate) async fn replicas(
         mode: mode_name(topic.mode),
         partitions: partitions.collect(),
     })
-}
-
-/// Where the leaders are.
-fn places(door: &Door) -> Places {
-    Places::of(door.broker().overview())
 }

@@ -4,10 +4,10 @@
 //! the same bytes again for as long as it has no answer. The node recognises what it took before and
 //! answers with the place of the original, also after a crash.
 
-use axum::extract::{Request, State};
-use broker::check_records;
+use axum::extract::Request;
+use broker::{PublishError, check_records};
 use model::limits::BATCH_BYTES_MAX;
-use model::{Mode, PartitionIndex, TopicId};
+use model::{PartitionIndex, TopicId};
 use serde::Deserialize;
 use wire::{Batch, Compression};
 
@@ -16,7 +16,7 @@ use crate::door::Door;
 use crate::dto::ProducerAnswer;
 use crate::error::{Code, Refusal};
 use crate::input::{Query, Topic, coding, media_type, topic_name, whole};
-use crate::publish::{AcksName, Sender, taken};
+use crate::publish::{AcksName, taken};
 use crate::reply::{self, Reply};
 
 /// The type of a body that is a batch.
@@ -31,23 +31,13 @@ pub(crate) struct ProducerQuery {
 
 /// `POST /producers`: an identity that nobody ever had. With `topic` also what a publisher to that
 /// topic must know; the topic is made as by a first publish.
-pub(crate) async fn producers(
-    State(door): State<Door>,
-    Query(query): Query<ProducerQuery>,
-) -> Reply {
-    let mut is_gossiped = false;
-    let topic = match query.topic {
+pub(crate) async fn producers(door: Door, Query(query): Query<ProducerQuery>) -> Reply {
+    let (grant, topic) = match query.topic {
         Some(name) => {
-            let name = topic_name(&name)?;
-            let (topic, is_new) = door.broker().topic_to_publish(&name).await?;
-            is_gossiped = topic.mode == Mode::Gossip;
-            Some(producer_topic(&topic, is_new))
+            let new = door.client().new_producer_for(&topic_name(&name)?).await?;
+            (new.grant, Some(producer_topic(&new.topic, new.is_new)))
         }
-        None => None,
-    };
-    let grant = match is_gossiped {
-        true => door.broker().new_gossip_producer().await?,
-        false => door.broker().new_producer().await?,
+        None => (door.client().new_producer().await?, None),
     };
     reply::ok(&ProducerAnswer {
         producer_id: grant.id.0,
@@ -69,10 +59,9 @@ pub(crate) struct BatchQuery {
 /// `POST /topics/{topic}/batches`: the body is one Kafka RecordBatch v2, answered with a receipt
 /// once it is on disk.
 pub(crate) async fn append(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(query): Query<BatchQuery>,
-    sender: Sender,
     request: Request,
 ) -> Reply {
     let (parts, body) = request.into_parts();
@@ -85,17 +74,13 @@ pub(crate) async fn append(
     let id = query.topic_id.as_deref().map(topic_id).transpose()?;
     let limit = door.options().body_bytes_max.min(BATCH_BYTES_MAX);
     let (bytes, _room) = whole(&door, coding, body, limit).await?;
-    let batch = checked(&door, door.broker().batch_of_client(bytes)?).await?;
-    let (records, producer) = (batch.header().record_count, batch.header().producer);
+    let batch = Batch::parse_of_client(bytes, door.client().now());
+    let batch = checked(&door, batch.map_err(PublishError::from)?).await?;
+    let records = batch.header().record_count;
     let partition = PartitionIndex(query.partition);
     let acks = query.acks.into();
-    let appended = door
-        .broker()
-        .append_with(&topic, id, partition, batch, acks);
-    let appended = appended.await?;
-    let producer = producer.map(|producer| producer.id);
-    sender.has_published(&door, &topic, producer, records.into());
-    match appended {
+    let appended = door.client().append(&topic, id, partition, batch, acks);
+    match appended.await? {
         Some(receipt) => reply::ok(&batch_receipt(&topic, &receipt, records)),
         None => Ok(taken(&topic, records.into())),
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use axum::extract::State;
+use broker::{Operation, Resource};
 
 use crate::door::Door;
 use crate::dto::{BrokerMap, HealthAnswer};
@@ -31,10 +31,11 @@ impl fmt::Debug for BrokerMapListener {
 
 /// `POST /internal/brokers`
 pub(crate) async fn receive(
-    State(door): State<Door>,
+    door: Door,
     Query(NoQuery {}): Query<NoQuery>,
     Json(map, _room): Json<BrokerMap>,
 ) -> Reply {
+    door.client().check(Operation::Alter, Resource::Cluster)?;
     if let Some(BrokerMapListener(listener)) = &door.options().on_broker_map {
         listener(map);
     }

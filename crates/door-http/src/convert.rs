@@ -9,7 +9,7 @@ pub(crate) use admin::{
     changes, copy_changes, followers, mode_name, mode_of, new_topic, partition_answer,
     producer_topic, publishers, topic_answer, topic_summary,
 };
-pub(crate) use cluster::{Places, cluster_answer, condition, numbers};
+pub(crate) use cluster::{cluster_answer, condition, numbers};
 pub(crate) use groups::{group_answer, groups_answer};
 pub use records::record_answer;
 pub(crate) use records::{

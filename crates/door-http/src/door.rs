@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use broker::{Broker, Share};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{Extensions, header};
+use broker::{Caller, Client, Share};
 use memory::{Full, Hold, Kept, Pool};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -23,12 +26,11 @@ const LARGE_ANSWERS_WAITING_MAX: usize = 4;
 /// Less than this is not counted of an answer: the number of connections bounds it.
 pub(crate) const UNCOUNTED_BYTES: usize = 64 * 1024;
 
-/// The door's shared state. Cheap to clone.
+/// The door as one request sees it. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Door(Arc<Shared>);
+pub(crate) struct Door(Arc<Shared>, Arc<Client>);
 
 struct Shared {
-    broker: Broker,
     options: ServerOptions,
     metrics: Metrics,
     /// About how much a reader takes at once.
@@ -45,29 +47,49 @@ struct Shared {
 
 impl Door {
     pub(crate) fn new(
-        broker: Broker,
+        client: Client,
         options: ServerOptions,
         closing: watch::Receiver<bool>,
     ) -> Self {
-        let metrics = Metrics::new(broker.clone(), options.memory.clone());
+        let metrics = Metrics::default();
         let share = Share::of(options.memory.answers.clone());
-        Self(Arc::new(Shared {
-            broker,
-            hosts: Hosts::new(&options.hosts),
-            readers: Readers::new(options.connections_max),
-            options,
-            metrics,
-            share,
-            large_answers: Semaphore::new(LARGE_ANSWERS_WAITING_MAX),
-            checks: Arc::new(Semaphore::new(
-                available_parallelism().map_or(1, NonZero::get),
-            )),
-            closing,
-        }))
+        Self(
+            Arc::new(Shared {
+                hosts: Hosts::new(&options.hosts),
+                readers: Readers::new(options.connections_max),
+                options,
+                metrics,
+                share,
+                large_answers: Semaphore::new(LARGE_ANSWERS_WAITING_MAX),
+                checks: Arc::new(Semaphore::new(
+                    available_parallelism().map_or(1, NonZero::get),
+                )),
+                closing,
+            }),
+            Arc::new(client),
+        )
     }
 
-    pub(crate) fn broker(&self) -> &Broker {
-        &self.0.broker
+    /// The door for a request from this address.
+    pub(crate) fn for_request(&self, address: std::net::SocketAddr, request: &Parts) -> Self {
+        let agent = request.headers.get(header::USER_AGENT);
+        let caller = Caller {
+            address: Some(address),
+            agent: agent.and_then(|it| it.to_str().ok()).map(Arc::from),
+            ..Caller::default()
+        };
+        Self(Arc::clone(&self.0), Arc::new(self.1.for_caller(caller)))
+    }
+
+    /// The door that was attached to a request.
+    pub(crate) fn of(request: &Extensions) -> Result<Self, Refusal> {
+        let door = request.get().cloned();
+        door.ok_or_else(|| Refusal::new(Code::Internal, "the request has no caller"))
+    }
+
+    /// The broker, with the rights of the request's caller.
+    pub(crate) fn client(&self) -> &Client {
+        &self.1
     }
 
     pub(crate) fn options(&self) -> &ServerOptions {
@@ -193,6 +215,14 @@ impl Door {
                 Err(Refusal::new(Code::ShuttingDown, "the node is shutting down; ask another one, or try again"))
             }
         }
+    }
+}
+
+impl FromRequestParts<()> for Door {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
+        Self::of(&parts.extensions)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use broker::{Fault, FetchError, GroupError, NodeError, PublishError, TopicError};
+use broker::{Denied, Fault, FetchError, GroupError, NodeError, PublishError, TopicError};
 
 use crate::dto::{ErrorAnswer, ErrorBody};
 
@@ -219,6 +219,12 @@ impl From<TopicError> for Refusal {
     }
 }
 
+impl From<Denied> for Refusal {
+    fn from(denied: Denied) -> Self {
+        NodeError::from(denied).into()
+    }
+}
+
 impl From<NodeError> for Refusal {
     fn from(error: NodeError) -> Self {
         Self::of_broker(error.fault(), error.code(), error.to_string())
@@ -272,6 +278,7 @@ impl From<GroupError> for Refusal {
 const fn status_of(fault: Fault) -> StatusCode {
     match fault {
         Fault::Caller => StatusCode::BAD_REQUEST,
+        Fault::Denied => StatusCode::FORBIDDEN,
         Fault::Missing => StatusCode::NOT_FOUND,
         Fault::Conflict => StatusCode::CONFLICT,
         Fault::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,

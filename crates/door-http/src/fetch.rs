@@ -3,7 +3,6 @@
 //!
 //! The answer is one line of JSON, [`BatchesAnswer`], and after it the batches as they are stored.
 
-use axum::extract::State;
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use broker::Poll;
 use broker::api::{BatchesFrom, PolledBatches};
@@ -37,7 +36,7 @@ pub(crate) struct FetchQuery {
 
 /// Waits for something to deliver. Without a cursor it begins at `from`, or else at the latest record.
 pub(crate) async fn batches(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
     Params(query): Params<FetchQuery>,
@@ -46,7 +45,7 @@ pub(crate) async fn batches(
         topic,
         partitions: query.partition.as_deref().map(partitions).transpose()?,
         start: start(
-            door.broker().now(),
+            door.client().now(),
             query.cursor.as_deref(),
             query.from.as_deref(),
         )?,
@@ -56,7 +55,7 @@ pub(crate) async fn batches(
     drop(query);
     let name = poll.topic.clone();
     if method == Method::HEAD {
-        Box::pin(door.broker().check_readable(&name)).await?;
+        door.client().check_readable(&name).await?;
         return Ok(reply::head(OCTETS));
     }
     let read = Box::pin(wait(&door, poll));
@@ -68,7 +67,7 @@ pub(crate) async fn batches(
 }
 
 async fn wait(door: &Door, poll: Poll) -> Result<PolledBatches, Refusal> {
-    let polled = door.broker().poll_batches_portion(poll, portion(door));
+    let polled = door.client().poll_batches_portion(poll, portion(door));
     let polled = door.readers().wait(polled);
     Ok(door.unless_closing(polled).await???)
 }

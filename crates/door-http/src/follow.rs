@@ -76,11 +76,11 @@ impl Follower {
         let place = door.readers().place()?;
         let wanted = query.partition.as_deref().map(partitions).transpose()?;
         let start = start(
-            door.broker().now(),
+            door.client().now(),
             query.cursor.as_deref(),
             query.from.as_deref(),
         )?;
-        let cursor = door.broker().resolve(&topic, &start).await?;
+        let cursor = door.client().resolve(&topic, &start).await?;
         if let Some(wanted) = &wanted
             && !cursor.awaits_topic()
         {
@@ -130,7 +130,7 @@ impl Follower {
         if polled.cursor.topic() != self.cursor.topic() {
             // The topic has changed its mode, was made, or was made anew: from the beginning of what came after.
             let is_new =
-                !self.door.broker().has_topic(&self.cursor) || polled.cursor.awaits_topic();
+                !self.door.client().has_topic(&self.cursor) || polled.cursor.awaits_topic();
             self.cursor = Cursor::new(polled.cursor.topic(), []);
             self.partitions = self.partitions.take().filter(|_| is_new);
         }

@@ -1,6 +1,6 @@
 //! Groups: joining, leaving, commits, and looking after them.
 
-use axum::extract::{FromRequestParts, State};
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use broker::{Commit, GroupSubscribe};
 use model::TopicName;
@@ -21,7 +21,7 @@ use crate::subscriptions;
 
 /// `POST /subscribe`
 pub(crate) async fn subscribe(
-    State(door): State<Door>,
+    door: Door,
     Query(NoQuery {}): Query<NoQuery>,
     Json(request, _room): Json<SubscribeRequest>,
 ) -> Reply {
@@ -36,8 +36,8 @@ pub(crate) async fn subscribe(
         topics: topics.into_iter().collect(),
         session_timeout: session_timeout(request.session_timeout_ms),
     };
-    let joined = door.unless_closing(door.broker().group_subscribe(subscribe));
-    let given = Box::pin(joined).await??;
+    let joined = door.unless_closing(door.client().group_subscribe(subscribe));
+    let given = joined.await??;
     reply::ok(&AssignmentAnswer {
         group,
         consumer,
@@ -48,7 +48,7 @@ pub(crate) async fn subscribe(
 
 /// `POST /unsubscribe`
 pub(crate) async fn unsubscribe(
-    State(door): State<Door>,
+    door: Door,
     Query(NoQuery {}): Query<NoQuery>,
     Json(request, _room): Json<UnsubscribeRequest>,
 ) -> Reply {
@@ -61,7 +61,7 @@ pub(crate) async fn unsubscribe(
         let why = "a consumer leaves its group with all topics: leave out 'topic' and 'topics'";
         return Err(Refusal::new(Code::InvalidRequest, why));
     }
-    door.broker().group_unsubscribe(&group, &consumer).await?;
+    door.client().group_unsubscribe(&group, &consumer).await?;
     reply::ok(&CommitAnswer {
         group,
         consumer: Some(consumer),
@@ -98,7 +98,7 @@ fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicNa
 
 /// `POST /commit`
 pub(crate) async fn commit(
-    State(door): State<Door>,
+    door: Door,
     Query(NoQuery {}): Query<NoQuery>,
     Json(request, _room): Json<CommitRequest>,
 ) -> Reply {
@@ -107,7 +107,7 @@ pub(crate) async fn commit(
         consumer: request.consumer.clone(),
         cursor: cursor(&request.cursor)?,
     };
-    door.broker().commit(commit).await?;
+    door.client().commit(commit).await?;
     reply::ok(&CommitAnswer {
         group: request.group,
         consumer: request.consumer,
@@ -124,12 +124,12 @@ pub(crate) struct GroupQuery {
     group: Option<String>,
 }
 
-impl FromRequestParts<Door> for Group {
+impl FromRequestParts<()> for Group {
     type Rejection = Refusal;
 
-    async fn from_request_parts(parts: &mut Parts, door: &Door) -> Result<Self, Refusal> {
-        let Param(in_path) = Param::from_request_parts(parts, door).await?;
-        let Query(query) = Query::<GroupQuery>::from_request_parts(parts, door).await?;
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
+        let Param(in_path) = Param::from_request_parts(parts, &()).await?;
+        let Query(query) = Query::<GroupQuery>::from_request_parts(parts, &()).await?;
         match query.group {
             None => Ok(Self(in_path)),
             Some(name) if in_path == "-" => Ok(Self(name)),
@@ -142,29 +142,29 @@ impl FromRequestParts<Door> for Group {
 }
 
 /// `GET /admin/groups`
-pub(crate) async fn list(State(door): State<Door>, Query(NoQuery {}): Query<NoQuery>) -> Reply {
-    reply::ok(&groups_answer(door.broker().groups().await))
+pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+    reply::ok(&groups_answer(door.client().groups().await))
 }
 
 /// `GET /admin/groups/{group}`
-pub(crate) async fn describe(State(door): State<Door>, Group(group): Group) -> Reply {
-    reply::ok(&group_answer(door.broker().group(&group).await?))
+pub(crate) async fn describe(door: Door, Group(group): Group) -> Reply {
+    reply::ok(&group_answer(door.client().group(&group).await?))
 }
 
 /// `DELETE /admin/groups/{group}`
-pub(crate) async fn delete(State(door): State<Door>, Group(group): Group) -> Reply {
-    door.broker().delete_group(&group).await?;
+pub(crate) async fn delete(door: Door, Group(group): Group) -> Reply {
+    door.client().delete_group(&group).await?;
     reply::ok(&DeletedAnswer { deleted: group })
 }
 
 /// `POST /admin/groups/{group}/reset`
 pub(crate) async fn reset(
-    State(door): State<Door>,
+    door: Door,
     Group(group): Group,
     Json(request, _room): Json<ResetRequest>,
 ) -> Reply {
     let topic = topic_name(&request.topic)?;
-    let start = parse_from(&request.from, door.broker().now())?;
-    let description = door.broker().reset_group(&group, &topic, &start).await?;
+    let start = parse_from(&request.from, door.client().now())?;
+    let description = door.client().reset_group(&group, &topic, &start).await?;
     reply::ok(&group_answer(description))
 }

@@ -11,9 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::memory::Memory;
-use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use broker::{Broker, Health};
+use broker::{Health, Monitor};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, text};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -29,23 +28,28 @@ use crate::route::NoQuery;
 
 /// `GET /metrics`
 pub(crate) async fn metrics(
-    State(door): State<Door>,
+    door: Door,
     headers: HeaderMap,
     Query(NoQuery {}): Query<NoQuery>,
 ) -> Reply {
     let format = format::wanted(&headers);
     let mut page = String::new();
-    door.metrics().lags.refresh(door.broker()).await;
-    text::encode(&mut page, &door.metrics().registry)
-        .map_err(|_| Refusal::new(Code::Internal, "the metrics cannot be written"))?;
+    let monitor = door.client().describe_cluster()?;
+    door.metrics().lags.refresh(&monitor).await;
+    text::encode(
+        &mut page,
+        &door
+            .metrics()
+            .registry(monitor, door.options().memory.clone()),
+    )
+    .map_err(|_| Refusal::new(Code::Internal, "the metrics cannot be written"))?;
     let page = format::written(page, format);
     Ok(reply::plain(StatusCode::OK, format, page))
 }
 
 /// What the door counts.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Metrics {
-    registry: Registry,
     requests: Family<RequestLabels, Counter>,
     connections: Arc<AtomicU64>,
     cut_off: Counter,
@@ -59,37 +63,33 @@ struct RequestLabels {
 }
 
 impl Metrics {
-    pub(crate) fn new(broker: Broker, memory: Memory) -> Self {
-        let requests = Family::<RequestLabels, Counter>::default();
-        let connections = Arc::new(AtomicU64::new(0));
+    fn registry(&self, monitor: Monitor, memory: Memory) -> Registry {
+        let Self {
+            requests,
+            connections,
+            cut_off,
+            lags,
+        } = self;
         let mut registry = Registry::with_prefix("hark");
         registry.register("http_requests", "Requests answered", requests.clone());
-        let cut_off = Counter::default();
         registry.register(
             "http_clients_cut_off",
             "Clients that were disconnected because they did not take their answers",
             cut_off.clone(),
         );
-        registry.register_collector(Box::new(cluster::Cluster(broker.clone())));
-        registry.register_collector(Box::new(waits::StoreWaits(broker.clone())));
+        registry.register_collector(Box::new(cluster::Cluster(monitor.clone())));
+        registry.register_collector(Box::new(waits::StoreWaits(monitor.clone())));
         registry.register_collector(Box::new(memory::Purposes {
-            broker: broker.clone(),
+            monitor: monitor.clone(),
             memory: memory.clone(),
         }));
-        let lags = groups::Lags::default();
         registry.register_collector(Box::new(lags.clone()));
         registry.register_collector(Box::new(Node {
-            broker,
+            monitor,
             memory,
-            connections: Arc::clone(&connections),
+            connections: Arc::clone(connections),
         }));
-        Self {
-            registry,
-            requests,
-            connections,
-            cut_off,
-            lags,
-        }
+        registry
     }
 
     /// Counts an answer. `route` is one of the table, so labels are bounded.
@@ -122,7 +122,7 @@ impl Metrics {
 
 /// The broker's own figures, read when the page is asked for.
 struct Node {
-    broker: Broker,
+    monitor: Monitor,
     memory: Memory,
     connections: Arc<AtomicU64>,
 }
@@ -146,7 +146,7 @@ type Figure = (&'static str, &'static str, u64);
 impl Node {
     /// What only grows.
     fn totals(&self) -> [Figure; 12] {
-        let c = self.broker.counters();
+        let c = self.monitor.counters();
         [
             (
                 "records_published",
@@ -205,7 +205,7 @@ impl Node {
 
     /// What holds at this moment.
     fn now(&self) -> [Figure; 13] {
-        let (c, status) = (self.broker.counters(), self.broker.status());
+        let (c, status) = (self.monitor.counters(), self.monitor.status());
         let connections = self.connections.load(Ordering::Relaxed);
         let is_well = u64::from(status.health == Health::Ok);
         [

@@ -1,6 +1,5 @@
 //! The nodes of the cluster: who is there, and what an operator changes about them.
 
-use axum::extract::State;
 use broker::{NodeChange, NodeState};
 use model::NodeId;
 use serde::Deserialize;
@@ -21,13 +20,13 @@ pub(crate) struct LossQuery {
 }
 
 /// `GET /admin/nodes`
-pub(crate) async fn list(State(door): State<Door>, Query(NoQuery {}): Query<NoQuery>) -> Reply {
-    show(&door)
+pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+    reply::ok(&cluster_answer(&door.client().describe_cluster()?))
 }
 
 /// `POST /admin/nodes/{node}/drain`
 pub(crate) async fn drain(
-    State(door): State<Door>,
+    door: Door,
     Param(id): Param,
     Query(NoQuery {}): Query<NoQuery>,
 ) -> Reply {
@@ -36,7 +35,7 @@ pub(crate) async fn drain(
 
 /// `POST /admin/nodes/{node}/activate`
 pub(crate) async fn activate(
-    State(door): State<Door>,
+    door: Door,
     Param(id): Param,
     Query(NoQuery {}): Query<NoQuery>,
 ) -> Reply {
@@ -45,7 +44,7 @@ pub(crate) async fn activate(
 
 /// `POST /admin/nodes/{node}/replace`: its disk is lost, and another may take its place.
 pub(crate) async fn replace(
-    State(door): State<Door>,
+    door: Door,
     Param(id): Param,
     Query(LossQuery { lose_partitions }): Query<LossQuery>,
 ) -> Reply {
@@ -54,7 +53,7 @@ pub(crate) async fn replace(
 
 /// `DELETE /admin/nodes/{node}`
 pub(crate) async fn remove(
-    State(door): State<Door>,
+    door: Door,
     Param(id): Param,
     Query(LossQuery { lose_partitions }): Query<LossQuery>,
 ) -> Reply {
@@ -64,8 +63,8 @@ pub(crate) async fn remove(
 /// Makes the change; the answer is the cluster as it is then.
 async fn change(door: &Door, id: &str, change: NodeChange) -> Reply {
     let id = node_id(id)?;
-    door.broker().change_node(id, change).await?;
-    show(door)
+    let cluster = door.client().change_node(id, change).await?;
+    reply::ok(&cluster_answer(&cluster))
 }
 
 /// The number of a node, as answers give it: in decimal, or in binary after `0b`. Without the mark
@@ -84,10 +83,6 @@ fn node_id(text: &str) -> Result<NodeId, Refusal> {
             "a node is named by its number from 0 to 65535, in decimal or in binary after '0b'",
         )
     })
-}
-
-fn show(door: &Door) -> Reply {
-    reply::ok(&cluster_answer(door.broker()))
 }
 
 #[cfg(test)]

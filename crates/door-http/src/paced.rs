@@ -352,12 +352,12 @@ fn portion() -> Portion {
 }
 
 async fn records(door: &Door, poll: Poll) -> Result<Vec<Item>, FetchError> {
-    let polled = door.broker().poll_portion(poll, portion()).await?;
+    let polled = door.client().poll_portion(poll, portion()).await?;
     Ok(polled.records.into_iter().map(Item::Record).collect())
 }
 
 async fn batches(door: &Door, poll: Poll) -> Result<Vec<Item>, FetchError> {
-    let polled = door.broker().poll_batches_portion(poll, portion()).await?;
+    let polled = door.client().poll_batches_portion(poll, portion()).await?;
     let items = polled.parts.into_iter().flat_map(|part| {
         let item = move |batch| Item::Batch(part.partition, batch);
         part.batches.into_iter().map(item)

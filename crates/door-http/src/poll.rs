@@ -1,11 +1,7 @@
 //! `/poll`: the long poll, by cursor or as a member of a group.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::State;
 use axum::http::{Method, Uri};
 use axum::response::Response;
 use broker::{FetchError, GroupPoll, Poll, Polled, Portion, Start};
@@ -26,7 +22,6 @@ use crate::origins::ByLink;
 use crate::paced;
 use crate::reply::{self, Reply};
 use crate::route::not_allowed;
-use crate::serve::Seat;
 use crate::subscriptions::read_by_link;
 
 /// The parameters of a poll.
@@ -85,12 +80,10 @@ impl Manner {
 /// Waits for something to deliver. Without a cursor it begins at `from`, or else at the latest
 /// record; in a group, where the group stands, or else at the earliest.
 pub(crate) async fn poll(
-    State(door): State<Door>,
-    seat: Option<Extension<Arc<Seat>>>,
+    door: Door,
     (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
     Params(query): Params<PollQuery>,
 ) -> Reply {
-    let client = seat.map(|seat| seat.client);
     // The waiting futures are boxed, and all that is not needed to wait is gone by then.
     if query.group.is_some() {
         if by_link {
@@ -98,14 +91,14 @@ pub(crate) async fn poll(
             let message = "a browser reads for a group with POST /poll";
             return Err(not_allowed(&method, &uri, message));
         }
-        let (poll, after) = group_poll(query, door.broker().now())?;
+        let (poll, after) = group_poll(query, door.client().now())?;
         if method == Method::HEAD {
             return head(&door, &poll.topic).await;
         }
-        Box::pin(wait_in_group(door, client, poll, after)).await
+        Box::pin(wait_in_group(door, poll, after)).await
     } else {
         let manner = Manner::new(query.prefer, query.order)?;
-        let poll = plain_poll(query, door.broker().now())?;
+        let poll = plain_poll(query, door.client().now())?;
         if method == Method::HEAD {
             return head(&door, &poll.topic).await;
         }
@@ -120,7 +113,7 @@ pub(crate) async fn poll(
 
 /// The answer to a HEAD, which waits for nothing and commits nothing.
 async fn head(door: &Door, topic: &TopicName) -> Reply {
-    Box::pin(door.broker().check_readable(topic)).await?;
+    door.client().check_readable(topic).await?;
     Ok(reply::head("application/json"))
 }
 
@@ -192,7 +185,7 @@ async fn wait(door: Door, poll: Poll, manner: Manner) -> Reply {
 
 /// Reads from where and in which order the client wants.
 pub(crate) async fn read(door: &Door, poll: Poll, manner: Manner) -> Result<Polled, FetchError> {
-    let broker = door.broker();
+    let broker = door.client();
     match manner {
         Manner::Plain => broker.poll_portion(poll, portion(door)).await,
         Manner::CopiesOf(node) => Box::pin(broker.poll_from(node, poll)).await,
@@ -208,14 +201,9 @@ pub(crate) fn portion(door: &Door) -> Portion {
     }
 }
 
-async fn wait_in_group(
-    door: Door,
-    client: Option<SocketAddr>,
-    poll: GroupPoll,
-    after: Option<Cursor>,
-) -> Reply {
+async fn wait_in_group(door: Door, poll: GroupPoll, after: Option<Cursor>) -> Reply {
     let topic = poll.topic.clone();
-    let answered = door.broker().group_poll_from(client, poll, after);
+    let answered = door.client().group_poll(poll, after);
     let answered = door.readers().wait(answered);
     let answered = door.unless_closing(answered).await???;
     answer(&door, topic, answered.polled, Some(&answered.assignment))

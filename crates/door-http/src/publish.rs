@@ -2,16 +2,14 @@
 
 mod bulk;
 mod lines;
-mod sender;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use lines::parse_line;
 #[cfg(feature = "testing")]
 pub(crate) use lines::{Chunk, LineBuffer};
-pub(crate) use sender::Sender;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use broker::{Acks, Publish};
@@ -76,16 +74,15 @@ pub(crate) struct PublishQuery {
 
 /// `POST /publish`: one message as JSON, answered with a receipt once it is on disk.
 pub(crate) async fn publish(
-    State(door): State<Door>,
+    door: Door,
     Query(query): Query<PublishQuery>,
-    sender: Sender,
     Json(request, memory): Json<PublishRequest>,
 ) -> Reply {
     let topic = topic_name(&request.topic)?;
     let partition = request.partition.map(PartitionIndex);
     let record = request_record(request)?;
     let acks = query.acks.into();
-    answer_one(&door, &sender, topic, partition, record, memory, acks).await
+    answer_one(&door, topic, partition, record, memory, acks).await
 }
 
 /// The parameters of a raw publish.
@@ -100,10 +97,9 @@ pub(crate) struct RecordsQuery {
 
 /// `POST /topics/{topic}/records`: the body is one message, whatever its type, unless it is NDJSON.
 pub(crate) async fn records(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(query): Query<RecordsQuery>,
-    sender: Sender,
     request: Request,
 ) -> Reply {
     let (parts, body) = request.into_parts();
@@ -119,10 +115,7 @@ pub(crate) async fn records(
         }
         let body = unpacked(&door, coding, body).await?;
         let reader = BodyReader::new(body, &door);
-        return Box::pin(bulk::publish_lines(
-            &door, sender, topic, partition, acks, reader,
-        ))
-        .await;
+        return Box::pin(bulk::publish_lines(&door, topic, partition, acks, reader)).await;
     }
     let (value, memory) = whole(&door, coding, body, door.options().body_bytes_max).await?;
     let record = Record {
@@ -130,19 +123,18 @@ pub(crate) async fn records(
         value: Some(value),
         ..Record::default()
     };
-    answer_one(&door, &sender, topic, partition, record, memory, acks).await
+    answer_one(&door, topic, partition, record, memory, acks).await
 }
 
 async fn answer_one(
     door: &Door,
-    sender: &Sender,
     topic: TopicName,
     partition: Option<PartitionIndex>,
     record: Record,
     memory: Hold,
     acks: Acks,
 ) -> Reply {
-    let published = publish_one(door, sender, &topic, partition, record, memory, acks);
+    let published = publish_one(door, &topic, partition, record, memory, acks);
     match published.await? {
         Some(receipt) => reply::ok(&receipt),
         None => Ok(taken(&topic, 1)),
@@ -162,7 +154,6 @@ pub(crate) fn taken(topic: &TopicName, count: u64) -> Response {
 /// Publishes one record, which came in this memory. There is no receipt for a publisher that does not wait for the disk.
 pub(crate) async fn publish_one(
     door: &Door,
-    sender: &Sender,
     topic: &TopicName,
     partition: Option<PartitionIndex>,
     record: Record,
@@ -175,7 +166,6 @@ pub(crate) async fn publish_one(
         partition,
         records: vec![record],
     };
-    let receipts = door.broker().publish_with(publish, acks).await?;
-    sender.has_published(door, topic, None, 1);
+    let receipts = door.client().publish(publish, acks).await?;
     Ok(receipts.first().map(|first| receipt(topic, first)))
 }

@@ -6,7 +6,6 @@ use axum::http::{HeaderValue, Method, Uri, header};
 use axum::routing::{MethodRouter, delete, get, patch, post};
 use serde::Deserialize;
 
-use crate::door::Door;
 use crate::error::{Code, Refusal};
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
@@ -22,7 +21,7 @@ pub(crate) struct Route {
     pub(crate) method: &'static str,
     /// With variable parts in braces, as in the OpenAPI file.
     pub(crate) path: &'static str,
-    router: fn() -> MethodRouter<Door>,
+    router: fn() -> MethodRouter,
 }
 
 /// Everything the door answers. The router, the page at `/` and the test of the OpenAPI file all
@@ -84,11 +83,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// The label of requests that match no route.
 const UNMATCHED: &str = "unmatched";
 
-const fn route(
-    method: &'static str,
-    path: &'static str,
-    router: fn() -> MethodRouter<Door>,
-) -> Route {
+const fn route(method: &'static str, path: &'static str, router: fn() -> MethodRouter) -> Route {
     Route {
         method,
         path,
@@ -102,7 +97,7 @@ const fn route(
 pub(crate) struct NoQuery {}
 
 /// The router of the whole table.
-pub(crate) fn router(door: Door) -> Router {
+pub(crate) fn router(origins: &[Origin]) -> Router {
     let table = ROUTES.iter().fold(Router::new(), |router, route| {
         router.route(route.path, (route.router)())
     });
@@ -118,11 +113,12 @@ pub(crate) fn router(door: Door) -> Router {
             not_allowed(&method, &uri, message)
         });
     // Every layer costs memory for each request that waits.
-    let table = match door.options().origins.as_slice() {
+    let table = match origins {
         [] => table,
         allowed => table.layer(origins::cors(allowed)),
     };
-    table.with_state(door)
+    // Builds the services of the handlers once, instead of for each request.
+    table.with_state(())
 }
 
 /// The refusal of a method, which names those that the path takes.

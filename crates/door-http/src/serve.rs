@@ -8,7 +8,7 @@ mod io;
 use std::io as std_io;
 use std::time::Duration;
 
-use broker::Broker;
+use broker::Client;
 use memory::Memory;
 use model::limits::{HTTP_BODY_BYTES_MAX, HTTP_CONNECTIONS_MAX, HTTP_HEADER_TIMEOUT};
 use tokio::net::TcpListener;
@@ -79,7 +79,7 @@ impl Default for ServerOptions {
     }
 }
 
-/// Serves `broker` on `listener` until `shutdown` completes.
+/// Serves the broker behind `client` on `listener` until `shutdown` completes.
 ///
 /// Then no connection is accepted any more, reads that wait are answered with `shutting_down`,
 /// streams end, and requests under way may finish within `drain_timeout`. The broker is left open.
@@ -88,7 +88,7 @@ impl Default for ServerOptions {
 /// When the listener has no local address. A failing accept is waited out, never returned.
 pub async fn serve(
     listener: TcpListener,
-    broker: Broker,
+    client: Client,
     options: ServerOptions,
     shutdown: impl Future<Output = ()>,
 ) -> std_io::Result<()> {
@@ -96,8 +96,9 @@ pub async fn serve(
     tracing::info!(%address, "the HTTP door is open");
     let (close, closing) = watch::channel(false);
     let drain_timeout = options.drain_timeout;
-    let door = Door::new(broker, options, closing);
-    let mut acceptor = accept::Acceptor::new(listener, door.clone(), router(door));
+    let door = Door::new(client, options, closing);
+    let mut acceptor =
+        accept::Acceptor::new(listener, door.clone(), router(&door.options().origins));
     tokio::select! {
         () = acceptor.run() => {}
         () = shutdown => {}

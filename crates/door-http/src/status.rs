@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use broker::{Condition, Counters, Health};
 use model::NodeId;
@@ -20,8 +19,9 @@ use crate::subscriptions::names;
 const OPENAPI: &str = include_str!("../openapi.json");
 
 /// `GET /status`
-pub(crate) async fn status(State(door): State<Door>, Query(NoQuery {}): Query<NoQuery>) -> Reply {
-    let status = door.broker().status();
+pub(crate) async fn status(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+    let monitor = door.client().describe_cluster()?;
+    let status = monitor.status();
     let (health, reason) = health(&status.health);
     reply::ok(&StatusAnswer {
         node: door.options().node.clone(),
@@ -32,7 +32,7 @@ pub(crate) async fn status(State(door): State<Door>, Query(NoQuery {}): Query<No
         reason,
         waits_for: status.waits_for,
         subscriptions: names(status.subscriptions),
-        time: Some(door.broker().now().as_millis()),
+        time: Some(door.client().now().as_millis()),
         clocks_off: status.clocks_off.into_iter().map(clock).collect(),
         started: status.started.as_millis(),
         uptime_ms: u64::try_from(status.uptime.as_millis()).unwrap_or(u64::MAX),
@@ -43,8 +43,8 @@ pub(crate) async fn status(State(door): State<Door>, Query(NoQuery {}): Query<No
         partitions_unavailable: status.partitions_away as u64,
         groups: status.groups as u64,
         connections: door.metrics().connections(),
-        counters: counters(door.broker().counters()),
-        cluster: cluster_answer(door.broker()),
+        counters: counters(monitor.counters()),
+        cluster: cluster_answer(&monitor),
     })
 }
 
@@ -58,12 +58,12 @@ pub(crate) async fn healthz(Query(NoQuery {}): Query<NoQuery>) -> Reply {
 /// `GET /readyz`: the node serves. A full disk still serves readers, so it is ready and says so. One that
 /// its cluster has not registered since its start, or that no majority answers, serves readers too, but others serve them
 /// better: they may know more.
-pub(crate) async fn readyz(State(door): State<Door>, Query(NoQuery {}): Query<NoQuery>) -> Reply {
-    let status = door.broker().status();
+pub(crate) async fn readyz(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+    let status = door.client().readiness();
     match (status.health, status.waits_for) {
         (Health::Failed(why), _) => Err(Refusal::not_ready(why)),
         (_, Some(what)) => Err(Refusal::not_registered(&what)),
-        _ if !door.broker().overview().has_majority => Err(Refusal::without_majority()),
+        _ if !status.has_majority => Err(Refusal::without_majority()),
         (serving, None) => reply::ok(&HealthAnswer {
             status: Cow::Borrowed(health(&serving).0),
         }),

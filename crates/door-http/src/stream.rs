@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use broker::FetchError;
 use bytes::Bytes;
@@ -36,7 +35,7 @@ const END_OF_EVENT: &[u8] = b"\n\n";
 
 /// Streams a topic from `Last-Event-ID`, `cursor` or `from`, or else from the latest record on.
 pub(crate) async fn stream(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     seat: Option<Extension<Arc<Seat>>>,
     (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
@@ -52,7 +51,7 @@ pub(crate) async fn stream(
     }
     drop(headers);
     let mut response = if method == Method::HEAD {
-        door.broker().check_readable(&topic).await?;
+        door.client().check_readable(&topic).await?;
         reply::head(EVENTS)
     } else {
         let begin = Follower::new(&door, topic.clone(), query);

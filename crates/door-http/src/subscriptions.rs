@@ -1,6 +1,5 @@
 //! Which nodes keep which gossiped topics.
 
-use axum::extract::State;
 use axum::http::{Method, Uri};
 use model::{NodeId, TopicName};
 
@@ -13,8 +12,8 @@ use crate::reply::{self, Reply};
 use crate::route::{NoQuery, not_allowed};
 
 /// `GET /subscribers`
-pub(crate) async fn list(State(door): State<Door>, Query(NoQuery {}): Query<NoQuery>) -> Reply {
-    let topics = door.broker().subscribers().into_iter();
+pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+    let topics = door.client().subscribers().into_iter();
     let topics = topics.map(|found| TopicSubscribersAnswer {
         topic: found.topic.to_string(),
         nodes: numbers(&found.nodes),
@@ -32,9 +31,11 @@ pub(crate) async fn change(
     topics: Vec<TopicName>,
     is_on: bool,
 ) -> Reply {
-    let node = node.map_or_else(|| door.broker().status().node, NodeId);
+    let node = node.map_or_else(|| door.client().node(), NodeId);
     for topic in &topics {
-        Box::pin(door.broker().subscribe_node(topic, Some(node), is_on)).await?;
+        door.client()
+            .subscribe_node(topic, Some(node), is_on)
+            .await?;
     }
     reply::ok(&SubscriptionAnswer {
         node: node.0,
@@ -51,7 +52,7 @@ pub(crate) async fn read_by_link<T>(
     (method, uri): (&Method, &Uri),
     read: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, Refusal> {
-    if !door.broker().can_read_quietly(topic) {
+    if !door.client().can_read_quietly(topic)? {
         let message = "this node does not keep the topic, and a link cannot make it do so: use POST /poll, or \
                        one of the nodes in GET /subscribers";
         return Err(not_allowed(method, uri, message));

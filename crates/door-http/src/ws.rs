@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Extension;
-use axum::extract::State;
 use broker::Delivered;
 use bytes::Bytes;
 
@@ -26,7 +25,6 @@ use crate::error::{Code, Refusal};
 use crate::follow::{FollowQuery, Follower, Item};
 use crate::input::{Query, Topic, too_slow};
 use crate::paced::{self, Paced};
-use crate::publish::Sender;
 use crate::reply::Reply;
 use crate::serve::Seat;
 
@@ -53,11 +51,10 @@ const NOWHERE: &str = "none";
 
 /// Opens the socket, once the place to begin is known.
 pub(crate) async fn socket(
-    State(door): State<Door>,
+    door: Door,
     Topic(topic): Topic,
     Query(query): Query<FollowQuery>,
     seat: Option<Extension<Arc<Seat>>>,
-    sender: Sender,
     handshake: Handshake,
 ) -> Reply {
     let follower = match (&query.cursor, query.from.as_deref()) {
@@ -72,7 +69,7 @@ pub(crate) async fn socket(
         };
         let conversation = Conversation {
             socket: Socket::new(connection, &door),
-            publishes: Publishes::new(door.clone(), sender, topic),
+            publishes: Publishes::new(door.clone(), topic),
             door,
             follower,
             heard: Instant::now(),

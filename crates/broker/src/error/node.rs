@@ -42,8 +42,12 @@ pub enum NodeError {
     /// The cluster has not registered this start of the node yet. Nothing was taken.
     #[error("{}", not_registered(.0))]
     NotRegistered(String),
+    /// See [`Denied`](super::Denied).
+    #[error("{0}")]
+    Denied(String),
 }
 codes!(NodeError {
+    Self::Denied(_) => "not_authorized", Denied;
     Self::Unknown(_) => "unknown_node", Missing;
     Self::Running(_) => "node_in_use", Conflict;
     Self::HandsOn(_) | Self::Older(_) | Self::Silent(_) | Self::InUse(_) => "node_in_use", Conflict;

@@ -57,12 +57,8 @@ async fn broker(initial_rebalance_delay: Duration) -> (Arc<Inner>, Tasks, TempDi
     };
     let (inner, tasks) = open(dir.path(), seams, options).await.unwrap();
     let topic = NewTopic {
-        name: topic("t"),
         partitions: Some(2),
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(topic("t"))
     };
     inner.create_topic(topic).await.unwrap();
     inner.make_groups_topic().await.unwrap();

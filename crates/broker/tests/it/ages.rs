@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{BrokerOptions, Publish, Start, TopicSettings};
+use broker::{Acks, BrokerOptions, Publish, Start, TopicSettings};
 use model::{Record, Timestamp, TopicName};
 
 use crate::node::{Engine, Node, eventually, on_both, options, record, texts};
@@ -57,7 +57,7 @@ async fn the_clocks_of_publishers_delete_nothing(engine: Engine) {
                 ..record(&hours.to_string())
             }],
         };
-        node.broker.publish(publish).await.unwrap();
+        node.broker.publish(publish, Acks::Usual).await.unwrap();
     }
     until_looked(&node).await;
     let all = ["0", "76", "100", "124", "10000"];

@@ -12,13 +12,13 @@ mod waiting;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, Delivered, NewTopic, Poll, Polled, Publish, Receipt, Start, TopicSettings};
-use model::{Mode, NodeId, PartitionIndex, Record, TopicName};
+use broker::{Acks, Broker, Delivered, NewTopic, Poll, Polled, Publish, Receipt, Start};
+use model::{NodeId, PartitionIndex, Record, TopicName};
 use tokio::time::timeout;
 use wire::BatchBuilder;
 
 use crate::cluster::{ClusterNode, Hub};
-use crate::node::{eventually, poll, record, texts, time, topic};
+use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
 
 /// Longer than anything here takes, and than a call to a node that is gone is waited for.
 const LONG: Duration = Duration::from_secs(20);
@@ -27,12 +27,8 @@ const LONG: Duration = Duration::from_secs(20);
 pub(crate) async fn spread(nodes: &[ClusterNode], name: &str, partitions: u32) -> TopicName {
     let name = topic(name);
     let new = NewTopic {
-        name: name.clone(),
         partitions: Some(partitions),
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(name.clone())
     };
     nodes[0].broker.create_topic(new).await.unwrap();
     for node in nodes {
@@ -56,7 +52,7 @@ pub(crate) async fn say(broker: &Broker, name: &TopicName, partition: u32, text:
         partition: Some(PartitionIndex(partition)),
         records: vec![record(text)],
     };
-    broker.publish(publish).await.unwrap()[0]
+    broker.publish(publish, Acks::Usual).await.unwrap()[0]
 }
 
 fn peek(name: &TopicName, start: Start) -> Poll {
@@ -121,7 +117,7 @@ async fn what_goes_in_at_one_node_comes_out_at_every_other() {
     for node in &nodes {
         let last = node.broker.last(&name).await.unwrap().unwrap();
         assert_eq!(last.offset.get(), 9);
-        let counters = node.broker.counters();
+        let counters = node.broker.monitor().counters();
         assert!(counters.records_published > 0, "{counters:?}");
     }
 }
@@ -140,7 +136,11 @@ async fn records_of_a_key_keep_their_order_through_all_nodes() {
             partition: None,
             records: vec![record],
         };
-        nodes[number % 3].broker.publish(publish).await.unwrap();
+        nodes[number % 3]
+            .broker
+            .publish(publish, Acks::Usual)
+            .await
+            .unwrap();
     }
     let all = read_in_turn(&nodes, &name, 4).await;
     for key in 0..5 {
@@ -176,7 +176,7 @@ async fn appends_to_another_node_keep_their_order() {
         let batch = builder.build().unwrap();
         nodes[0]
             .broker
-            .append(&name, PartitionIndex(partition), batch)
+            .append_acked(&name, PartitionIndex(partition), batch)
     });
     let receipts = futures_util::future::join_all(appending).await;
     let offsets: Vec<u64> = receipts

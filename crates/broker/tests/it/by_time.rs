@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use broker::{Broker, NewTopic, Publish, Start, TopicSettings};
-use model::{Mode, PartitionIndex, Timestamp, TopicName};
+use broker::{Acks, Broker, NewTopic, Publish, Start};
+use model::{PartitionIndex, Timestamp, TopicName};
 
 use crate::cluster::Hub;
 use crate::gossip::{cluster_with, say};
@@ -36,7 +36,7 @@ async fn an_answer_comes_after_what_it_answers_though_the_clocks_differ() {
         partition: None,
         records: vec![ahead],
     };
-    nodes[2].broker.publish(first).await.unwrap();
+    nodes[2].broker.publish(first, Acks::Usual).await.unwrap();
     let mut expected = vec!["0".to_owned()];
     for number in 1..10 {
         let broker = &nodes[number * 2 % 3].broker;
@@ -55,12 +55,9 @@ async fn partitions_of_several_leaders_are_merged() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = topic("t");
     let new = NewTopic {
-        name: name.clone(),
         partitions: Some(5),
         replication_factor: Some(1),
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(name.clone())
     };
     nodes[0].broker.create_topic(new).await.unwrap();
     for number in 0..40_i64 {
@@ -71,7 +68,7 @@ async fn partitions_of_several_leaders_are_merged() {
             partition: Some(PartitionIndex(number as u32 * 7 % 5)),
             records: vec![record],
         };
-        nodes[0].broker.publish(publish).await.unwrap();
+        nodes[0].broker.publish(publish, Acks::Usual).await.unwrap();
     }
     let expected: Vec<_> = (0..40).map(|number| number.to_string()).collect();
     assert_eq!(read_by_time(&nodes[1].broker, &name, 40).await, expected);

@@ -11,7 +11,7 @@ use wire::BatchBuilder;
 use wire::batch::Producer;
 
 use crate::memory::MemoryStore;
-use crate::node::{Node, record, texts, time};
+use crate::node::{AppendAcked, Node, record, texts, time};
 
 const PARTITIONS: u32 = 2;
 
@@ -94,7 +94,10 @@ fn idempotent(node: &Arc<Node>, name: &TopicName, id: ProducerId, sequence: i32)
     let batch = builder.build().unwrap();
     let (node, name) = (Arc::clone(node), name.clone());
     tokio::spawn(async move {
-        let appended = node.broker.append(&name, PartitionIndex(0), batch).await;
+        let appended = node
+            .broker
+            .append_acked(&name, PartitionIndex(0), batch)
+            .await;
         Some((appended.ok()?, text))
     })
 }

@@ -1,11 +1,10 @@
 //! Nodes of one cluster whose clocks differ.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, BrokerOptions, NewTopic, Publish, Source, TopicSettings};
-use model::{Mode, NodeId, TopicName};
+use broker::{Acks, Broker, BrokerOptions, Caller, NewTopic, Publish, TopicSettings};
+use model::{NodeId, TopicName};
 use tempfile::TempDir;
 
 use crate::cluster::Hub;
@@ -25,15 +24,13 @@ async fn open(hub: &Arc<Hub>, id: u16, dir: &TempDir) -> Broker {
 /// A topic with a partition on each of three nodes, and a message in the one of node 1.
 async fn published(broker: &Broker, name: &str, retention: Duration) -> TopicName {
     let new = NewTopic {
-        name: topic(name),
         partitions: Some(3),
         replication_factor: Some(1),
-        in_sync_min: None,
-        mode: Mode::Leader,
         settings: TopicSettings {
             retention: Some(retention),
             ..TopicSettings::default()
         },
+        ..NewTopic::named(topic(name))
     };
     let made = broker.create_topic(new).await.unwrap();
     let led = made.partitions.iter();
@@ -44,7 +41,7 @@ async fn published(broker: &Broker, name: &str, retention: Duration) -> TopicNam
         partition,
         records: vec![record("a")],
     };
-    broker.publish(publish).await.unwrap();
+    broker.publish(publish, Acks::Usual).await.unwrap();
     made.name
 }
 
@@ -68,7 +65,7 @@ async fn a_wrong_clock_is_named_and_deletes_nothing() {
     let name = published(&first, "t", HOUR / 6).await;
     for broker in [&first, &node] {
         eventually("the wrong clock is named", || {
-            let off = broker.status().clocks_off;
+            let off = broker.monitor().status().clocks_off;
             let is_hour = |millis: i64| (3_590_000..3_610_000).contains(&millis);
             matches!(off.as_slice(), [(NodeId(2), ahead)] if is_hour(*ahead))
         })
@@ -85,7 +82,7 @@ async fn a_wrong_clock_is_named_and_deletes_nothing() {
         node = open(&hub, 1, &dirs[1]).await;
         let is_off = left == 1;
         eventually("it compares its clock", || {
-            (node.clock_ahead() > 1_000) == is_off
+            (node.monitor().clock_ahead() > 1_000) == is_off
         })
         .await;
         let moment = published(&node, &format!("moment-{left}"), Duration::from_millis(1)).await;
@@ -103,12 +100,17 @@ async fn publishers_are_known_to_all_nodes() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = published(&nodes[0].broker, "t", HOUR).await;
     for (node, client, records) in [(0, 1, 3), (1, 1, 4), (1, 2, 5)] {
-        let source = Source {
-            client: IpAddr::from([10, 0, 0, client]),
-            agent: Some("test/1"),
-            producer: None,
+        let client = nodes[node].broker.for_caller(Caller {
+            address: Some(([10, 0, 0, client], 1).into()),
+            agent: Some("test/1".into()),
+            ..Caller::default()
+        });
+        let publish = Publish {
+            topic: name.clone(),
+            partition: None,
+            records: vec![record("x"); records],
         };
-        nodes[node].broker.note_publisher(&name, &source, records);
+        client.publish(publish, Acks::Usual).await.unwrap();
     }
     for node in &nodes {
         let publishers = node.broker.topic_detailed(&name).await.unwrap().publishers;

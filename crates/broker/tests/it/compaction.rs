@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker::{
-    BrokerOptions, Delivered, Poll, Publish, PublishError, Start, TopicChanges, TopicSettings,
+    Acks, BrokerOptions, Delivered, Poll, Publish, PublishError, Start, TopicChanges, TopicSettings,
 };
 use bytes::Bytes;
 use model::limits::SEGMENT_BYTES_MIN;
@@ -15,7 +15,7 @@ use seglog::{LogOptions, LogStore};
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 
-use crate::node::{Engine, Node, on_both, options, poll, record, time};
+use crate::node::{AppendAcked, Engine, Node, on_both, options, poll, record, time};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const KEYS: u32 = 40;
@@ -64,7 +64,7 @@ async fn write(node: &Node, name: &TopicName, numbers: std::ops::Range<u32>) {
     let all: Vec<u32> = numbers.collect();
     for numbers in all.chunks(7) {
         let publish = numbered(name, numbers.iter().copied());
-        node.broker.publish(publish).await.unwrap();
+        node.broker.publish(publish, Acks::Usual).await.unwrap();
     }
 }
 
@@ -153,7 +153,7 @@ async fn what_was_deleted_goes_in_the_end(engine: Engine) {
                 ..Record::default()
             }],
         };
-        node.broker.publish(publish).await.unwrap();
+        node.broker.publish(publish, Acks::Usual).await.unwrap();
     };
     say(Some("gone"), Some("once")).await;
     say(None, Some("without a key")).await;
@@ -201,7 +201,9 @@ async fn a_producer_goes_on_after_a_start(engine: Engine) {
         builder.build().unwrap()
     };
     let append = async |node: &Node, base| {
-        let appended = node.broker.append(&name, PartitionIndex(0), batch(base));
+        let appended = node
+            .broker
+            .append_acked(&name, PartitionIndex(0), batch(base));
         appended.await
     };
     for base in 0..10 {
@@ -237,7 +239,7 @@ async fn what_is_too_old_goes_also_from_among_newer_records(engine: Engine) {
                 ..record("0")
             }],
         };
-        node.broker.publish(publish).await.unwrap();
+        node.broker.publish(publish, Acks::Usual).await.unwrap();
     };
     say("old").await;
     write(&node, &name, 0..1_000).await;
@@ -280,7 +282,7 @@ async fn a_full_disk_gets_room_from_compaction() {
     let mut count = 0;
     let mut publish = async || {
         let publish = numbered(&name, count..count + 50);
-        let published = node.broker.publish(publish).await;
+        let published = node.broker.publish(publish, Acks::Usual).await;
         count += if published.is_ok() { 50 } else { 0 };
         published.map(drop)
     };

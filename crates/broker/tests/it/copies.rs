@@ -16,7 +16,7 @@ mod unwritten;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{BrokerOptions, NewTopic, Publish, PublishError, Receipt, Start, TopicSettings};
+use broker::{Acks, BrokerOptions, NewTopic, Publish, PublishError, Receipt, Start};
 use catalog::{Command, PartitionState};
 use futures_util::future::{join, join_all};
 use model::{Incarnation, Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
@@ -47,12 +47,9 @@ impl Copies {
         }
         let name = topic("t");
         let new = NewTopic {
-            name: name.clone(),
             partitions: Some(1),
             replication_factor: copies,
-            in_sync_min: None,
-            mode: Mode::Leader,
-            settings: TopicSettings::default(),
+            ..NewTopic::named(name.clone())
         };
         let made = started[0].broker.create_topic(new).await.unwrap();
         let id = PartitionId {
@@ -92,7 +89,7 @@ impl Copies {
             records: vec![record(text)],
         };
         let node = &self.nodes[usize::from(through.0)];
-        Ok(node.broker.publish(publish).await?[0])
+        Ok(node.broker.publish(publish, Acks::Usual).await?[0])
     }
 
     /// The same until it is taken.
@@ -300,7 +297,11 @@ async fn a_copy_begins_where_records_are_left() {
         partition: None,
         records: ["a", "b", "c"].map(record).to_vec(),
     };
-    copies.nodes[0].broker.publish(together).await.unwrap();
+    copies.nodes[0]
+        .broker
+        .publish(together, Acks::Usual)
+        .await
+        .unwrap();
     copies.say(NodeId(0), "d").await.unwrap();
     // Inside a batch.
     copies.delete_before(NodeId(0), 1).await;
@@ -322,12 +323,8 @@ async fn a_copy_begins_where_records_are_left() {
 async fn more_copies_than_nodes_are_refused() {
     let copies = Copies::new(2, None, options()).await;
     let new = NewTopic {
-        name: topic("u"),
-        partitions: None,
         replication_factor: Some(3),
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(topic("u"))
     };
     let refused = copies.nodes[0].broker.create_topic(new).await.unwrap_err();
     assert_eq!(refused.code(), "invalid_replication_factor");

@@ -14,7 +14,7 @@ use wire::BatchBuilder;
 use wire::batch::Producer;
 
 use crate::gossip::{Reader, cluster_with, said, say};
-use crate::node::{eventually, record};
+use crate::node::{AppendAcked, eventually, record};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 const REMOVE: NodeChange = NodeChange::Remove {
@@ -44,7 +44,7 @@ async fn publish(
                 partition: None,
                 records: vec![record(text)],
             };
-            broker.publish(publish).await.map(drop)
+            broker.publish(publish, Acks::Usual).await.map(drop)
         }
         Client::Batches => {
             let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
@@ -54,7 +54,7 @@ async fn publish(
             builder.push(&record(text)).unwrap();
             let batch = builder.build().unwrap();
             broker
-                .append(topic, PartitionIndex(0), batch)
+                .append_acked(topic, PartitionIndex(0), batch)
                 .await
                 .map(drop)
         }
@@ -171,7 +171,7 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
         };
         let started = Instant::now();
         let receipt = loop {
-            let receipts = nodes[0].broker.publish_with(publish.clone(), acks).await;
+            let receipts = nodes[0].broker.publish(publish.clone(), acks).await;
             let receipt = receipts.unwrap().remove(0);
             if receipt.partition != PartitionIndex(0) {
                 break receipt;

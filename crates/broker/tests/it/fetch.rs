@@ -55,7 +55,7 @@ async fn whole_batches(engine: Engine) {
     assert_eq!(bases(&rows[1]), [] as [u64; 0]);
     let rows = node.broker.fetch(fetch(&name, &[(0, 2)])).await.unwrap();
     assert_eq!(bases(&rows[0]), [2]);
-    assert_eq!(node.broker.counters().records_delivered, 6);
+    assert_eq!(node.broker.monitor().counters().records_delivered, 6);
 }
 
 async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
@@ -70,7 +70,10 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
         };
         tokio::spawn(async move { node.broker.fetch(fetch).await.unwrap() })
     };
-    eventually("it waits", || node.broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        node.broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     node.say(&name, &["second"]).await;
     node.say(&name, &["third"]).await;
     node.say(&name, &["fourth"]).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker::{Acks, Broker, Delivered, NewTopic, Publish, Receipt, Start, TopicSettings};
+use broker::{Acks, Broker, Delivered, NewTopic, Publish, Receipt, Start};
 use model::{Mode, NodeId, PartitionIndex, Sequence, Timestamp, TopicName};
 use seglog::AppendError;
 use wire::BatchBuilder;
@@ -13,7 +13,7 @@ use wire::cursor::Cursor;
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::groups::{group_poll, poll_until};
-use crate::node::{options, poll, record, texts, topic};
+use crate::node::{AppendAcked, options, poll, record, texts, topic};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -30,12 +30,9 @@ pub(crate) async fn cluster_with(
     let (hub, nodes) = Hub::of(nodes).await;
     let name = topic("news");
     let new = NewTopic {
-        name: name.clone(),
-        partitions: None,
         replication_factor: Some(homes),
-        in_sync_min: None,
         mode: Mode::Gossip,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(name.clone())
     };
     nodes[0].broker.create_topic(new).await.unwrap();
     (hub, nodes, name)
@@ -47,7 +44,7 @@ pub(crate) async fn say(broker: &Broker, topic: &TopicName, texts: &[String]) ->
         partition: None,
         records: texts.iter().map(|text| record(text)).collect(),
     };
-    broker.publish(publish).await.unwrap()
+    broker.publish(publish, Acks::Usual).await.unwrap()
 }
 
 /// Somebody who reads a topic from the beginning, from any node.
@@ -124,7 +121,11 @@ async fn a_log_that_could_not_begin_on_a_full_disk_reaches_all_once_there_is_roo
             partition: None,
             records: vec![record("refused")],
         };
-        let refused = nodes[1].broker.publish(publish).await.unwrap_err();
+        let refused = nodes[1]
+            .broker
+            .publish(publish, Acks::Usual)
+            .await
+            .unwrap_err();
         assert_eq!(refused.code(), "disk_full");
     }
     nodes[1].store.fail_with(None);
@@ -200,7 +201,7 @@ async fn a_publisher_chooses_on_how_many_disks_its_records_are() {
             partition: None,
             records: vec![record("m"), record("n")],
         };
-        nodes[1].broker.publish_with(publish, acks).await
+        nodes[1].broker.publish(publish, acks).await
     };
     let cases = [
         (Acks::Usual, 1),
@@ -288,7 +289,11 @@ async fn those_who_begin_at_the_latest_get_the_first_messages_of_every_node() {
     while of_group.len() < expected.len() || of_reader.len() < expected.len() {
         assert!(started.elapsed() < PATIENCE, "{of_group:?} {of_reader:?}");
         for polling in [&mut polling, &mut other] {
-            let polled = broker.group_poll(polling.clone()).await.unwrap().polled;
+            let polled = broker
+                .group_poll(polling.clone(), None)
+                .await
+                .unwrap()
+                .polled;
             of_group.extend(texts(&polled.records));
             polling.done = Some(polled.cursor);
         }
@@ -351,7 +356,7 @@ async fn a_batch_that_two_nodes_have_taken_is_read_once() {
     };
     let send = async |node: usize, number| {
         let log = PartitionIndex(0);
-        let sent = nodes[node].broker.append(&name, log, batch(number));
+        let sent = nodes[node].broker.append_acked(&name, log, batch(number));
         sent.await.unwrap()
     };
     // The publisher turns to another node whenever one does not answer in time, and they cannot ask each other.

@@ -42,7 +42,7 @@ pub(crate) fn group_poll(topic: &TopicName, consumer: &str) -> GroupPoll {
 }
 
 async fn poll(node: &Node, poll: GroupPoll) -> GroupPolled {
-    node.broker.group_poll(poll).await.unwrap()
+    node.broker.group_poll(poll, None).await.unwrap()
 }
 
 pub(crate) fn mine(polled: &GroupPolled) -> Vec<u32> {
@@ -76,7 +76,7 @@ pub(crate) async fn poll_until(
 ) -> GroupPolled {
     let started = Instant::now();
     loop {
-        let polled = broker.group_poll(polling.clone()).await.unwrap();
+        let polled = broker.group_poll(polling.clone(), None).await.unwrap();
         if mine(&polled).len() == partitions {
             return polled;
         }
@@ -104,7 +104,10 @@ async fn one_waits(node: &Arc<Node>, name: &TopicName) -> JoinHandle<GroupPolled
         let node = Arc::clone(node);
         tokio::spawn(async move { poll(&node, polling).await })
     };
-    eventually("it waits", || node.broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        node.broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     waiting
 }
 
@@ -143,7 +146,7 @@ async fn one_member_reads_and_commits(engine: Engine) {
         .map(|c| (c.partition.0, c.offset.get(), c.lag))
         .collect();
     assert_eq!(lags, [(0, 3, Some(0)), (1, 1, Some(0))]);
-    assert_eq!(node.broker.counters().commits, 2);
+    assert_eq!(node.broker.monitor().counters().commits, 2);
 }
 
 async fn records_that_were_not_committed_come_again(engine: Engine) {
@@ -245,7 +248,7 @@ async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
     };
     let late = node
         .broker
-        .group_poll(late)
+        .group_poll(late, None)
         .await
         .map(|polled| polled.polled.records.len());
     assert!(
@@ -279,7 +282,7 @@ async fn commits_and_members_outlive_a_restart(engine: Engine) {
 
     let node = node.reopen(engine).await;
     eventually("the group is read back", || {
-        node.broker.status().groups == 1
+        node.broker.monitor().status().groups == 1
     })
     .await;
     // It finished the second record before the restart and says so now.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::{PublishError, Receipt};
+use broker::{Acks, PublishError, Receipt};
 use model::{PartitionIndex, ProducerEpoch, Sequence, TopicName};
 use seglog::AppendError;
 use wire::batch::Producer;
@@ -11,7 +11,7 @@ use wire::{Batch, BatchBuilder};
 use broker::ProducerGrant;
 
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, eventually, on_both, record, texts, time};
+use crate::node::{AppendAcked, Engine, Node, eventually, on_both, record, texts, time};
 
 on_both!(
     a_retry_has_the_offset_of_the_original,
@@ -33,7 +33,9 @@ pub(crate) fn batch(grant: ProducerGrant, epoch: u16, base: i32, texts: &[&str])
 }
 
 async fn append(node: &Node, name: &TopicName, batch: Batch) -> Result<Receipt, PublishError> {
-    node.broker.append(name, PartitionIndex(0), batch).await
+    node.broker
+        .append_acked(name, PartitionIndex(0), batch)
+        .await
 }
 
 async fn a_retry_has_the_offset_of_the_original(engine: Engine) {
@@ -139,24 +141,25 @@ async fn a_retry_is_recognised_after_a_crash() {
 async fn a_batch_for_one_topic_never_goes_into_another(engine: Engine) {
     let node = Node::new(engine).await;
     let name: TopicName = "t".parse().unwrap();
-    let (made, is_new) = node.broker.topic_to_publish(&name).await.unwrap();
-    assert_eq!(
-        (node.broker.topic(&name).unwrap(), true),
-        (made.clone(), is_new)
-    );
-    let grant = node.broker.new_producer().await.unwrap();
+    let new = node.broker.new_producer_for(&name).await.unwrap();
+    assert!(new.is_new);
+    assert_eq!(node.broker.topic(&name).unwrap(), new.topic);
+    let (grant, id) = (new.grant, Some(new.topic.id));
     let append = async || {
         let batch = batch(grant, 0, 0, &["a"]);
         let append = node
             .broker
-            .append_to(&name, made.id, PartitionIndex(0), batch);
-        append.await.map_err(|error| error.code())
+            .append(&name, id, PartitionIndex(0), batch, Acks::Usual);
+        append
+            .await
+            .map(Option::unwrap)
+            .map_err(|error| error.code())
     };
     assert!(!append().await.unwrap().duplicate);
     assert!(append().await.unwrap().duplicate);
     node.broker.delete_topic(&name).await.unwrap();
     assert_eq!(append().await, Err("unknown_topic"));
-    node.broker.topic_to_publish(&name).await.unwrap();
+    node.broker.new_producer_for(&name).await.unwrap();
     assert_eq!(append().await, Err("topic_replaced"));
     assert!(node.read_all(&name).await.is_empty());
 }

@@ -48,7 +48,7 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     // Nobody wants it there.
     assert_eq!(logs(here, &name), 0);
     // A reader that must leave no trace does not change that, also through another node.
-    assert!(!here.can_read_quietly(&name) && there.can_read_quietly(&name));
+    assert!(!here.can_read_quietly(&name).unwrap() && there.can_read_quietly(&name).unwrap());
     for node in [NodeId(other), homes[0]] {
         let mut peek = poll(&name, Start::Earliest);
         peek.wait = Duration::ZERO;
@@ -56,7 +56,7 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
         assert!(quietly(read).await.is_ok());
     }
     for broker in [here, there] {
-        assert_eq!(broker.status().subscriptions, []);
+        assert_eq!(broker.monitor().status().subscriptions, []);
     }
 
     // Any node takes the command, and all learn of it.
@@ -68,7 +68,10 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
         })
         .await;
     }
-    assert_eq!(here.status().subscriptions, std::slice::from_ref(&name));
+    assert_eq!(
+        here.monitor().status().subscriptions,
+        std::slice::from_ref(&name)
+    );
     until("it comes", async || (logs(here, &name) == 1).then_some(())).await;
 
     let ended = there
@@ -94,7 +97,7 @@ async fn the_first_read_on_a_node_finds_everything() {
             partition: None,
             records: said(id, 0..10).iter().map(|text| record(text)).collect(),
         };
-        node.broker.publish_with(publish, Acks::All).await.unwrap();
+        node.broker.publish(publish, Acks::All).await.unwrap();
     }
     let homes = of(&nodes[0].broker, &name).homes;
     for node in &nodes {

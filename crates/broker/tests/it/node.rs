@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use broker::seams::{Clock, OsEntropy, SystemClock};
 use broker::{
-    Alone, Broker, BrokerOptions, Delivered, FetchError, Gap, GapReason, NewTopic, Poll, Polled,
-    Publish, PublishError, Receipt, Start, TopicSettings,
+    Acks, Alone, Broker, BrokerOptions, Delivered, FetchError, Gap, GapReason, NewTopic, Poll,
+    Polled, Publish, PublishError, Receipt, Start, TopicSettings,
 };
 use bytes::Bytes;
 use model::{Instant, Mode, Offset, PartitionIndex, Record, Timestamp, TopicName};
@@ -189,12 +189,9 @@ impl Node {
     ) -> TopicName {
         let name = topic(name);
         let new = NewTopic {
-            name: name.clone(),
             partitions: Some(partitions),
-            replication_factor: None,
-            in_sync_min: None,
-            mode: Mode::Leader,
             settings,
+            ..NewTopic::named(name.clone())
         };
         self.broker.create_topic(new).await.unwrap();
         name
@@ -216,7 +213,7 @@ impl Node {
             partition: Some(PartitionIndex(partition)),
             records: texts.iter().map(|text| record(text)).collect(),
         };
-        self.broker.publish(publish).await
+        self.broker.publish(publish, Acks::Usual).await
     }
 
     /// Polls all partitions, waiting up to two seconds.
@@ -243,6 +240,30 @@ impl Node {
             all.extend(polled.records);
             start = Start::Cursor(polled.cursor);
         }
+    }
+}
+
+pub(crate) trait AppendAcked {
+    /// Appends a batch, and waits for the usual acknowledgement.
+    async fn append_acked(
+        &self,
+        topic: &TopicName,
+        index: PartitionIndex,
+        batch: wire::Batch,
+    ) -> Appended;
+}
+
+type Appended = Result<Receipt, PublishError>;
+
+impl AppendAcked for Broker {
+    async fn append_acked(
+        &self,
+        topic: &TopicName,
+        index: PartitionIndex,
+        batch: wire::Batch,
+    ) -> Appended {
+        let appended = self.append(topic, None, index, batch, Acks::Usual);
+        appended.await.map(Option::unwrap)
     }
 }
 

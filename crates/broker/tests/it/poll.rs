@@ -7,14 +7,14 @@ mod waits;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{FetchError, Poll, Start};
+use broker::{Acks, FetchError, Poll, Start};
 use bytes::Bytes;
 use model::{PartitionIndex, Record};
 use wire::{BatchBuilder, Compression};
 
 use crate::memory::MemoryStore;
 use crate::node::{
-    Engine, Node, after, at, eventually, offset, on_both, poll, record, texts, time,
+    AppendAcked, Engine, Node, after, at, eventually, offset, on_both, poll, record, texts, time,
 };
 
 on_both!(
@@ -94,7 +94,7 @@ async fn starts(engine: Engine) {
             partition: None,
             records,
         };
-        node.broker.publish(publish).await.unwrap();
+        node.broker.publish(publish, Acks::Usual).await.unwrap();
     }
     let rows: &[(Start, &[&str])] = &[
         (Start::Earliest, &["100", "200", "150", "300"]),
@@ -157,7 +157,10 @@ async fn a_reader_goes_on_in_a_topic_that_was_made_again(engine: Engine) {
         let (node, name, start) = (Arc::clone(&node), name.clone(), after(&polled));
         tokio::spawn(async move { node.poll(&name, start).await })
     };
-    eventually("it waits", || node.broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        node.broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     node.broker.delete_topic(&name).await.unwrap();
     let gone = node.peek(&name, after(&polled)).await.unwrap();
     assert!(gone.cursor.awaits_topic());
@@ -190,7 +193,10 @@ async fn an_unknown_topic_is_refused_where_none_is_made(engine: Engine) {
         let (node, name) = (Arc::clone(&node), name.clone());
         tokio::spawn(async move { node.poll(&name, Start::Latest).await })
     };
-    eventually("it waits", || node.broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        node.broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     node.broker.delete_topic(&name).await.unwrap();
     let told = waiting.await.unwrap().unwrap_err();
     assert_eq!(told, FetchError::UnknownTopic("t".to_owned()));
@@ -240,7 +246,7 @@ async fn the_last_record(engine: Engine) {
             partition: Some(PartitionIndex(partition)),
             records: vec![older, last],
         };
-        node.broker.publish(publish).await.unwrap();
+        node.broker.publish(publish, Acks::Usual).await.unwrap();
     }
     let last = node.broker.last(&name).await.unwrap().unwrap();
     assert_eq!(
@@ -269,7 +275,7 @@ async fn the_last_record_of_a_key(engine: Engine) {
             partition: partition.map(PartitionIndex),
             records: records.collect(),
         };
-        node.broker.publish(publish).await.unwrap();
+        node.broker.publish(publish, Acks::Usual).await.unwrap();
     };
     let last = async |key: &'static str| {
         let key = Bytes::from_static(key.as_bytes());
@@ -322,7 +328,10 @@ async fn compressed_batches_are_read_like_others() {
             tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
         })
         .collect();
-    eventually("all wait", || node.broker.counters().polls_waiting == 10).await;
+    eventually("all wait", || {
+        node.broker.monitor().counters().polls_waiting == 10
+    })
+    .await;
     let mut builder = BatchBuilder::new(time(1));
     let long = "y".repeat(1_000);
     for text in ["x", &long] {
@@ -331,7 +340,7 @@ async fn compressed_batches_are_read_like_others() {
     let batch = compress::build(builder, Compression::Zstd).unwrap();
     assert_eq!(batch.header().compression, Compression::Zstd);
     node.broker
-        .append(&name, PartitionIndex(0), batch)
+        .append_acked(&name, PartitionIndex(0), batch)
         .await
         .unwrap();
     for reader in readers {
@@ -354,7 +363,7 @@ async fn a_few_records_of_much_come_without_the_rest() {
         (0..100).for_each(|_| builder.push(&record(&large)).unwrap());
         let batch = compress::build(builder, compression).unwrap();
         node.broker
-            .append(&name, PartitionIndex(0), batch)
+            .append_acked(&name, PartitionIndex(0), batch)
             .await
             .unwrap();
         for (max_records, is_apart) in [(2, true), (100, false)] {

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{BrokerOptions, Publish, PublishError, TopicSettings};
+use broker::{Acks, BrokerOptions, Publish, PublishError, TopicSettings};
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
 use model::{Offset, PartitionIndex, Record};
 use wire::{Batch, BatchBuilder};
 
-use crate::node::{Engine, Node, on_both, options, record, texts, time, topic};
+use crate::node::{AppendAcked, Engine, Node, on_both, options, record, texts, time, topic};
 
 on_both!(
     receipts_come_in_the_order_of_records,
@@ -40,7 +40,7 @@ async fn receipts_come_in_the_order_of_records(engine: Engine) {
         partition: None,
         records,
     };
-    let receipts = node.broker.publish(publish).await.unwrap();
+    let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
 
     let read = node.read_all(&name).await;
     assert_eq!(read.len(), keys.len());
@@ -58,7 +58,7 @@ async fn receipts_come_in_the_order_of_records(engine: Engine) {
         assert_eq!(found.record.timestamp, Some(time(expected)));
         assert_eq!((receipt.copies, receipt.duplicate), (1, false));
     }
-    assert_eq!(node.broker.counters().records_published, 7);
+    assert_eq!(node.broker.monitor().counters().records_published, 7);
 }
 
 async fn keys_choose_partitions(engine: Engine) {
@@ -74,7 +74,7 @@ async fn keys_choose_partitions(engine: Engine) {
             partition: None,
             records: vec![keyed],
         };
-        let receipts = node.broker.publish(publish).await.unwrap();
+        let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
         let expected = wire::partition_for_key(key.as_bytes(), 8);
         assert_eq!(receipts[0].partition, expected, "key {key:?}");
     }
@@ -90,7 +90,7 @@ async fn records_without_a_key_are_spread(engine: Engine) {
             partition: None,
             records: vec![record("job"); count],
         };
-        let receipts = node.broker.publish(publish).await.unwrap();
+        let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
         partitions.extend(receipts.iter().map(|receipt| receipt.partition.0));
     }
     assert_eq!(partitions, [0, 1, 2, 0, 1, 2, 0, 1, 2]);
@@ -154,7 +154,13 @@ async fn what_is_refused(engine: Engine) {
             records,
         };
         let broker = node.broker.clone();
-        async move { broker.publish(publish).await.unwrap_err().code() }
+        async move {
+            broker
+                .publish(publish, Acks::Usual)
+                .await
+                .unwrap_err()
+                .code()
+        }
     };
     assert_eq!(code("t", 0, vec![]).await, "empty_publish");
     assert_eq!(code("t", 2, vec![record("x")]).await, "unknown_partition");
@@ -175,7 +181,10 @@ async fn what_is_refused(engine: Engine) {
         let crc = crc32c::crc32c(&bytes[21..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
         let batch = Batch::parse(bytes.into()).unwrap();
-        let refused = node.broker.append(&name, PartitionIndex(0), batch).await;
+        let refused = node
+            .broker
+            .append_acked(&name, PartitionIndex(0), batch)
+            .await;
         assert_eq!(refused.unwrap_err().code(), "invalid_batch");
     }
 }

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use broker::{Broker, NewTopic, Publish, PublishError, Receipt, Start, TopicSettings};
+use broker::{Acks, Broker, NewTopic, Publish, PublishError, Receipt, Start};
 use catalog::Command;
 use futures_util::future::join_all;
 use model::limits::{APPEND_BYTES_IN_FLIGHT_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
@@ -14,7 +14,7 @@ use wire::BatchBuilder;
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::idempotence::batch;
-use crate::node::{eventually, poll, record, texts, time, topic};
+use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
 
 /// Two nodes and a topic, with a partition that the second leads.
 struct Pair {
@@ -29,12 +29,8 @@ impl Pair {
         let (hub, nodes) = Hub::of(2).await;
         let name = topic("t");
         let new = NewTopic {
-            name: name.clone(),
             partitions: Some(4),
-            replication_factor: None,
-            in_sync_min: None,
-            mode: Mode::Leader,
-            settings: TopicSettings::default(),
+            ..NewTopic::named(name.clone())
         };
         let made = nodes[0].broker.create_topic(new).await.unwrap();
         let mut partitions = made.partitions.iter();
@@ -64,7 +60,7 @@ impl Pair {
             partition: Some(self.theirs),
             records: texts.iter().map(|text| record(text)).collect(),
         };
-        self.here().publish(publish).await
+        self.here().publish(publish, Acks::Usual).await
     }
 
     /// What stands in the partition, as its leader says.
@@ -109,13 +105,13 @@ async fn batches_keep_the_order_in_which_they_were_given() {
         let mut builder = BatchBuilder::new(time(1));
         builder.push(&record(&number.to_string())).unwrap();
         let built = builder.build().unwrap();
-        let mut append = Box::pin(pair.here().append(&pair.name, pair.theirs, built));
+        let mut append = Box::pin(pair.here().append_acked(&pair.name, pair.theirs, built));
         let first = poll_fn(|cx| Poll::Ready(append.as_mut().poll(cx).is_pending()));
         assert!(first.await, "held");
         tokio::task::yield_now().await;
         appends.push(append);
     }
-    let counters = pair.here().counters();
+    let counters = pair.here().monitor().counters();
     assert!(counters.bytes_in_flight > 0, "they count here");
     pair.there().store.release();
     for (number, append) in appends.into_iter().enumerate() {
@@ -124,8 +120,10 @@ async fn batches_keep_the_order_in_which_they_were_given() {
     let expected: Vec<String> = (0..200).map(|number| number.to_string()).collect();
     assert_eq!(pair.written().await, expected);
     assert!(pair.hub.calls() - calls < 10, "few calls carry many");
-    let in_flight =
-        || pair.here().counters().bytes_in_flight + pair.there().broker.counters().bytes_in_flight;
+    let in_flight = || {
+        pair.here().monitor().counters().bytes_in_flight
+            + pair.there().broker.monitor().counters().bytes_in_flight
+    };
     eventually("room is given back", || in_flight() == 0).await;
 }
 
@@ -136,7 +134,7 @@ async fn a_leader_that_is_gone_is_an_error_that_can_be_tried_again() {
     let refused = pair.say(&["a"]).await.unwrap_err();
     assert_eq!(refused.code(), "leader_unavailable");
     assert_eq!(refused.fault(), broker::Fault::Busy);
-    assert_eq!(pair.here().counters().publishes_failed, 1);
+    assert_eq!(pair.here().monitor().counters().publishes_failed, 1);
     pair.hub.cut(NodeId(1), false);
     pair.say(&["b"]).await.unwrap();
     assert_eq!(pair.written().await, ["b"]);
@@ -172,7 +170,7 @@ async fn a_mute_leader_is_told_in_time() {
         assert!(["outcome_unknown", "leader_unavailable"].contains(&code));
         assert!(time < Duration::from_millis(10_100), "{time:?}");
     }
-    let in_flight = || pair.here().counters().bytes_in_flight;
+    let in_flight = || pair.here().monitor().counters().bytes_in_flight;
     eventually("room is given back", || in_flight() == 0).await;
 }
 
@@ -226,7 +224,9 @@ async fn an_idempotent_batch_is_sent_again_and_written_once() {
     let grant = pair.here().new_producer().await.unwrap();
     let append = async |base, text| {
         let batch = batch(grant, 0, base, &[text]);
-        pair.here().append(&pair.name, pair.theirs, batch).await
+        pair.here()
+            .append_acked(&pair.name, pair.theirs, batch)
+            .await
     };
     pair.hub.lose_answers(NodeId(1), 1);
     let receipt = append(0, "a").await.unwrap();
@@ -249,16 +249,19 @@ async fn many_batches_whose_answer_is_lost_are_never_said_to_be_refused() {
     let grant = pair.here().new_producer().await.unwrap();
     let numbered = |number: i32| batch(grant, 0, number, &[&number.to_string()]);
     // From now on a batch of this producer is in the queue as soon as its future was polled.
-    let first = pair.here().append(&pair.name, pair.theirs, numbered(0));
+    let first = pair
+        .here()
+        .append_acked(&pair.name, pair.theirs, numbered(0));
     first.await.unwrap();
     pair.hub.lose_answers(NodeId(1), 1);
     let calls = pair.hub.calls();
     let mut appends = Vec::new();
     for number in 1..10 {
-        let mut append = Box::pin(
-            pair.here()
-                .append(&pair.name, pair.theirs, numbered(number)),
-        );
+        let mut append = Box::pin(pair.here().append_acked(
+            &pair.name,
+            pair.theirs,
+            numbered(number),
+        ));
         let first = poll_fn(|cx| Poll::Ready(append.as_mut().poll(cx).is_pending()));
         assert!(first.await, "it waits for its call");
         appends.push((number, append));
@@ -295,12 +298,12 @@ async fn a_mute_leader_leaves_room_for_what_this_node_leads() {
             records: vec![large.clone()],
         };
         let broker = pair.here().clone();
-        let mut publish = Box::pin(async move { broker.publish(publish).await });
+        let mut publish = Box::pin(async move { broker.publish(publish, Acks::Usual).await });
         let first = poll_fn(|cx| Poll::Ready(publish.as_mut().poll(cx).is_pending()));
         assert!(first.await);
         waiting.push(publish);
     }
-    let in_flight = pair.here().counters().bytes_in_flight;
+    let in_flight = pair.here().monitor().counters().bytes_in_flight;
     assert!(in_flight > 0 && in_flight <= PEER_APPEND_BYTES_PER_NODE_MAX as u64);
     let mine = pair.here().topic(&pair.name).unwrap();
     let mine = mine.partitions.iter().find(|p| p.leader == Some(NodeId(0)));
@@ -309,7 +312,11 @@ async fn a_mute_leader_leaves_room_for_what_this_node_leads() {
         partition: Some(mine.unwrap().index),
         records: vec![record("mine")],
     };
-    let published = timeout(Duration::from_secs(5), pair.here().publish(publish)).await;
+    let published = timeout(
+        Duration::from_secs(5),
+        pair.here().publish(publish, Acks::Usual),
+    )
+    .await;
     published.unwrap().unwrap();
 }
 
@@ -326,13 +333,17 @@ async fn a_publish_that_is_partly_written_says_how_much() {
         partition: None,
         records: keyed.collect(),
     };
-    let receipts = pair.here().publish(publish.clone()).await.unwrap();
+    let receipts = pair
+        .here()
+        .publish(publish.clone(), Acks::Usual)
+        .await
+        .unwrap();
     let mine = pair.here().topic(&pair.name).unwrap();
     let is_mine = |p: PartitionIndex| mine.partitions[p.0 as usize].leader == Some(NodeId(0));
     let here = receipts.iter().filter(|r| is_mine(r.partition)).count();
     assert!(here > 0 && here < 64, "{here}");
     pair.hub.cut(NodeId(1), true);
-    match pair.here().publish(publish).await.unwrap_err() {
+    match pair.here().publish(publish, Acks::Usual).await.unwrap_err() {
         PublishError::Partial {
             acknowledged, of, ..
         } => assert_eq!((acknowledged, of), (here, 64)),

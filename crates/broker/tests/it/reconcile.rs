@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use broker::{Broker, NewTopic, Start, TopicChanges, TopicError, TopicSettings};
-use model::{Mode, NodeId, PartitionId, PartitionIndex, TopicId, TopicName};
+use broker::{Acks, Broker, NewTopic, Start, TopicChanges, TopicError};
+use model::{NodeId, PartitionId, PartitionIndex, TopicId, TopicName};
 use seglog::Store;
 use tokio::time::timeout;
 
@@ -12,12 +12,8 @@ use crate::node::{eventually, record, texts, topic};
 
 pub(crate) fn new_topic(name: &str, partitions: u32) -> NewTopic {
     NewTopic {
-        name: topic(name),
         partitions: Some(partitions),
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(topic(name))
     }
 }
 
@@ -53,9 +49,12 @@ async fn each_node_makes_its_part_of_a_topic() {
             assert_eq!(partition.isr, partition.replicas);
         }
         assert_eq!(held(node, id), mine);
-        assert_eq!(node.broker.status().partitions_led, mine.len());
+        assert_eq!(node.broker.monitor().status().partitions_led, mine.len());
         assert_eq!(
-            (node.broker.status().topics, node.broker.status().partitions),
+            (
+                node.broker.monitor().status().topics,
+                node.broker.monitor().status().partitions
+            ),
             (1, 6)
         );
         all.extend(mine);
@@ -158,11 +157,11 @@ async fn publishers_that_meet_make_one_topic() {
         let name = topic(&format!("t{round}"));
         let publishing = nodes.iter().map(|node| {
             let (broker, topic) = (node.broker.clone(), name.clone());
-            tokio::spawn(async move { broker.topic_to_publish(&topic).await })
+            tokio::spawn(async move { broker.new_producer_for(&topic).await })
         });
         let (mut ids, mut makers) = (Vec::new(), 0);
         for found in publishing.collect::<Vec<_>>() {
-            let (topic, is_new) = found.await.unwrap().unwrap();
+            let broker::TopicProducer { topic, is_new, .. } = found.await.unwrap().unwrap();
             ids.push(topic.id);
             makers += usize::from(is_new);
         }
@@ -267,7 +266,7 @@ pub(crate) async fn say(
         partition: Some(partition),
         records: vec![record(text)],
     };
-    broker.publish(publish).await
+    broker.publish(publish, Acks::Usual).await
 }
 
 /// Whatever is made, changed and deleted at once, through whatever node: in the end every node is what the
@@ -283,7 +282,7 @@ async fn nodes_that_change_at_once_end_alike() {
                 // Most of these are refused, for others were faster.
                 match (worker + step) % 4 {
                     0 => drop(broker.delete_topic(&topic(&name)).await),
-                    1 => drop(broker.topic_to_publish(&topic(&name)).await),
+                    1 => drop(broker.new_producer_for(&topic(&name)).await),
                     2 => drop(broker.create_topic(new_topic(&name, 5)).await),
                     _ => drop(say(&broker, &name, PartitionIndex(0), "x").await),
                 }
@@ -313,7 +312,10 @@ async fn nodes_that_change_at_once_end_alike() {
         eventually("the store holds its part", || found() == expected).await;
         let known = || Vec::from_iter(node.broker.topics().into_iter().map(|t| t.name));
         eventually("the topics are known", || known() == names).await;
-        assert_eq!(node.broker.status().partitions_led, expected.len());
+        assert_eq!(
+            node.broker.monitor().status().partitions_led,
+            expected.len()
+        );
     }
 }
 

@@ -1,6 +1,6 @@
 //! Signed topics: every batch is checked by every node that takes it.
 
-use broker::{NewTopic, Publish, TopicSettings};
+use broker::{Acks, NewTopic, Publish, TopicKind};
 use model::limits::BATCH_BYTES_MAX;
 use model::{Mode, NodeId, PartitionId, PartitionIndex, Record};
 use seglog::Store as _;
@@ -11,19 +11,17 @@ use crate::node::{eventually, options, topic};
 
 fn new(mode: Mode) -> NewTopic {
     NewTopic {
-        name: topic("news"),
-        partitions: None,
         replication_factor: Some(3),
-        in_sync_min: None,
         mode,
-        settings: TopicSettings::default(),
+        kind: TopicKind::Signed,
+        ..NewTopic::named(topic("news"))
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
     let (hub, mut nodes) = Hub::of(3).await;
-    let made = nodes[0].broker.create_signed(new(Mode::Gossip)).await;
+    let made = nodes[0].broker.create_topic(new(Mode::Gossip)).await;
     let made = made.unwrap();
     assert!(made.is_signed);
     let refused = nodes[0].broker.set_compaction(&made.name, true).await;
@@ -75,17 +73,20 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
     let mut new = new(Mode::Gossip);
     new.replication_factor = None;
     new.settings.max_message_bytes = Some(BATCH_BYTES_MAX);
-    let made = nodes[0].broker.create_signed(new).await.unwrap();
+    let made = nodes[0].broker.create_topic(new).await.unwrap();
     let publish = |bytes: usize| {
         let record = Record {
             value: Some(vec![b'x'; bytes].into()),
             ..Record::default()
         };
-        nodes[0].broker.publish(Publish {
-            topic: made.name.clone(),
-            partition: None,
-            records: vec![record],
-        })
+        nodes[0].broker.publish(
+            Publish {
+                topic: made.name.clone(),
+                partition: None,
+                records: vec![record],
+            },
+            Acks::Usual,
+        )
     };
     // The batch fits and its signature does not.
     let refused = publish(BATCH_BYTES_MAX - 100).await;
@@ -109,7 +110,7 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
 #[tokio::test]
 async fn only_gossiped_topics_are_signed() {
     let (hub, nodes) = Hub::of(3).await;
-    let refused = nodes[0].broker.create_signed(new(Mode::Leader)).await;
+    let refused = nodes[0].broker.create_topic(new(Mode::Leader)).await;
     assert_eq!(refused.unwrap_err().code(), "invalid_setting");
     assert!(!hub.catalog().has_signed());
 }

@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::idempotence::batch;
 use crate::memory::MemoryStore;
-use crate::node::{Node, eventually, poll, texts};
+use crate::node::{AppendAcked, Node, eventually, poll, texts};
 
 /// More than may read at once.
 const READERS: usize = 3 * DISK_READS_MAX;
@@ -46,7 +46,10 @@ fn readers_of_a_slow_disk_do_not_hold_up_publishers() {
             let other = node.topic("other", 1).await;
             let grant = node.broker.new_producer().await.unwrap();
             let first = batch(grant, 0, 0, &["c"]);
-            let appended = node.broker.append(&other, PartitionIndex(0), first).await;
+            let appended = node
+                .broker
+                .append_acked(&other, PartitionIndex(0), first)
+                .await;
             appended.unwrap();
         };
         tokio::time::timeout(Duration::from_secs(10), publish)

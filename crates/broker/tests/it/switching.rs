@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use broker::seams::{Clock as _, SystemClock};
-use broker::{Broker, Delivered, NewTopic, Publish, Start, TopicSettings};
+use broker::{Acks, Broker, Delivered, NewTopic, Publish, Start};
 use bytes::Bytes;
 use catalog::Command;
 use model::{Incarnation, Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
@@ -14,7 +14,7 @@ use wire::cursor::Cursor;
 
 use crate::cluster::{ClusterNode, Hub};
 use crate::groups::group_poll;
-use crate::node::{eventually, poll, record, texts, time, topic};
+use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const KEYS: usize = 6;
@@ -23,12 +23,10 @@ async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
     let (hub, nodes) = Hub::of(3).await;
     let name = topic("news");
     let new = NewTopic {
-        name: name.clone(),
         partitions: (mode == Mode::Leader).then_some(4),
         replication_factor: Some(3),
-        in_sync_min: None,
         mode,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(name.clone())
     };
     nodes[0].broker.create_topic(new).await.unwrap();
     (hub, nodes, name)
@@ -48,7 +46,7 @@ async fn publish(broker: Broker, name: TopicName, key: usize, is_over: Arc<Atomi
             partition: None,
             records: vec![record],
         };
-        broker.publish(publish).await.unwrap();
+        broker.publish(publish, Acks::Usual).await.unwrap();
         count += 1;
     }
     count
@@ -169,7 +167,7 @@ async fn chosen_partitions_are_read_on_when_there_are_more() {
             partition: Some(PartitionIndex(partition)),
             records: vec![record(text)],
         };
-        broker.publish(publish).await.unwrap();
+        broker.publish(publish, Acks::Usual).await.unwrap();
     };
     say(1, "one").await;
     say(2, "other").await;
@@ -205,7 +203,7 @@ async fn say(broker: &Broker, name: &TopicName, texts: &[&str]) {
         partition: None,
         records: texts.iter().map(|text| record(text)).collect(),
     };
-    broker.publish(publish).await.unwrap();
+    broker.publish(publish, Acks::Usual).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -223,7 +221,7 @@ async fn a_group_reads_what_came_before_and_goes_on() {
         assert!(started.elapsed() < PATIENCE, "{:?}", read.0);
         let mut poll = group_poll(&name, "one");
         poll.done = done;
-        let polled = nodes[2].broker.group_poll(poll).await.unwrap().polled;
+        let polled = nodes[2].broker.group_poll(poll, None).await.unwrap().polled;
         read.take(&polled.records);
         done = Some(polled.cursor);
     }
@@ -248,7 +246,11 @@ async fn the_newest_of_a_key_is_found_on_every_node() {
                 ..record(text)
             }],
         };
-        nodes[node].broker.publish(publish).await.unwrap();
+        nodes[node]
+            .broker
+            .publish(publish, Acks::Usual)
+            .await
+            .unwrap();
     };
     let is_last = async |text: &str| {
         for node in &nodes {
@@ -362,12 +364,8 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     let (hub, nodes) = Hub::of(3).await;
     let name = topic("news");
     let new = NewTopic {
-        name: name.clone(),
-        partitions: None,
-        replication_factor: None,
-        in_sync_min: None,
         mode: Mode::Gossip,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(name.clone())
     };
     let (first, away) = (&nodes[0].broker, NodeId(2));
     first.create_topic(new).await.unwrap();
@@ -413,7 +411,7 @@ async fn a_batch_that_others_have_overtaken_is_taken() {
     let grant = broker.new_producer().await.unwrap();
     let append = async |number| {
         let batch = crate::idempotence::batch(grant, 0, number, &["x"]);
-        broker.append(&name, PartitionIndex(0), batch).await
+        broker.append_acked(&name, PartitionIndex(0), batch).await
     };
     append(0).await.unwrap();
     broker

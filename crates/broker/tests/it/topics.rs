@@ -8,7 +8,6 @@ use broker::{
     Alone, Broker, BrokerOptions, EffectiveSettings, NewTopic, OpenError, Start, TopicChanges,
     TopicError, TopicSettings,
 };
-use model::Mode;
 use seglog::disk::sim::SimDisk;
 use seglog::{LogOptions, LogStore, Store};
 
@@ -31,7 +30,7 @@ async fn topics_outlive_a_restart(engine: Engine) {
     let before = node.broker.topic(&name).unwrap();
     assert_eq!(before.partitions[2].held.unwrap().end.get(), 2);
     assert_eq!(before.created, time(1_000_000));
-    let (id, status) = (before.id, node.broker.status());
+    let (id, status) = (before.id, node.broker.monitor().status());
     assert_eq!((status.topics, status.partitions, status.groups), (2, 4, 0));
     assert_eq!(
         status.store,
@@ -55,21 +54,14 @@ async fn topics_outlive_a_restart(engine: Engine) {
         (after.id, after.partitions[2].held.unwrap().end.get()),
         (id, 2)
     );
-    assert_eq!(node.broker.status().storage_id, status.storage_id);
+    assert_eq!(node.broker.monitor().status().storage_id, status.storage_id);
     assert_eq!(texts(&node.read_all(&name).await), ["x", "y"]);
     assert_eq!(
         node.say_in(&name, 2, &["z"]).await.unwrap()[0].offset.get(),
         2
     );
 
-    let again = NewTopic {
-        name,
-        partitions: None,
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
-    };
+    let again = NewTopic::named(name);
     let exists = node.broker.create_topic(again).await.unwrap_err();
     assert_eq!(exists, TopicError::Exists("b".to_owned()));
 }
@@ -304,12 +296,8 @@ async fn a_caller_that_goes_away_leaves_no_topic_half_made() {
     for number in 0..20 {
         let name = topic(&format!("t{number}"));
         let new = NewTopic {
-            name: name.clone(),
             partitions: Some(2),
-            replication_factor: None,
-            in_sync_min: None,
-            mode: Mode::Leader,
-            settings: TopicSettings::default(),
+            ..NewTopic::named(name.clone())
         };
         let broker = node.broker.clone();
         let making = tokio::spawn(async move { broker.create_topic(new).await });
@@ -336,16 +324,12 @@ async fn a_node_full_of_partitions_says_so_and_goes_on() {
     let node = Node::on(Arc::new(store), options()).await;
     let name = node.topic("few", 1).await;
     let many = NewTopic {
-        name: topic("many"),
         partitions: Some(101),
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(topic("many"))
     };
     let refused = node.broker.create_topic(many).await.unwrap_err();
     assert_eq!(refused.code(), "too_many_partitions", "{refused}");
     assert!(refused.to_string().contains("at most 100 partitions"));
     node.say(&name, &["m"]).await;
-    assert_eq!(node.broker.status().health, broker::Health::Ok);
+    assert_eq!(node.broker.monitor().status().health, broker::Health::Ok);
 }

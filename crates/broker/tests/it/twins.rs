@@ -10,7 +10,7 @@ use model::PartitionIndex;
 use crate::gossip::{Reader, cluster_with};
 use crate::groups::group_poll;
 use crate::idempotence::batch;
-use crate::node::texts;
+use crate::node::{AppendAcked, texts};
 
 /// How many batches.
 const COUNT: i32 = 100;
@@ -18,13 +18,13 @@ const COUNT: i32 = 100;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_two_nodes_take_at_once_is_read_once() {
     let (_hub, nodes, name) = cluster_with(3, 3).await;
-    let grant = nodes[0].broker.new_gossip_producer().await.unwrap();
+    let grant = nodes[0].broker.new_producer_for(&name).await.unwrap().grant;
     let expected: Vec<String> = (0..COUNT).map(|number| format!("{number:04}")).collect();
     for (base, text) in (0..).zip(&expected) {
         let batch = batch(grant, 0, base, &[text]);
         let give = |node: usize| {
             let broker = &nodes[node].broker;
-            broker.append(&name, PartitionIndex(0), batch.clone())
+            broker.append_acked(&name, PartitionIndex(0), batch.clone())
         };
         let (first, second) = join(give(0), give(1)).await;
         first.unwrap();
@@ -45,7 +45,7 @@ async fn what_two_nodes_take_at_once_is_read_once() {
     while read.len() < expected.len() {
         assert!(started.elapsed() < Duration::from_secs(30), "{read:?}");
         for (member, node) in members.iter_mut().zip(&nodes) {
-            let polled = node.broker.group_poll(member.clone()).await.unwrap();
+            let polled = node.broker.group_poll(member.clone(), None).await.unwrap();
             for text in texts(&polled.polled.records) {
                 *read.entry(text).or_default() += 1;
             }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use broker::{
-    CopyChanges, Lag, NewTopic, PartitionDescription, TopicChanges, TopicDescription, TopicSettings,
+    CopyChanges, Lag, NewTopic, PartitionDescription, TopicChanges, TopicDescription, TopicError,
+    TopicKind, TopicSettings,
 };
 use model::{Mode, Timestamp};
 
-use super::cluster::{Places, numbers};
+use super::cluster::{Addresses, numbers};
 use crate::dto::{
     CleanupName, ConfigRequest, CreateTopicRequest, FollowerAnswer, IntegrityName, ModeName,
     PartitionAnswer, ProducerTopic, PublisherAnswer, TopicAnswer, TopicConfig, TopicSummary,
@@ -22,8 +23,18 @@ pub(crate) fn new_topic(
     default_mode: Mode,
 ) -> Result<NewTopic, Refusal> {
     let config = &request.config;
+    let name = topic_name(&request.name)?;
+    let kind = match (config.cleanup, config.integrity) {
+        (Some(CleanupName::Compact), Some(IntegrityName::Signed)) => {
+            let why =
+                "a topic cannot be both signed and compacted: a compacted batch has no signature";
+            return Err(TopicError::Setting(why.to_owned()).into());
+        }
+        (Some(CleanupName::Compact), _) => TopicKind::Compacted,
+        (_, Some(IntegrityName::Signed)) => TopicKind::Signed,
+        _ => TopicKind::Plain,
+    };
     Ok(NewTopic {
-        name: topic_name(&request.name)?,
         partitions: request.partitions,
         replication_factor: request.replication_factor,
         in_sync_min: request.config.min_isr,
@@ -34,6 +45,8 @@ pub(crate) fn new_topic(
             segment_bytes: config.segment_bytes,
             max_message_bytes: config.max_message_bytes.map(clamped),
         },
+        name,
+        kind,
     })
 }
 
@@ -79,7 +92,7 @@ pub(crate) const fn mode_name(mode: Mode) -> ModeName {
 }
 
 /// A topic in full.
-pub(crate) fn topic_answer(topic: &TopicDescription, places: &Places) -> TopicAnswer {
+pub(crate) fn topic_answer(topic: &TopicDescription, addresses: &Addresses) -> TopicAnswer {
     let partitions = topic.partitions.iter();
     TopicAnswer {
         name: topic.name.to_string(),
@@ -90,7 +103,7 @@ pub(crate) fn topic_answer(topic: &TopicDescription, places: &Places) -> TopicAn
         config: config(topic),
         effective: effective(topic),
         partitions: partitions
-            .map(|partition| partition_answer(partition, places))
+            .map(|partition| partition_answer(partition, addresses))
             .collect(),
         unavailable: silent(topic),
         publishers: Vec::new(),
@@ -213,12 +226,12 @@ pub(crate) fn topic_summary(topic: &TopicDescription) -> TopicSummary {
 /// A partition.
 pub(crate) fn partition_answer(
     partition: &PartitionDescription,
-    places: &Places,
+    addresses: &Addresses,
 ) -> PartitionAnswer {
     PartitionAnswer {
         partition: partition.index.0,
         leader: partition.leader.map(|node| node.0),
-        leader_http: places.get(partition.leader),
+        leader_http: partition.leader.and_then(|id| addresses.get(&id).cloned()),
         replicas: numbers(&partition.replicas),
         isr: numbers(&partition.isr),
         start: partition.held.map(|held| held.start.get()),

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use broker::seams::{ClusterOverview, NodeOverview};
-use broker::{Broker, Condition, DiskSpace, NodeHealth};
+use broker::seams::NodeOverview;
+use broker::{Condition, DiskSpace, Monitor, NodeHealth};
 
 use model::NodeId;
 
@@ -14,8 +14,8 @@ use crate::dto::{ClusterAnswer, DiskAnswer, NodeAnswer};
 const CORNER_DIGITS_MIN: u32 = 3;
 
 /// The cluster as this node sees it.
-pub(crate) fn cluster_answer(broker: &Broker) -> ClusterAnswer {
-    let overview = broker.overview();
+pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
+    let overview = monitor.overview();
     let ids = overview.nodes.iter().map(|node| node.id.0);
     let highest = ids.max().unwrap_or_default();
     let digits = (u16::BITS - highest.leading_zeros()).max(CORNER_DIGITS_MIN);
@@ -25,35 +25,20 @@ pub(crate) fn cluster_answer(broker: &Broker) -> ClusterAnswer {
         controller: overview.controller.map(|id| id.0),
         term: overview.term,
         revision: overview.revision,
-        free_id: broker.free_id().map(|id| id.0),
+        free_id: monitor.free_id().map(|id| id.0),
         voters_changing: overview.voters_changing,
         has_majority: overview.has_majority,
         silent_voters: numbers(&overview.silent_voters),
         nodes: overview
             .nodes
             .iter()
-            .map(|node| node_answer(node, broker.health_of(node.id), digits as usize))
+            .map(|node| node_answer(node, monitor.health_of(node.id), digits as usize))
             .collect(),
     }
 }
 
 /// Where clients reach the nodes.
-#[derive(Debug, Default)]
-pub(crate) struct Places(BTreeMap<NodeId, String>);
-
-impl Places {
-    /// Of all nodes of a cluster.
-    pub(crate) fn of(overview: ClusterOverview) -> Self {
-        let place = |node: NodeOverview| (node.id, node.addresses.http);
-        Self(overview.nodes.into_iter().map(place).collect())
-    }
-
-    /// Of one node, if it said where it is.
-    pub(crate) fn get(&self, node: Option<NodeId>) -> Option<String> {
-        let place = self.0.get(&node?)?;
-        (!place.is_empty()).then(|| place.clone())
-    }
-}
+pub(crate) type Addresses = BTreeMap<NodeId, String>;
 
 /// The numbers of nodes.
 pub(crate) fn numbers(nodes: &[NodeId]) -> Vec<u16> {

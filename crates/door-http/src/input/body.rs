@@ -31,10 +31,11 @@ const PIECE_BYTES: usize = 64 * 1024;
 #[derive(Debug)]
 pub(crate) struct Json<T>(pub(crate) T, pub(crate) Hold);
 
-impl<T: DeserializeOwned> FromRequest<Door> for Json<T> {
+impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
     type Rejection = Refusal;
 
-    async fn from_request(request: Request, door: &Door) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, (): &()) -> Result<Self, Refusal> {
+        let door = &Door::of(request.extensions())?;
         let (parts, body) = request.into_parts();
         let coding = coding(&parts.headers)?;
         if !media_type(&parts.headers).is_none_or(|media| counts_as_json(&media)) {

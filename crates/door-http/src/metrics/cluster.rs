@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use broker::seams::{ClusterOverview, Liveness};
-use broker::{Broker, Condition, NodeHealth};
+use broker::{Condition, Monitor, NodeHealth};
 use model::NodeId;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -16,7 +16,7 @@ use super::put;
 /// Largest cluster whose nodes tell of each other's disks.
 const NODES_SHOWN_MAX: usize = 32;
 
-pub(super) struct Cluster(pub(super) Broker);
+pub(super) struct Cluster(pub(super) Monitor);
 
 impl Collector for Cluster {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, GroupDescription};
+use broker::{GroupDescription, Monitor};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -41,8 +41,8 @@ struct Row {
 
 impl Lags {
     /// Looks how far the groups of this node are.
-    pub(super) async fn refresh(&self, broker: &Broker) {
-        let Ok(groups) = timeout(PATIENCE, broker.groups_here()).await else {
+    pub(super) async fn refresh(&self, monitor: &Monitor) {
+        let Ok(groups) = timeout(PATIENCE, monitor.local_groups()).await else {
             return;
         };
         self.0.send_replace(Known::of(&groups));

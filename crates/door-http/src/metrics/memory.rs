@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use broker::Broker;
+use broker::Monitor;
 use memory::{Memory, expanded};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 /// Bytes in use and the most that there may be, for each purpose.
 #[derive(Debug)]
 pub(super) struct Purposes {
-    pub(super) broker: Broker,
+    pub(super) monitor: Monitor,
     pub(super) memory: Memory,
 }
 
@@ -22,7 +22,8 @@ impl Purposes {
         let pool = |pool: &memory::Pool| (pool.bytes(), pool.bytes_max());
         let (requests, answers) = (pool(&self.memory.requests), pool(&self.memory.answers));
         let (expanded, plan) = (pool(expanded()), &self.memory.plan);
-        let appends = usize::try_from(self.broker.counters().bytes_in_flight).unwrap_or(usize::MAX);
+        let appends =
+            usize::try_from(self.monitor.counters().bytes_in_flight).unwrap_or(usize::MAX);
         [
             ("requests", requests.0, requests.1),
             ("answers", answers.0, answers.1),

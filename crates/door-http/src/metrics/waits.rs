@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use broker::{Broker, Wait};
+use broker::{Monitor, Wait};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -10,7 +10,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 
 /// Two counters for each thing that can be waited for: how often, and how long.
 #[derive(Debug)]
-pub(super) struct StoreWaits(pub Broker);
+pub(super) struct StoreWaits(pub Monitor);
 
 impl Collector for StoreWaits {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {

@@ -13,7 +13,7 @@ use model::{PartitionIndex, TopicName};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::lines::{Chunk, LineBuffer};
-use super::{Sender, taken};
+use super::taken;
 use crate::door::Door;
 use crate::dto::{BulkReceipt, PartitionReceipt};
 use crate::error::{Code, Refusal};
@@ -30,7 +30,6 @@ const BLOCK_BYTES: usize = 128 * 1024;
 /// may be, too.
 pub(super) async fn publish_lines(
     door: &Door,
-    sender: Sender,
     topic: TopicName,
     partition: Option<PartitionIndex>,
     acks: Acks,
@@ -38,7 +37,6 @@ pub(super) async fn publish_lines(
 ) -> Reply {
     let mut bulk = Bulk {
         door: door.clone(),
-        sender,
         topic,
         partition,
         acks,
@@ -62,7 +60,6 @@ pub(super) async fn publish_lines(
 
 struct Bulk {
     door: Door,
-    sender: Sender,
     topic: TopicName,
     partition: Option<PartitionIndex>,
     acks: Acks,
@@ -136,11 +133,9 @@ impl Bulk {
             let chunk = self.pending.take();
             let (door, mut memory) = (self.door.clone(), self.reader.serve(chunk.bytes));
             let (topic, acks) = (self.topic.clone(), self.acks);
-            let sender = self.sender.clone();
             self.in_flight = Some(tokio::spawn(async move {
                 door.grow(&mut memory, chunk.record_bytes).await?;
                 let done = send(&door, &topic, acks, chunk).await?;
-                sender.has_published(&door, &topic, None, done.records);
                 Ok(done)
             }));
         }
@@ -184,7 +179,7 @@ async fn send(door: &Door, topic: &TopicName, acks: Acks, chunk: Chunk) -> Resul
             partition,
             records,
         };
-        door.broker().publish_with(publish, acks)
+        door.client().publish(publish, acks)
     });
     for outcome in join_all(publishes).await {
         let receipts = outcome.map_err(|error| refusal(error, largest_line))?;

@@ -162,6 +162,8 @@ impl Service<Request<Incoming>> for App {
         let origins = &door.options().origins;
         let answer = match route::check(&parts, door.hosts(), origins) {
             Ok(()) => {
+                let door = door.for_request(self.seat.client, &parts);
+                parts.extensions.insert(door);
                 parts.extensions.insert(Arc::clone(&self.seat));
                 let request = Request::from_parts(parts, Body::new(body));
                 Ok(self.router.call(request))

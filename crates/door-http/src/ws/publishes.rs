@@ -14,7 +14,7 @@ use crate::door::Door;
 use crate::dto::Receipt;
 use crate::error::{Code, Refusal};
 use crate::input::json_text;
-use crate::publish::{Sender, parse_line, publish_one};
+use crate::publish::{parse_line, publish_one};
 
 /// Messages of one client that may wait for their receipts.
 const MESSAGES_MAX: usize = 64;
@@ -24,7 +24,6 @@ const BYTES_MAX: usize = 4 << 20;
 /// Messages of one client, in the order in which they came.
 pub(super) struct Publishes {
     door: Door,
-    sender: Sender,
     topic: TopicName,
     /// The one that waits for memory.
     waiting: Option<Waiting>,
@@ -54,10 +53,9 @@ pub(super) enum Progress {
 }
 
 impl Publishes {
-    pub(super) fn new(door: Door, sender: Sender, topic: TopicName) -> Self {
+    pub(super) fn new(door: Door, topic: TopicName) -> Self {
         Self {
             door,
-            sender,
             topic,
             waiting: None,
             under_way: FuturesOrdered::new(),
@@ -105,8 +103,7 @@ impl Publishes {
     }
 
     fn publish(&mut self, text: Bytes, memory: Result<Hold, Refusal>) {
-        let (door, sender) = (self.door.clone(), self.sender.clone());
-        let topic = self.topic.clone();
+        let (door, topic) = (self.door.clone(), self.topic.clone());
         let bytes = text.len();
         self.bytes += bytes;
         let parsed = memory.and_then(|memory| {
@@ -117,8 +114,7 @@ impl Publishes {
             let outcome = match parsed {
                 Ok(((partition, record), memory)) => {
                     let acks = Acks::Usual;
-                    let published =
-                        publish_one(&door, &sender, &topic, partition, record, memory, acks);
+                    let published = publish_one(&door, &topic, partition, record, memory, acks);
                     let without = || Refusal::new(Code::Internal, "there is no receipt");
                     published.await.and_then(|it| it.ok_or_else(without))
                 }

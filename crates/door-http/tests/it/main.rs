@@ -22,6 +22,7 @@ mod nodes;
 mod pages;
 mod poll;
 mod publish;
+mod rights;
 mod room;
 mod server;
 mod slow;

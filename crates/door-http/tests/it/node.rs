@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::seams::{OsEntropy, SystemClock};
-use broker::{Alone, Broker, BrokerOptions, Counters};
+use broker::{AllowAll, Alone, Broker, BrokerOptions, Counters, Policy};
 use door_http::{ServerOptions, serve};
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
@@ -40,6 +40,15 @@ pub(crate) async fn node_with(options: ServerOptions) -> Node {
 
 /// One that listens on `address`.
 pub(crate) async fn node_on(address: &str, options: ServerOptions) -> Node {
+    node_under(Arc::new(AllowAll), address, options).await
+}
+
+/// One whose clients have the rights that `policy` gives them.
+pub(crate) async fn node_under(
+    policy: Arc<dyn Policy>,
+    address: &str,
+    options: ServerOptions,
+) -> Node {
     let data = TempDir::new().unwrap();
     let store = FaultyStore::open(data.path());
     let clock = Arc::new(SystemClock::new());
@@ -71,7 +80,7 @@ pub(crate) async fn node_on(address: &str, options: ServerOptions) -> Node {
     let until = async {
         let _ = stopped.await;
     };
-    let server = tokio::spawn(serve(listener, broker.clone(), options, until));
+    let server = tokio::spawn(serve(listener, broker.client(policy), options, until));
     let client = reqwest::Client::builder()
         .timeout(PATIENCE)
         .build()
@@ -183,8 +192,12 @@ pub(crate) async fn waiting_polls(node: &Node, count: u64) {
 /// Waits until the broker's counters are so.
 pub(crate) async fn until(node: &Node, mut are_so: impl FnMut(&Counters) -> bool) {
     let started = std::time::Instant::now();
-    while !are_so(&node.broker.counters()) {
-        assert!(started.elapsed() < PATIENCE, "{:?}", node.broker.counters());
+    while !are_so(&node.broker.monitor().counters()) {
+        assert!(
+            started.elapsed() < PATIENCE,
+            "{:?}",
+            node.broker.monitor().counters()
+        );
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

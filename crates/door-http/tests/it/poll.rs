@@ -124,7 +124,7 @@ async fn a_poll_whose_client_is_gone_stops_waiting() {
     waiting_polls(&node, 1).await;
     poll.abort();
     let started = Instant::now();
-    while node.broker.counters().polls_waiting > 0 {
+    while node.broker.monitor().counters().polls_waiting > 0 {
         assert!(started.elapsed() < Duration::from_secs(10));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }

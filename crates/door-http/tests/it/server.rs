@@ -99,7 +99,7 @@ async fn five_hundred_waiting_polls_all_get_the_record() {
         let (status, polled) = poll.await.unwrap();
         assert_eq!((status, messages(&polled)), (200, vec!["news"]));
     }
-    assert_eq!(node.broker.counters().polls_waiting, 0);
+    assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -58,7 +58,12 @@ async fn metrics_count_requests_by_route_and_not_by_path() {
 async fn the_disk_is_shown_and_named_when_it_is_full() {
     let node = node().await;
     let look = until(&node, |_| {
-        node.broker.health_of(NodeId(0)).unwrap().disk.is_some()
+        node.broker
+            .monitor()
+            .health_of(NodeId(0))
+            .unwrap()
+            .disk
+            .is_some()
     });
     look.await;
     node.store.set(Mood::Full);

@@ -144,7 +144,7 @@ async fn only_so_many_bytes_wait_for_the_disk() {
     });
     let sent = tokio::time::timeout(Duration::from_millis(500), &mut sender).await;
     assert!(sent.is_err(), "the node took all of it");
-    assert!(node.broker.counters().bytes_in_flight < 8 << 20);
+    assert!(node.broker.monitor().counters().bytes_in_flight < 8 << 20);
 
     node.store.set(Mood::Well);
     let mut receipts = 0;

@@ -87,7 +87,8 @@ impl Node {
             };
             drop(ended.send(failure));
         };
-        let served = door_http::serve(self.listener, self.broker.clone(), options, until).await;
+        let client = self.broker.client(std::sync::Arc::new(::broker::AllowAll));
+        let served = door_http::serve(self.listener, client, options, until).await;
         close(
             self.control,
             self.peers,
@@ -114,7 +115,7 @@ async fn arrive(
     banner.entry = match tokio::time::timeout(TELL_AFTER, arrival.end()).await {
         Ok(entry) => entry?,
         Err(_) => {
-            if let Some(waits_for) = broker.status().waits_for {
+            if let Some(waits_for) = broker.monitor().status().waits_for {
                 let http = &banner.http;
                 output::note(&format!(
                     "waiting for {waits_for}; until then {http} only reads, and accepts messages for gossiped topics"

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use broker::{Broker, NewTopic, TopicSettings};
+use broker::{Broker, NewTopic};
 use bytes::Bytes;
-use model::{Mode, Record, Timestamp, TopicName};
+use model::{Record, Timestamp, TopicName};
 use terminal::exit::{Failure, Outcome, While as _};
 use wire::{Batch, BatchBuilder};
 
@@ -32,12 +32,8 @@ fn node_plan(data: &Path) -> Outcome<NodePlan> {
 pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outcome<TopicName> {
     let name: TopicName = name.parse().while_doing("name a topic")?;
     let topic = NewTopic {
-        name: name.clone(),
         partitions: Some(partitions),
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(name.clone())
     };
     broker
         .create_topic(topic)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use broker::{Broker, Wait};
+use broker::{Acks, Broker, Wait};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use model::{PartitionIndex, TopicName};
@@ -90,7 +90,7 @@ pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
         in_flight,
     };
     let rates = produce(&broker, load, "produce").await?;
-    let waits = broker.waits();
+    let waits = broker.monitor().waits();
     broker.close().await;
     let of_disk = |rate: f64| {
         format!(
@@ -170,7 +170,8 @@ async fn work(
     });
     let appends = stream::iter(numbers).map(|number| {
         let index = u32::try_from(number % u64::from(load.partitions.max(1))).unwrap_or(0);
-        let append = broker.append(&load.topic, PartitionIndex(index), load.batch.clone());
+        let (index, batch) = (PartitionIndex(index), load.batch.clone());
+        let append = broker.append(&load.topic, None, index, batch, Acks::Usual);
         async {
             let started = Instant::now();
             append.await.map(|_| started.elapsed())

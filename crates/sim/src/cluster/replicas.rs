@@ -28,7 +28,7 @@ mod world;
 use std::time::Duration;
 
 use broker::{NewTopic, TopicSettings};
-use model::{Mode, TopicName};
+use model::TopicName;
 use seglog::disk::sim::Rng;
 use tokio::task::JoinHandle;
 
@@ -159,15 +159,13 @@ impl World {
             .parse()
             .map_err(|error| Violation::new(HARNESS, error))?;
         let new = NewTopic {
-            name,
             partitions: Some(partitions),
             replication_factor: Some(3),
-            in_sync_min: None,
-            mode: Mode::Leader,
             settings: TopicSettings {
                 segment_bytes: Some(64 * 1024),
                 ..TopicSettings::default()
             },
+            ..NewTopic::named(name)
         };
         self.make(new).await
     }

@@ -23,6 +23,7 @@ coded!(enum TopicError {
     13 => Stopped(why: String),
     14 => NotRegistered(why: String),
     15 => TooManyTopics(why: String),
+    16 => Denied(why: String),
 });
 
 coded!(enum PublishError {
@@ -58,6 +59,7 @@ coded!(enum FetchError {
     8 => LeaderUnavailable(why: String),
     9 => Unavailable(why: String),
     10 => NotRegistered(why: String),
+    11 => Denied(why: String),
 });
 
 coded!(enum GroupError {

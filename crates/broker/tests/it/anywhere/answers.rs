@@ -1,6 +1,6 @@
 //! How much goes from node to node, and how much waits to go.
 
-use broker::{Delivered, GroupPoll, Poll, Publish, Start};
+use broker::{Acks, Delivered, GroupPoll, Poll, Publish, Start};
 use model::limits::{PEER_ANSWER_BYTES_PER_NODE_MAX, POLL_RECORDS_MAX};
 use model::{NodeId, PartitionIndex, TopicName};
 
@@ -17,7 +17,7 @@ async fn say_much(node: &ClusterNode, name: &TopicName, partition: u32, count: u
         partition: Some(PartitionIndex(partition)),
         records: (0..count).map(|number| record(&text(number))).collect(),
     };
-    node.broker.publish(publish).await.unwrap();
+    node.broker.publish(publish, Acks::Usual).await.unwrap();
 }
 
 /// Answers that another node is slow to take hold up those behind them, and nothing else.
@@ -85,7 +85,7 @@ async fn members_elsewhere_take_room_before_their_records_are_read() {
             ..group_poll(group, &name, "one")
         };
         let broker = nodes[0].broker.clone();
-        tokio::spawn(async move { broker.group_poll(poll).await })
+        tokio::spawn(async move { broker.group_poll(poll, None).await })
     });
     let polls: Vec<_> = polls.collect();
     let is_full = || hub.standing_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
@@ -94,7 +94,7 @@ async fn members_elsewhere_take_room_before_their_records_are_read() {
     for number in 0..POLLS {
         say(&nodes[0].broker, &name, partition, &number.to_string()).await;
     }
-    let read = nodes[1].broker.counters().bytes_delivered;
+    let read = nodes[1].broker.monitor().counters().bytes_delivered;
     assert!(read <= PEER_ANSWER_BYTES_PER_NODE_MAX as u64, "{read}");
     let is_over = || {
         hub.let_go();

@@ -141,7 +141,10 @@ async fn a_fetch_waits_for_enough_from_all_nodes() {
     };
     let long = "x".repeat(600);
     for partition in 0..3 {
-        eventually("it waits", || nodes[0].broker.counters().polls_waiting > 0).await;
+        eventually("it waits", || {
+            nodes[0].broker.monitor().counters().polls_waiting > 0
+        })
+        .await;
         say(&nodes[1].broker, &name, partition, &long).await;
     }
     let parts = waiting.await.unwrap().unwrap();
@@ -164,7 +167,7 @@ async fn fetches_that_wait_follow_a_partition_to_its_new_leader() {
         let fetch = fetch(&name, &[(partition, 1)], 1, LONG);
         tokio::spawn(async move { broker.fetch(fetch).await })
     });
-    let waits = |node: usize| nodes[node].broker.counters().polls_waiting;
+    let waits = |node: usize| nodes[node].broker.monitor().counters().polls_waiting;
     eventually("all wait", || waits(0) + waits(1) + waits(2) >= 5).await;
     hub.agree(&Command::RemoveNode {
         id: NodeId(1),
@@ -276,7 +279,10 @@ async fn a_fetch_waits_for_a_leader_that_is_gone() {
         let (broker, fetch) = (nodes[0].broker.clone(), fetch(&name, &both, 1, LONG));
         tokio::spawn(async move { broker.fetch(fetch).await })
     };
-    eventually("it waits", || nodes[0].broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        nodes[0].broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     hub.cut(NodeId(1), false);
     let fetched = waiting.await.unwrap().unwrap();
     let fetched: Vec<_> = fetched.iter().map(batches).collect();

@@ -74,7 +74,7 @@ async fn two_programs_with_one_name_are_found_on_any_node() {
             ..group_poll("g", &name, consumer)
         };
         let broker = nodes[node].broker.clone();
-        tokio::spawn(async move { while broker.group_poll(poll.clone()).await.is_ok() {} })
+        tokio::spawn(async move { while broker.group_poll(poll.clone(), None).await.is_ok() {} })
     });
     let programs: Vec<_> = programs.collect();
     for node in &nodes {
@@ -145,7 +145,11 @@ async fn members_on_all_nodes_share_one_group() {
         let mut expected = one_of_each(&hub, &nodes);
         expected.sort_unstable();
         assert_eq!(names, expected);
-        assert_eq!(node.broker.status().groups, 1, "each coordinates one");
+        assert_eq!(
+            node.broker.monitor().status().groups,
+            1,
+            "each coordinates one"
+        );
         let topics: Vec<_> = node.broker.topics().into_iter().map(|t| t.name).collect();
         assert_eq!(
             topics,
@@ -181,12 +185,12 @@ async fn a_waiting_member_is_woken_from_any_node() {
             .await;
             let waiting = {
                 let broker = node.broker.clone();
-                tokio::spawn(async move { broker.group_poll(poll).await })
+                tokio::spawn(async move { broker.group_poll(poll, None).await })
             };
             let waiters = || {
                 nodes
                     .iter()
-                    .map(|n| n.broker.counters().polls_waiting)
+                    .map(|n| n.broker.monitor().counters().polls_waiting)
                     .sum::<u64>()
             };
             eventually("it waits everywhere", || waiters() >= 3).await;
@@ -213,13 +217,13 @@ async fn a_dead_coordinator_is_named_and_others_go_on() {
             done: Some(polled.polled.cursor),
             ..poll
         };
-        nodes[0].broker.group_poll(done).await.unwrap();
+        nodes[0].broker.group_poll(done, None).await.unwrap();
     }
     hub.cut(NodeId(2), true);
     let gone = &groups[2];
     let refused = nodes[0]
         .broker
-        .group_poll(group_poll(gone, &name, "one"))
+        .group_poll(group_poll(gone, &name, "one"), None)
         .await;
     assert_eq!(refused.unwrap_err().code(), "coordinator_unavailable");
     let refused = nodes[0].broker.group(gone).await;
@@ -268,8 +272,8 @@ async fn refusals(
         broker.delete_group(group).await.err(),
         broker.reset_group(group, name, &Start::Latest).await.err(),
         broker.group_unsubscribe(group, "nobody").await.err(),
-        broker.group_poll(unknown).await.err(),
-        broker.group_poll(hasty).await.err(),
+        broker.group_poll(unknown, None).await.err(),
+        broker.group_poll(hasty, None).await.err(),
         broker.group(&"x".repeat(100_000)).await.err(),
     ];
     let told = |refusal: GroupError| (refusal.code(), refusal.to_string());
@@ -361,7 +365,7 @@ async fn groups_made_alone_stay_where_they_are() {
             auto_commit: true,
             ..group_poll(&group, &name, "one")
         };
-        let polled = alone.broker.group_poll(poll).await.unwrap();
+        let polled = alone.broker.group_poll(poll, None).await.unwrap();
         assert_eq!(texts(&polled.polled.records), ["a"]);
         alone.broker.group_unsubscribe(&group, "one").await.unwrap();
     }
@@ -376,5 +380,5 @@ async fn groups_made_alone_stay_where_they_are() {
         let described = describe(&second, &format!("g{group}")).await;
         assert_eq!(described.commits[0].offset.get(), 1);
     }
-    assert_eq!(first.status().groups, 8);
+    assert_eq!(first.monitor().status().groups, 8);
 }

@@ -77,7 +77,7 @@ async fn what_needs_a_majority_says_so_in_time() {
         told!(broker.poll(peek(&name, Start::Cursor(foreign))).await),
         told!(broker.last(&unknown).await),
         told!(broker.group("g").await),
-        told!(broker.group_poll(group_poll("g", &name, "one")).await),
+        told!(broker.group_poll(group_poll("g", &name, "one"), None).await),
     ];
     let each = begun.elapsed() / 6;
     assert!(each < Duration::from_millis(1500), "{each:?}");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    Broker, BrokerOptions, Commit, GroupSubscribe, NodeChange, Publish, Start, TopicChanges,
+    Acks, Broker, BrokerOptions, Commit, GroupSubscribe, NodeChange, Publish, Start, TopicChanges,
 };
 use catalog::NodeState;
 use model::{NodeId, PartitionIndex, TopicName};
@@ -45,7 +45,7 @@ async fn refusals(
     let index = PartitionIndex(partition);
     vec![
         broker
-            .publish(publish(name, partition))
+            .publish(publish(name, partition), Acks::Usual)
             .await
             .unwrap_err()
             .code(),
@@ -57,7 +57,7 @@ async fn refusals(
         broker.commit(commit).await.unwrap_err().code(),
         broker.group_subscribe(subscribe).await.unwrap_err().code(),
         broker
-            .group_poll(group_poll(group, name, "one"))
+            .group_poll(group_poll(group, name, "one"), None)
             .await
             .unwrap_err()
             .code(),
@@ -81,7 +81,7 @@ async fn refusals_here(broker: &Broker, name: &TopicName) -> Vec<&'static str> {
             .unwrap_err()
             .code(),
         broker
-            .publish(publish(&topic("unknown"), 0))
+            .publish(publish(&topic("unknown"), 0), Acks::Usual)
             .await
             .unwrap_err()
             .code(),
@@ -120,13 +120,16 @@ async fn a_start_that_is_not_registered_is_read_and_takes_nothing() {
     nodes.push(again.await.unwrap());
     let retained = nodes[1].store.retained();
 
-    let waits_for = nodes[1].broker.status().waits_for.unwrap();
+    let waits_for = nodes[1].broker.monitor().status().waits_for.unwrap();
     for node in &nodes {
         let read = polled(node, wait(&name, Start::Earliest)).await;
         assert_eq!(texts(&read.records), ["a"]);
         let refused = refusals(&node.broker, &name, partition, &group).await;
         assert_eq!(refused, ["not_registered"; 7]);
-        let why = node.broker.publish(publish(&name, partition)).await;
+        let why = node
+            .broker
+            .publish(publish(&name, partition), Acks::Usual)
+            .await;
         let why = why.unwrap_err().to_string();
         assert!(why.contains(&waits_for), "{why}");
     }
@@ -136,7 +139,7 @@ async fn a_start_that_is_not_registered_is_read_and_takes_nothing() {
     assert_eq!(nodes[1].store.retained(), retained, "nothing is dropped");
 
     hub.wait_for_majority(NodeId(1), false);
-    assert_eq!(nodes[1].broker.status().waits_for, None);
+    assert_eq!(nodes[1].broker.monitor().status().waits_for, None);
     let receipt = say(&nodes[1].broker, &name, partition, "c").await;
     assert_eq!(receipt.offset.get(), 1, "nothing was taken before");
     let drops = || nodes[1].store.retained() > retained;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use broker::{GapReason, NewTopic, Poll, Start, TopicSettings};
-use model::{Mode, NodeId, PartitionId, PartitionIndex};
+use broker::{GapReason, NewTopic, Poll, Start};
+use model::{NodeId, PartitionId, PartitionIndex};
 use tokio::time::timeout;
 
 use super::{LONG, led_by, peek, polled, say, sorted, spread, wait};
@@ -99,7 +99,10 @@ async fn a_mute_owner_costs_a_moment() {
         let (broker, poll) = (nodes[0].broker.clone(), wait(&name, start));
         tokio::spawn(async move { broker.poll(poll).await })
     };
-    eventually("it waits", || nodes[1].broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        nodes[1].broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     let begun = Instant::now();
     say(&nodes[0].broker, &name, partition_of(1), "news").await;
     let read = waiting.await.unwrap().unwrap();
@@ -136,7 +139,10 @@ async fn a_moment_of_silence_is_waited_out() {
         let broker = nodes[0].broker.clone();
         tokio::spawn(async move { broker.poll(poll).await })
     };
-    eventually("it waits", || nodes[0].broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        nodes[0].broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     hub.cut(NodeId(1), false);
     let read = waiting.await.unwrap().unwrap();
     assert_eq!(texts(&read.records), ["a"]);
@@ -152,12 +158,8 @@ async fn a_topic_made_a_moment_ago_elsewhere_is_served() {
     }
     let name = topic("t");
     let new = NewTopic {
-        name: name.clone(),
         partitions: Some(6),
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(name.clone())
     };
     nodes[0].broker.create_topic(new).await.unwrap();
     let elsewhere = led_by(&nodes[0].broker, &name, NodeId(1))[0];

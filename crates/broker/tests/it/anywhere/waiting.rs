@@ -24,7 +24,7 @@ async fn a_wait_ends_when_any_node_has_something() {
         let is_waiting = || {
             nodes
                 .iter()
-                .all(|node| node.broker.counters().polls_waiting > 0)
+                .all(|node| node.broker.monitor().counters().polls_waiting > 0)
         };
         eventually("it waits, and others in its place", is_waiting).await;
         let calls = hub.calls();
@@ -52,7 +52,7 @@ async fn a_poll_that_is_dropped_is_called_off_everywhere() {
     let waiters = || {
         nodes
             .iter()
-            .map(|node| node.broker.counters().polls_waiting)
+            .map(|node| node.broker.monitor().counters().polls_waiting)
             .sum::<u64>()
     };
     eventually("it waits everywhere", || waiters() == 3).await;
@@ -69,7 +69,7 @@ async fn a_thousand_idle_readers_are_woken_by_one_record() {
         tokio::spawn(async move { broker.poll(poll).await })
     });
     let readers: Vec<_> = readers.collect();
-    let waiting = || nodes[1].broker.counters().polls_waiting == 1_000;
+    let waiting = || nodes[1].broker.monitor().counters().polls_waiting == 1_000;
     eventually("all wait at the other node", waiting).await;
     let calls = hub.calls();
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -93,7 +93,7 @@ async fn who_waits_goes_on_when_the_topic_or_the_node_is_gone() {
     let waiters = || {
         nodes
             .iter()
-            .map(|node| node.broker.counters().polls_waiting)
+            .map(|node| node.broker.monitor().counters().polls_waiting)
             .sum::<u64>()
     };
     eventually("it waits", || waiters() == 3).await;
@@ -117,7 +117,10 @@ async fn who_waits_goes_on_when_the_topic_or_the_node_is_gone() {
     .await;
     assert_eq!(texts(&waiting.await.unwrap().unwrap().records), ["a"]);
     let waiting = begin(&name);
-    eventually("it waits", || nodes[1].broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        nodes[1].broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     nodes[0].broker.close().await;
     let polled = timeout(LONG, waiting).await.unwrap().unwrap().unwrap();
     assert!(polled.records.is_empty());

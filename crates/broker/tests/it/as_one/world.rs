@@ -4,17 +4,17 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use broker::{
-    Broker, Commit, Delivered, Fetch, FetchedPartition, GroupPoll, GroupPolled, NewTopic, Poll,
-    Polled, ProducerGrant, Publish, Receipt, Start, TopicSettings,
+    Acks, Broker, Commit, Delivered, Fetch, FetchedPartition, GroupPoll, GroupPolled, NewTopic,
+    Poll, Polled, ProducerGrant, Publish, Receipt, Start,
 };
-use model::{Mode, PartitionIndex, Record, TopicName};
+use model::{PartitionIndex, Record, TopicName};
 use proptest::sample::Index;
 use wire::cursor::Cursor;
 
 use super::{Ask, From, GROUPS, PARTITIONS};
 use crate::cluster::{ClusterNode, Hub};
 use crate::idempotence::batch;
-use crate::node::{eventually, offset, record, time, topic};
+use crate::node::{AppendAcked, eventually, offset, record, time, topic};
 
 /// Some nodes, and what a client of theirs remembers.
 pub(super) struct World {
@@ -31,12 +31,8 @@ impl World {
         let (_hub, nodes) = Hub::of(count).await;
         let name = topic("t");
         let new = NewTopic {
-            name: name.clone(),
             partitions: Some(PARTITIONS),
-            replication_factor: None,
-            in_sync_min: None,
-            mode: Mode::Leader,
-            settings: TopicSettings::default(),
+            ..NewTopic::named(name.clone())
         };
         let id = nodes[0].broker.create_topic(new).await.unwrap().id;
         for node in &nodes {
@@ -62,7 +58,7 @@ impl World {
             } => {
                 let batch = batch(self.grant, 0, *sequence, &["x", "y"]);
                 let appended = broker
-                    .append(&self.name, PartitionIndex(*partition), batch)
+                    .append_acked(&self.name, PartitionIndex(*partition), batch)
                     .await;
                 told(appended.map(receipt).map_err(|e| (e.code(), e.to_string())))
             }
@@ -108,7 +104,7 @@ impl World {
             partition: partition.or(key.is_none().then_some(0)).map(PartitionIndex),
             records: (0..*texts).map(record).collect(),
         };
-        let receipts = broker.publish(publish).await;
+        let receipts = broker.publish(publish, Acks::Usual).await;
         let receipts = receipts.map(|all| all.into_iter().map(receipt).collect::<Vec<_>>());
         told(receipts.map_err(|e| (e.code(), e.to_string())))
     }
@@ -178,7 +174,7 @@ impl World {
                     wait: Duration::ZERO,
                     session_timeout: Duration::from_secs(60),
                 };
-                let polled = broker.group_poll(poll).await;
+                let polled = broker.group_poll(poll, None).await;
                 if let Ok(polled) = &polled {
                     self.given[usize::from(*group)] = Some(polled.polled.cursor.clone());
                 }

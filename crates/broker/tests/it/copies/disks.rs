@@ -26,7 +26,7 @@ async fn a_full_disk_is_known_to_all_nodes() {
         eventually("all nodes know how it is", || {
             nodes
                 .clone()
-                .all(|node| node.broker.health_of(about) == expected)
+                .all(|node| node.broker.monitor().health_of(about) == expected)
         })
         .await;
         assert!(nodes.next().is_some());

@@ -79,7 +79,7 @@ async fn polls_go_on_while_a_coordinator_is_handed_over() {
     let broker = copies.nodes[usize::from(other.0)].broker.clone();
     let mut polling = group_poll(&copies.name, "one");
     polling.wait = Duration::from_millis(50);
-    broker.group_poll(polling.clone()).await.unwrap();
+    broker.group_poll(polling.clone(), None).await.unwrap();
     let partition = PartitionId {
         topic: copies.hub.catalog().topic(&topic("__groups")).unwrap().id,
         index: wire::partition_for_key(b"g", 32),
@@ -106,7 +106,7 @@ async fn polls_go_on_while_a_coordinator_is_handed_over() {
     let (mut slowest, mut after) = (Duration::ZERO, 0);
     while after < 5 {
         let begun = Instant::now();
-        broker.group_poll(polling.clone()).await.unwrap();
+        broker.group_poll(polling.clone(), None).await.unwrap();
         slowest = slowest.max(begun.elapsed());
         after += usize::from(state().leader == Some(home));
     }

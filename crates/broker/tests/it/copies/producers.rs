@@ -4,6 +4,7 @@ use model::NodeId;
 
 use super::*;
 use crate::idempotence::batch;
+use crate::node::AppendAcked;
 
 /// The only copy has two batches of a producer, which are deleted. Then come two more copies, and one of them leads.
 async fn lead_without_records(is_restarted: bool) {
@@ -13,7 +14,7 @@ async fn lead_without_records(is_restarted: bool) {
     for base in 0..2 {
         let batch = batch(grant, 0, base, &["a"]);
         first
-            .append(&copies.name, copies.id.index, batch)
+            .append_acked(&copies.name, copies.id.index, batch)
             .await
             .unwrap();
     }
@@ -36,12 +37,12 @@ async fn lead_without_records(is_restarted: bool) {
     let next = batch(grant, 0, 2, &["b"]);
     let broker = &copies.nodes[1].broker;
     let again = broker
-        .append(&copies.name, copies.id.index, again)
+        .append_acked(&copies.name, copies.id.index, again)
         .await
         .unwrap();
     assert_eq!((again.offset.get(), again.duplicate), (1, true));
     let next = broker
-        .append(&copies.name, copies.id.index, next)
+        .append_acked(&copies.name, copies.id.index, next)
         .await
         .unwrap();
     assert_eq!((next.offset.get(), next.duplicate), (2, false));

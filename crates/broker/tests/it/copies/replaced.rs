@@ -5,7 +5,7 @@ use model::PartitionIndex;
 
 use super::Copies;
 use crate::idempotence::batch;
-use crate::node::{options, poll};
+use crate::node::{AppendAcked, options, poll};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replaced_leader_refuses_nobody_for_what_it_lacks() {
@@ -16,16 +16,20 @@ async fn a_replaced_leader_refuses_nobody_for_what_it_lacks() {
     let grant = new.new_producer().await.unwrap();
     let append = |base| (PartitionIndex(0), batch(grant, 0, base, &["a"]));
     let (partition, one) = append(0);
-    new.append(&copies.name, partition, one).await.unwrap();
+    new.append_acked(&copies.name, partition, one)
+        .await
+        .unwrap();
     copies.lose(first, true);
     copies.say_surely(other, "b").await;
     let (partition, two) = append(1);
-    new.append(&copies.name, partition, two).await.unwrap();
+    new.append_acked(&copies.name, partition, two)
+        .await
+        .unwrap();
     let read = new.poll(poll(&copies.name, Start::Earliest)).await.unwrap();
     assert_eq!(read.records.len(), 3);
 
     let (partition, three) = append(2);
-    let refused = old.append(&copies.name, partition, three).await;
+    let refused = old.append_acked(&copies.name, partition, three).await;
     assert_eq!(refused.unwrap_err().code(), "leader_unavailable");
     let refused = old.poll(poll(&copies.name, Start::Cursor(read.cursor)));
     assert_eq!(refused.await.unwrap_err().code(), "leader_unavailable");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use broker::{BrokerOptions, Commit, NewTopic, TopicSettings};
+use broker::{BrokerOptions, Commit, NewTopic};
 use model::{Mode, NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
 use wire::cursor::Cursor;
@@ -52,12 +52,8 @@ impl Copies {
 async fn each_topic_is_led_by_all_that_have_it() {
     let mut copies = Copies::new(1, None, restless()).await;
     let new = |name: &str, partitions| NewTopic {
-        name: topic(name),
         partitions: Some(partitions),
-        replication_factor: None,
-        in_sync_min: None,
-        mode: Mode::Leader,
-        settings: TopicSettings::default(),
+        ..NewTopic::named(topic(name))
     };
     let broker = &copies.nodes[0].broker;
     let busy = broker.create_topic(new("busy", 12)).await.unwrap();

@@ -1,6 +1,6 @@
 //! A leader that is replaced while its last write is still on its way to the disk.
 
-use broker::Publish;
+use broker::{Acks, Publish};
 
 use super::Copies;
 use crate::node::{eventually, options, record};
@@ -20,7 +20,7 @@ async fn a_write_that_comes_late_is_given_up() {
         records: vec![record("lost")],
     };
     let broker = node.broker.clone();
-    let alone = tokio::spawn(async move { broker.publish(lost).await });
+    let alone = tokio::spawn(async move { broker.publish(lost, Acks::Usual).await });
     eventually("it waits for the disk", || node.store.queued() == 1).await;
 
     copies.fence(first, true);

@@ -1,6 +1,6 @@
 //! What a group has before it, for people who ask why a consumer is stuck.
 
-use broker::{GroupCommit, GroupPoll};
+use broker::{Acks, GroupCommit, GroupPoll};
 use model::Mode;
 
 use super::{group_poll, poll, poll_until};
@@ -53,7 +53,7 @@ async fn the_lag_goes_over_a_change_of_the_mode() {
             partition: None,
             records: vec![crate::node::record(text)],
         };
-        broker.publish(publish).await.unwrap();
+        broker.publish(publish, Acks::Usual).await.unwrap();
     };
     let lag = async || {
         let group = broker.group("g").await.unwrap();
@@ -71,6 +71,6 @@ async fn the_lag_goes_over_a_change_of_the_mode() {
         done: Some(polled.polled.cursor),
         ..group_poll(&name, "one")
     };
-    broker.group_poll(done).await.unwrap();
+    broker.group_poll(done, None).await.unwrap();
     assert_eq!(lag().await, Some(1));
 }

@@ -28,7 +28,12 @@ impl<'a> Member<'a> {
 
     /// Reads once. A member that is sent home, or whose coordinator is out of reach for a moment, comes again.
     async fn read(&mut self, seen: &mut BTreeMap<String, u32>) {
-        match self.node.broker.group_poll(self.polling.clone()).await {
+        match self
+            .node
+            .broker
+            .group_poll(self.polling.clone(), None)
+            .await
+        {
             Ok(polled) => {
                 for text in texts(&polled.polled.records) {
                     *seen.entry(text).or_default() += 1;

@@ -71,7 +71,7 @@ async fn a_position_that_people_set_meanwhile_stays(engine: Engine) {
         done: Some(polled.cursor.clone()),
         ..polling.clone()
     };
-    let refused = node.broker.group_poll(late).await.unwrap_err();
+    let refused = node.broker.group_poll(late, None).await.unwrap_err();
     assert_eq!(refused, GroupError::Rebalanced);
     assert_eq!(poll(&node, polling).await.polled.records, polled.records);
 }
@@ -85,10 +85,7 @@ async fn a_member_reads_on_before_it_has_finished(engine: Engine) {
     node.say(&name, &["b"]).await;
     node.say_in(&name, 1, &["c"]).await.unwrap();
     let after = first.cursor.clone();
-    let next = node
-        .broker
-        .group_poll_from(None, polling.clone(), Some(after))
-        .await;
+    let next = node.broker.group_poll(polling.clone(), Some(after)).await;
     let next = next.unwrap().polled;
     let mut news = texts(&next.records);
     news.sort();
@@ -98,9 +95,7 @@ async fn a_member_reads_on_before_it_has_finished(engine: Engine) {
         done: Some(first.cursor),
         ..polling
     };
-    let polled = node
-        .broker
-        .group_poll_from(None, finished.clone(), Some(next.cursor));
+    let polled = node.broker.group_poll(finished.clone(), Some(next.cursor));
     assert_eq!(polled.await.unwrap().polled.records, []);
     let again = poll(&node, finished).await.polled;
     let mut again = texts(&again.records);

@@ -25,7 +25,7 @@ async fn names_and_timeouts_out_of_bounds() {
                 ..group_poll(&name, "")
             };
             assert_eq!(
-                node.broker.group_poll(poll).await.unwrap_err(),
+                node.broker.group_poll(poll, None).await.unwrap_err(),
                 GroupError::InvalidName
             );
         }
@@ -37,13 +37,17 @@ async fn names_and_timeouts_out_of_bounds() {
             ..group_poll(&name, "one")
         };
         assert_eq!(
-            node.broker.group_poll(poll).await.unwrap_err(),
+            node.broker.group_poll(poll, None).await.unwrap_err(),
             GroupError::SessionTimeout
         );
     }
     let unknown = group_poll(&crate::node::topic("__u"), "one");
     assert_eq!(
-        node.broker.group_poll(unknown).await.unwrap_err().code(),
+        node.broker
+            .group_poll(unknown, None)
+            .await
+            .unwrap_err()
+            .code(),
         "unknown_topic"
     );
     let foreign = Cursor::new(model::TopicId::from_bytes([1; 16]), []);
@@ -63,7 +67,7 @@ async fn a_poll_that_is_dropped_leaves_a_whole_member() {
     for turns in 0..12 {
         let (polling, poll_of) = (Arc::clone(&node), group_poll(&name, "one"));
         let poll =
-            tokio::spawn(async move { polling.broker.group_poll(poll_of).await.map(|_| ()) });
+            tokio::spawn(async move { polling.broker.group_poll(poll_of, None).await.map(|_| ()) });
         for _ in 0..turns {
             tokio::task::yield_now().await;
         }
@@ -119,13 +123,13 @@ async fn after_the_close_nobody_waits_for_a_group() {
     );
     assert!(
         node.broker
-            .group_poll(group_poll(&name, "one"))
+            .group_poll(group_poll(&name, "one"), None)
             .await
             .is_err()
     );
     assert!(
         node.broker
-            .group_poll(group_poll(&name, "two"))
+            .group_poll(group_poll(&name, "two"), None)
             .await
             .is_err()
     );

@@ -6,7 +6,9 @@ use wire::{Batch, BatchBuilder, Compression};
 
 use super::strings;
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, after, at, gap, offset, on_both, poll, record, texts, time};
+use crate::node::{
+    AppendAcked, Engine, Node, after, at, gap, offset, on_both, poll, record, texts, time,
+};
 
 on_both!(deleted_records_are_told_once);
 
@@ -104,7 +106,10 @@ async fn records_that_cannot_be_decoded_are_passed_over() {
     let name = node.topic("t", 1).await;
     node.say(&name, &["a"]).await;
     let index = PartitionIndex(0);
-    node.broker.append(&name, index, rubbish()).await.unwrap();
+    node.broker
+        .append_acked(&name, index, rubbish())
+        .await
+        .unwrap();
     assert_eq!(
         node.broker.last(&name).await.unwrap_err().code(),
         "undecodable"

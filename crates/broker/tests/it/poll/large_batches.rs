@@ -7,7 +7,7 @@ use model::PartitionIndex;
 use wire::{BatchBuilder, Compression};
 
 use crate::memory::MemoryStore;
-use crate::node::{Node, after, offset, poll, record, texts, time};
+use crate::node::{AppendAcked, Node, after, offset, poll, record, texts, time};
 
 const RECORDS: usize = 1_000;
 
@@ -21,7 +21,10 @@ async fn node_with(store: &std::sync::Arc<MemoryStore>, compression: Compression
             builder.push(&record(&number.to_string())).unwrap();
         }
         let batch = compress::build(builder, compression).unwrap();
-        let appended = node.broker.append(&name, PartitionIndex(0), batch).await;
+        let appended = node
+            .broker
+            .append_acked(&name, PartitionIndex(0), batch)
+            .await;
         appended.unwrap();
     }
     node

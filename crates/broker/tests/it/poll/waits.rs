@@ -10,6 +10,7 @@ use crate::node::{Engine, Node, at, eventually, on_both, poll, texts};
 on_both!(
     a_wait_ends_with_a_record,
     a_wait_ends_with_its_time,
+    a_wait_ends_at_the_callers_deadline,
     thousands_wait_for_one_record,
     nothing_is_skipped_between_two_waits,
 );
@@ -21,11 +22,26 @@ async fn a_wait_ends_with_a_record(engine: Engine) {
         let (node, name) = (Arc::clone(&node), name.clone());
         tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
     };
-    eventually("it waits", || node.broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        node.broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     node.say_in(&name, 2, &["x"]).await.unwrap();
     assert_eq!(texts(&waiting.await.unwrap().records), ["x"]);
-    assert_eq!(node.broker.counters().polls_waiting, 0);
-    assert_eq!(node.broker.counters().records_delivered, 1);
+    assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
+    assert_eq!(node.broker.monitor().counters().records_delivered, 1);
+}
+
+async fn a_wait_ends_at_the_callers_deadline(engine: Engine) {
+    let node = Node::new(engine).await;
+    let mut long = poll(&node.topic("t", 1).await, Start::Latest);
+    long.wait = Duration::from_secs(300);
+    let client = node.broker.for_caller(broker::Caller {
+        deadline: Some(tokio::time::Instant::now() + Duration::from_millis(60)),
+        ..Default::default()
+    });
+    let polled = tokio::time::timeout(Duration::from_secs(30), client.poll(long));
+    assert_eq!(polled.await.unwrap().unwrap().records, []);
 }
 
 async fn a_wait_ends_with_its_time(engine: Engine) {
@@ -55,7 +71,10 @@ async fn thousands_wait_for_one_record(engine: Engine) {
             tokio::spawn(async move { broker.poll(poll).await.unwrap() })
         })
         .collect();
-    eventually("all wait", || node.broker.counters().polls_waiting == 2_000).await;
+    eventually("all wait", || {
+        node.broker.monitor().counters().polls_waiting == 2_000
+    })
+    .await;
     node.say_in(&name, 1, &["x"]).await.unwrap();
     for reader in readers {
         assert_eq!(texts(&reader.await.unwrap().records), ["x"]);
@@ -72,7 +91,10 @@ async fn nothing_is_skipped_between_two_waits(engine: Engine) {
             let (node, name) = (Arc::clone(&node), name.clone());
             tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
         };
-        eventually("it waits", || node.broker.counters().polls_waiting == 1).await;
+        eventually("it waits", || {
+            node.broker.monitor().counters().polls_waiting == 1
+        })
+        .await;
         node.say(&name, &texts[..1]).await;
         assert_eq!(waiting.await.unwrap().records.len(), 1);
         node.say(&name, &texts[1..]).await;
@@ -88,7 +110,10 @@ async fn a_close_sends_readers_home() {
         let (node, name) = (Arc::clone(&node), name.clone());
         tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
     };
-    eventually("it waits", || node.broker.counters().polls_waiting == 1).await;
+    eventually("it waits", || {
+        node.broker.monitor().counters().polls_waiting == 1
+    })
+    .await;
     let started = Instant::now();
     node.broker.close().await;
     assert!(waiting.await.unwrap().records.is_empty());

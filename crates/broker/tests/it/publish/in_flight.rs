@@ -9,7 +9,7 @@ use seglog::AppendError;
 
 use super::batch;
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, eventually, texts};
+use crate::node::{AppendAcked, Engine, Node, eventually, texts};
 
 #[tokio::test]
 async fn a_full_disk_refuses_and_recovers() {
@@ -30,8 +30,8 @@ async fn a_full_disk_refuses_and_recovers() {
         "no offset was lost to what was refused"
     );
     assert_eq!(texts(&node.read_all(&name).await), ["a", "c"]);
-    assert_eq!(node.broker.counters().publishes_failed, 3);
-    assert_eq!(node.broker.counters().bytes_in_flight, 0);
+    assert_eq!(node.broker.monitor().counters().publishes_failed, 3);
+    assert_eq!(node.broker.monitor().counters().bytes_in_flight, 0);
 }
 
 #[tokio::test]
@@ -110,7 +110,7 @@ async fn bytes_in_flight_are_bounded_and_given_back() {
     });
     let publishes: Vec<_> = publishes.collect();
     eventually("as many as fit are queued", || store.queued() == 5).await;
-    assert!(node.broker.counters().bytes_in_flight <= APPEND_BYTES_IN_FLIGHT_MAX as u64);
+    assert!(node.broker.monitor().counters().bytes_in_flight <= APPEND_BYTES_IN_FLIGHT_MAX as u64);
     // Whoever goes away gives back its place in line, and what was accepted goes on.
     publishes
         .iter()
@@ -122,7 +122,7 @@ async fn bytes_in_flight_are_bounded_and_given_back() {
         assert!(number < 7 || result.unwrap().is_ok());
     }
     eventually("all is given back", || {
-        node.broker.counters().bytes_in_flight == 0
+        node.broker.monitor().counters().bytes_in_flight == 0
     })
     .await;
     assert!(node.read_all(&name).await.len() >= 5);
@@ -153,7 +153,7 @@ async fn appends_of_one_caller_keep_their_order_behind_a_full_budget() {
         let (broker, name, batch) = (node.broker.clone(), name.clone(), batch(&[text]));
         // Polled once, in order, before the next is made.
         let mut append =
-            Box::pin(async move { broker.append(&name, PartitionIndex(0), batch).await });
+            Box::pin(async move { broker.append_acked(&name, PartitionIndex(0), batch).await });
         let polled =
             std::future::poll_fn(|cx| std::task::Poll::Ready(append.as_mut().poll(cx).is_ready()));
         assert!(!polled.await);

@@ -65,15 +65,12 @@ impl World {
     async fn make_gossiped_topic(&self) -> Result<Topic, Violation> {
         let name = "t".parse();
         let new = NewTopic {
-            name: name.map_err(|error| Violation::new(HARNESS, error))?,
-            partitions: None,
-            replication_factor: None,
-            in_sync_min: None,
             mode: Mode::Gossip,
             settings: TopicSettings {
                 segment_bytes: Some(64 * 1024),
                 ..TopicSettings::default()
             },
+            ..NewTopic::named(name.map_err(|error| Violation::new(HARNESS, error))?)
         };
         let topic = self.make(new).await?;
         self.lock().witness.origins.watch(topic.id);

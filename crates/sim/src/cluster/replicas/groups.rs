@@ -77,7 +77,7 @@ impl World {
             let Some((machine, life, broker)) = self.any_broker() else {
                 continue;
             };
-            let polled = timeout(PATIENCE, life.lives_through(broker.group_poll(poll))).await;
+            let polled = timeout(PATIENCE, life.lives_through(broker.group_poll(poll, None))).await;
             match polled {
                 Ok(Some(Ok(answer))) => {
                     let mut state = self.lock();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, ProducerGrant, PublishError, Receipt};
+use broker::{Acks, Broker, ProducerGrant, PublishError, Receipt};
 use bytes::Bytes;
 use model::{Offset, PartitionId, PartitionIndex, Record, Sequence, TopicId, TopicName};
 use tokio::time::{sleep, timeout};
@@ -111,7 +111,7 @@ impl World {
         let Some((machine, life, broker)) = self.any_broker() else {
             return false;
         };
-        let asked = broker.append_to(&topic.name, topic.id, index, batch.clone());
+        let asked = append(&broker, &topic.name, topic.id, index, batch.clone());
         let answer = timeout(PATIENCE, life.lives_through(asked)).await;
         let Ok(Some(answer)) = answer else {
             return false;
@@ -197,4 +197,17 @@ pub(super) fn batch_of(record: &Record, at: Offset) -> Option<(BatchNumber, Offs
     let place = u32::from_be_bytes(*value.get(MARK.len() + 8..)?.first_chunk()?);
     let base = Offset::new(at.get().checked_sub(place.into())?)?;
     Some((number, base))
+}
+
+/// Appends a batch to the topic with this id, and waits for its receipt.
+pub(super) async fn append(
+    broker: &Broker,
+    topic: &TopicName,
+    id: TopicId,
+    index: PartitionIndex,
+    batch: Batch,
+) -> Result<Receipt, PublishError> {
+    let appended = broker.append(topic, Some(id), index, batch, Acks::Usual);
+    let missing = || PublishError::OutcomeUnknown("there is no receipt".to_owned());
+    appended.await?.ok_or_else(missing)
 }

@@ -15,6 +15,7 @@ use super::super::contents::BatchNumber;
 use super::super::publishers::{Topic, batch_of};
 use super::super::world::World;
 use crate::check::{Violation, ensure};
+use crate::cluster::replicas::publishers::append;
 
 /// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(12);
@@ -79,7 +80,7 @@ impl World {
             return false;
         };
         let index = PartitionIndex(0);
-        let asked = broker.append_to(&topic.name, topic.id, index, batch.clone());
+        let asked = append(&broker, &topic.name, topic.id, index, batch.clone());
         let patience = match self.lock().rng.below(20) {
             0 => HASTE,
             _ => PATIENCE,

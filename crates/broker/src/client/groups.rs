@@ -1,0 +1,91 @@
+//! Reading in groups, and managing them.
+
+use model::TopicName;
+use wire::cursor::Cursor;
+
+use super::Operation::{Alter, Delete, Describe, Read};
+use super::Resource::{Group, Topic};
+use super::{Call, Client, call};
+use crate::api::{
+    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, Start,
+};
+use crate::error::GroupError;
+use crate::remote::GroupAsk;
+
+type GroupCall<'a, T> = Call<'a, T, GroupError>;
+
+impl Client {
+    /// Joins a group, or changes what a member reads.
+    pub fn group_subscribe(&self, subscribe: GroupSubscribe) -> GroupCall<'_, Assignment> {
+        let mut topics = subscribe.topics.iter();
+        let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
+        let granted = readable.and(self.authorize(Read, Group(&subscribe.group)));
+        let ask = GroupAsk::Subscribe(subscribe);
+        call(granted, |inner| async {
+            inner.ask_group(ask).await?.assigned()
+        })
+    }
+
+    /// Leaves a group.
+    pub fn group_unsubscribe(&self, group: &str, consumer: &str) -> GroupCall<'_, ()> {
+        let granted = self.authorize(Read, Group(group));
+        let (group, consumer) = (group.to_owned(), consumer.to_owned());
+        let ask = GroupAsk::Unsubscribe { group, consumer };
+        call(granted, |inner| async {
+            inner.ask_group(ask).await?.done()
+        })
+    }
+
+    /// Reads as a member of a group. A member with unfinished records continues `after` them instead of at the group's
+    /// commits. Partitions in `after` that it no longer holds are ignored.
+    pub fn group_poll(
+        &self,
+        mut poll: GroupPoll,
+        after: Option<Cursor>,
+    ) -> GroupCall<'_, GroupPolled> {
+        poll.wait = self.caller().limit(poll.wait);
+        let readable = self.check(Read, Topic(&poll.topic));
+        let granted = readable.and(self.authorize(Read, Group(&poll.group)));
+        let address = self.caller().address;
+        call(granted, |inner| inner.group_poll_of(address, poll, after))
+    }
+
+    /// Records progress, durably.
+    pub fn commit(&self, commit: Commit) -> GroupCall<'_, ()> {
+        let granted = self.authorize(Read, Group(&commit.group));
+        call(granted, |inner| inner.commit_of(commit))
+    }
+
+    /// One group.
+    pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
+        let granted = self.authorize(Describe, Group(name));
+        let ask = GroupAsk::Describe { group: name.into() };
+        call(granted, |inner| inner.group_in_full(ask))
+    }
+
+    /// Sets an empty group's progress on one topic to `start`.
+    pub fn reset_group(
+        &self,
+        name: &str,
+        topic: &TopicName,
+        start: &Start,
+    ) -> GroupCall<'_, GroupDescription> {
+        let visible = self.check(Describe, Topic(topic));
+        let granted = visible.and(self.authorize(Alter, Group(name)));
+        let ask = GroupAsk::Reset {
+            group: name.to_owned(),
+            topic: topic.clone(),
+            start: start.clone(),
+        };
+        call(granted, |inner| inner.group_in_full(ask))
+    }
+
+    /// Deletes an empty group.
+    pub fn delete_group(&self, name: &str) -> GroupCall<'_, ()> {
+        let granted = self.authorize(Delete, Group(name));
+        let ask = GroupAsk::Delete { group: name.into() };
+        call(granted, |inner| async {
+            inner.ask_group(ask).await?.done()
+        })
+    }
+}

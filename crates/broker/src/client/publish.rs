@@ -1,0 +1,99 @@
+//! Publishing records and batches, and the ids of idempotent producers.
+
+use model::{Mode, PartitionIndex, ProducerId, TopicId, TopicName};
+use wire::Batch;
+
+use super::Operation::Write;
+use super::Resource::{Cluster, Topic};
+use super::{Call, Client, call};
+use crate::api::{Acks, ProducerGrant, Publish, Receipt, TopicDescription};
+use crate::error::PublishError;
+use crate::inner::Inner;
+use crate::publishers::Source;
+
+/// A new producer, and the topic that it will publish to.
+#[derive(Debug, Clone)]
+pub struct TopicProducer {
+    /// Its identity.
+    pub grant: ProducerGrant,
+    /// The topic.
+    pub topic: TopicDescription,
+    /// Whether the topic was created for it.
+    pub is_new: bool,
+}
+
+impl<'a> Client {
+    /// Publishes records. Gives one receipt each, in their order; none with [`Acks::None`].
+    pub fn publish(&'a self, publish: Publish, acks: Acks) -> Call<'a, Vec<Receipt>, PublishError> {
+        let (topic, count) = (publish.topic.clone(), publish.records.len());
+        call(self.authorize(Write, Topic(&topic)), |inner| async move {
+            let receipts = inner.publish(publish, acks).await?;
+            self.note(inner, &topic, None, count as u64);
+            Ok(receipts)
+        })
+    }
+
+    /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in which
+    /// the calls were first polled.
+    ///
+    /// With `id`, no topic is created, and another topic of the same name is refused. That is for publishers that may
+    /// retry much later.
+    pub fn append(
+        &'a self,
+        topic: &'a TopicName,
+        id: Option<TopicId>,
+        partition: PartitionIndex,
+        batch: Batch,
+        acks: Acks,
+    ) -> Call<'a, Option<Receipt>, PublishError> {
+        let (count, producer) = (batch.header().record_count, batch.header().producer);
+        call(self.authorize(Write, Topic(topic)), |inner| async move {
+            let receipt = inner.append(topic, id, partition, batch, acks).await?;
+            self.note(inner, topic, producer.map(|it| it.id), count.into());
+            Ok(receipt)
+        })
+    }
+
+    /// A new idempotent producer.
+    pub fn new_producer(&'a self) -> Call<'a, ProducerGrant, PublishError> {
+        call(self.authorize(Write, Cluster), |inner| grant(inner))
+    }
+
+    /// The same for one topic, which is created as by a first publish. For a gossiped topic it works without a majority.
+    pub fn new_producer_for(
+        &'a self,
+        name: &'a TopicName,
+    ) -> Call<'a, TopicProducer, PublishError> {
+        call(self.authorize(Write, Topic(name)), |inner| async move {
+            let (topic, is_new) = inner.topic_found_or_made(name).await?;
+            let topic = inner.described(&topic);
+            let grant = match topic.mode {
+                Mode::Gossip => inner.new_gossip_producer().await?,
+                Mode::Leader => grant(inner).await?,
+            };
+            Ok(TopicProducer {
+                grant,
+                topic,
+                is_new,
+            })
+        })
+    }
+
+    /// Adds the caller to the topic's recent publishers.
+    fn note(&self, inner: &Inner, topic: &TopicName, producer: Option<ProducerId>, count: u64) {
+        if let Some(address) = self.caller().address.filter(|_| count > 0) {
+            let source = Source {
+                // An IPv4 client of an IPv6 socket is shown with its IPv4 address.
+                client: address.ip().to_canonical(),
+                agent: self.caller().agent.as_deref(),
+                producer,
+            };
+            inner.note_publisher(topic, &source, count);
+        }
+    }
+}
+
+async fn grant(inner: &Inner) -> Result<ProducerGrant, PublishError> {
+    inner.standing.check()?;
+    inner.producer_ids.grant().await
+}
