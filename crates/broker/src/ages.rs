@@ -134,7 +134,7 @@ impl Inner {
                 tracing::warn!(%error, "retention failed; it is tried again later");
             }
             for topic in this.topics.with_internal() {
-                let is_read = topic.wake.has_waiters();
+                let is_read = !topic.waiters.is_empty();
                 for partition in topic.here() {
                     if let Ok(bounds) = this.store.bounds(partition.id) {
                         partition.shrunk(&*this.store, bounds.start);

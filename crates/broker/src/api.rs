@@ -1,8 +1,8 @@
 //! The nouns of the API: what is asked, and what is answered.
 
 mod groups;
-mod portion;
-mod unavailable;
+mod read;
+mod share;
 
 use std::time::Duration;
 
@@ -11,15 +11,13 @@ use model::{
     ClusterId, LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId,
     Record, Timestamp, TopicId, TopicName,
 };
-use wire::Batch;
-use wire::cursor::Cursor;
 
 pub use catalog::{CopyChanges, CopySettings, TopicChanges, TopicSettings};
 pub use replica::Lag;
 
 pub use self::groups::*;
-pub use self::portion::{Portion, Share};
-pub use self::unavailable::Unavailable;
+pub use self::read::*;
+pub use self::share::Share;
 
 /// What a broker is told at its start.
 #[derive(Debug, Clone)]
@@ -225,135 +223,6 @@ pub struct Receipt {
     pub timestamp: Timestamp,
     /// Whether it was there already: a retry recognised by producer and sequence.
     pub duplicate: bool,
-}
-
-/// Where reading begins.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Start {
-    /// The first record kept.
-    Earliest,
-    /// The next record published.
-    Latest,
-    /// This offset, in every partition read.
-    Offset(Offset),
-    /// The first record at or after this time.
-    Time(Timestamp),
-    /// Where an earlier answer ended.
-    Cursor(Cursor),
-}
-
-/// A read of one topic that waits for something to deliver.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Poll {
-    /// Which topic.
-    pub topic: TopicName,
-    /// Which partitions; `None` for all.
-    pub partitions: Option<Vec<PartitionIndex>>,
-    /// Where to begin.
-    pub start: Start,
-    /// Most records to answer with, 1 to `POLL_RECORDS_MAX`.
-    pub max_records: usize,
-    /// How long to wait when there is nothing.
-    pub wait: Duration,
-}
-
-/// The answer to a poll: what there was, and where to go on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Polled {
-    /// In order within each partition. May be empty once the wait is over.
-    pub records: Vec<Delivered>,
-    /// Places where records that once were there can no longer be read. Each is told once.
-    pub gaps: Vec<Gap>,
-    /// Partitions whose records this answer lacks. They come once the partitions can be read again.
-    pub unavailable: Vec<Unavailable>,
-    /// Give it back to get what comes next.
-    pub cursor: Cursor,
-}
-
-/// A record and where it stands.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Delivered {
-    /// Partition.
-    pub partition: PartitionIndex,
-    /// Offset.
-    pub offset: Offset,
-    /// The record, its timestamp always filled.
-    pub record: Record,
-}
-
-/// Offsets `from..to` that a reader expected and cannot have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Gap {
-    /// Partition.
-    pub partition: PartitionIndex,
-    /// First missing offset.
-    pub from: Offset,
-    /// Where reading goes on.
-    pub to: Offset,
-    /// Why.
-    pub reason: GapReason,
-}
-
-/// Why records are missing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GapReason {
-    /// Retention or an explicit deletion took them.
-    Deleted,
-    /// They cannot be read: the disk returned other bytes than were written, or their publisher
-    /// compressed or encoded them in a way that nobody can undo.
-    Damaged,
-}
-
-/// A read of whole batches, for doors that pass them through.
-#[derive(Debug, Clone)]
-pub struct Fetch {
-    /// Which topic.
-    pub topic: TopicName,
-    /// From where, each partition once.
-    pub positions: Vec<(PartitionIndex, Offset)>,
-    /// Answer as soon as this many bytes are there.
-    pub min_bytes: usize,
-    /// Answer with about this many bytes at most; a first batch always comes whole.
-    pub max_bytes: usize,
-    /// How long to wait for `min_bytes`.
-    pub wait: Duration,
-}
-
-/// One partition's part of a fetch.
-#[derive(Debug, Clone, PartialEq)]
-pub struct FetchedPartition {
-    /// Partition.
-    pub index: PartitionIndex,
-    /// First offset kept.
-    pub start: Offset,
-    /// One past the last committed record.
-    pub end: Offset,
-    /// Whole batches, or why there are none.
-    pub batches: Result<Vec<Batch>, crate::FetchError>,
-}
-
-/// The answer to a poll that wants batches as they are stored.
-#[derive(Debug, Clone, PartialEq)]
-pub struct PolledBatches {
-    /// Of each partition that had any.
-    pub parts: Vec<BatchesFrom>,
-    /// See [`Polled::gaps`].
-    pub gaps: Vec<Gap>,
-    /// See [`Polled::unavailable`].
-    pub unavailable: Vec<Unavailable>,
-    /// See [`Polled::cursor`].
-    pub cursor: Cursor,
-}
-
-/// Batches of one partition.
-#[derive(Debug, Clone, PartialEq)]
-pub struct BatchesFrom {
-    /// Partition.
-    pub partition: PartitionIndex,
-    /// Where the reader was: the first batch may begin with records that it has read already.
-    pub from: Offset,
-    /// In order, at least one.
-    pub batches: Vec<Batch>,
 }
 
 /// An idempotent producer's identity.

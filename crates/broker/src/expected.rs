@@ -9,59 +9,58 @@ use std::sync::Arc;
 
 use model::{TopicId, TopicName};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
-use crate::api::{Polled, PolledBatches, Start};
 use crate::error::{FetchError, TopicError};
 use crate::inner::Inner;
 use crate::topic::Topic;
-use crate::wake::Wake;
+use crate::waiters::{Waiter, Waiters};
 
-/// The names of topics that readers wait for, each with a bell.
+/// The names of topics that readers wait for, each with the number of those readers.
 #[derive(Debug, Default)]
-pub(crate) struct Expected(Mutex<BTreeMap<TopicName, Arc<Wake>>>);
+pub(crate) struct Expected(Mutex<BTreeMap<TopicName, (usize, Arc<Waiters>)>>);
 
 /// A reader that waits for a topic. The name is forgotten with its last reader.
 pub(crate) struct Expecting<'a> {
     expected: &'a Expected,
     name: &'a TopicName,
-    pub(crate) bell: Arc<Wake>,
+    pub(crate) waiter: Waiter,
 }
 
 impl Expected {
     pub(crate) fn expect<'a>(
         &'a self,
         name: &'a TopicName,
-        new: impl FnOnce() -> Arc<Wake>,
+        new: impl FnOnce() -> Arc<Waiters>,
     ) -> Expecting<'a> {
-        let mut bells = self.0.lock();
-        let bell = Arc::clone(bells.entry(name.clone()).or_insert_with(new));
+        let mut names = self.0.lock();
+        let (count, waiters) = names.entry(name.clone()).or_insert_with(|| (0, new()));
+        *count += 1;
         Expecting {
             expected: self,
             name,
-            bell,
+            waiter: waiters.wait_for([]),
         }
     }
 
-    /// The topic is there.
-    pub(crate) fn ring(&self, name: &TopicName) {
-        if let Some(bell) = self.0.lock().get(name) {
-            bell.ring();
+    /// The topic exists now.
+    pub(crate) fn notify(&self, name: &TopicName) {
+        if let Some((_, waiters)) = self.0.lock().get(name) {
+            waiters.notify_all();
         }
     }
 
-    pub(crate) fn ring_all(&self) {
-        self.0.lock().values().for_each(|bell| bell.ring());
+    pub(crate) fn notify_all(&self) {
+        self.0.lock().values().for_each(|(_, it)| it.notify_all());
     }
 }
 
 impl Drop for Expecting<'_> {
     fn drop(&mut self) {
-        let mut bells = self.expected.0.lock();
-        // The map has one, and each reader got another under the lock.
-        if Arc::strong_count(&self.bell) <= 2 {
-            bells.remove(self.name);
+        let mut names = self.expected.0.lock();
+        match names.get_mut(self.name) {
+            Some((count @ 2.., _)) => *count -= 1,
+            _ => drop(names.remove(self.name)),
         }
     }
 }
@@ -79,46 +78,6 @@ impl Inner {
         cursor.awaits_topic() || is_gone(cursor.topic())
     }
 
-    /// The topic that a read is about, waited for until then if a publish would make it. Reading begins at its first record
-    /// if the reader was there before.
-    pub(crate) async fn expect(
-        &self,
-        name: &TopicName,
-        start: &mut Start,
-        until: Instant,
-    ) -> Result<Option<Arc<Topic>>, FetchError> {
-        if let Start::Cursor(cursor) = start
-            && (cursor.awaits_topic() || self.would_make(name) && self.is_of_none(cursor))
-        {
-            *start = Start::Earliest;
-        }
-        match self.topics.by_name(name) {
-            Some(topic) => Ok(Some(topic)),
-            None => Box::pin(self.until_made(name, start, until)).await,
-        }
-    }
-
-    async fn until_made(
-        &self,
-        name: &TopicName,
-        start: &mut Start,
-        until: Instant,
-    ) -> Result<Option<Arc<Topic>>, FetchError> {
-        if let Some(topic) = self.find_expected(name).await? {
-            return Ok(Some(topic));
-        }
-        *start = Start::Earliest;
-        let expecting = self.topics.expected.expect(name, || self.makers.wake());
-        let waiting = expecting.bell.wait();
-        loop {
-            let ring = waiting.ring();
-            let found = self.topics.by_name(name);
-            if found.is_some() || self.is_closed() || timeout_at(until, ring).await.is_err() {
-                return Ok(found);
-            }
-        }
-    }
-
     /// A topic to read from; `None` if there is none and a publish would make it.
     pub(crate) async fn find_expected(
         &self,
@@ -132,26 +91,12 @@ impl Inner {
     }
 }
 
-impl Polled {
-    /// The answer to a reader whose topic does not exist yet.
-    pub(crate) const fn before_topic() -> Self {
-        Self {
-            records: Vec::new(),
-            gaps: Vec::new(),
-            unavailable: Vec::new(),
-            cursor: Cursor::awaiting(),
-        }
-    }
-}
-
-impl PolledBatches {
-    /// See [`Polled::before_topic`].
-    pub(crate) const fn before_topic() -> Self {
-        Self {
-            parts: Vec::new(),
-            gaps: Vec::new(),
-            unavailable: Vec::new(),
-            cursor: Cursor::awaiting(),
+/// A topic that was not found, to a reader.
+impl From<TopicError> for FetchError {
+    fn from(error: TopicError) -> Self {
+        match error {
+            TopicError::Unknown(name) => Self::UnknownTopic(name),
+            other => Self::Unavailable(other.to_string()),
         }
     }
 }

@@ -28,14 +28,14 @@ use crate::metadata::Metadata;
 use crate::partition::{Equipment, Partition};
 use crate::producer_ids::ProducerIds;
 use crate::publishers::Publishers;
-use crate::reader::{Kept, Unfinished};
 use crate::reconcile::{Made, Reconciler};
 use crate::remote::{Followers, Remote};
 use crate::seams::{Clock, Cluster, Entropy};
 use crate::signing::Signing;
 use crate::standing::Standing;
 use crate::topics::Topics;
-use crate::wake::Wake;
+use crate::unfinished::{Kept, Unfinished};
+use crate::waiters::Waiters;
 
 /// How long a broker that closes waits for its followers.
 const COPIED_WITHIN: Duration = Duration::from_millis(500);
@@ -130,17 +130,17 @@ impl Makers {
         }
     }
 
-    pub(crate) fn wake(&self) -> Arc<Wake> {
-        Arc::new(Wake::new(self.runtime.clone(), Arc::clone(&self.counts)))
+    pub(crate) fn waiters(&self) -> Arc<Waiters> {
+        Arc::new(Waiters::new(self.runtime.clone(), Arc::clone(&self.counts)))
     }
 
     /// What a partition of a topic with this bell has from the node.
-    pub(crate) fn equipment(&self, wake: Arc<Wake>) -> Equipment {
+    pub(crate) fn equipment(&self, waiters: Arc<Waiters>) -> Equipment {
         Equipment {
             me: self.me,
             fresh: Fresh::new(Arc::clone(&self.fresh_bytes)),
             unfinished: Unfinished::new(Arc::clone(&self.unfinished)),
-            wake,
+            waiters,
             counts: Arc::clone(&self.counts),
             copying: Arc::clone(&self.copying),
             is_gossiped: false,
@@ -247,8 +247,8 @@ impl Inner {
         self.reconciler.stop();
         self.coordinators.stop();
         let topics = self.topics.with_internal();
-        topics.iter().for_each(|topic| topic.wake.ring());
-        self.topics.expected.ring_all();
+        topics.iter().for_each(|topic| topic.waiters.notify_all());
+        self.topics.expected.notify_all();
     }
 
     /// Waits a moment until the followers have what this node has taken as a leader: other nodes wait for

@@ -34,7 +34,7 @@ use self::record::{Subscriptions, Why};
 use crate::api::{Acks, TopicSettings, TopicSubscribers};
 use crate::error::TopicError;
 use crate::inner::Inner;
-use crate::poll::last_of;
+use crate::lookup::last_of;
 use crate::revision::News;
 use crate::topic::Topic;
 
@@ -377,7 +377,7 @@ impl Inner {
             Some(asked) => asked.remove(&id),
             None => false,
         };
-        if !is_on && !topic.wake.has_waiters() {
+        if !is_on && topic.waiters.is_empty() {
             topic.reading.end();
         }
         let told = self

@@ -6,7 +6,7 @@
 //! ```text
 //! topic   ─► Cluster agrees ─► reconciler ─► Store, hark.db ─► Topic and its seats
 //! publish ─► cut into batches ─► line, budget ─► Partition ─► Store ─► durable ─► receipts, bell
-//! poll    ─► positions ─► Reader ─► fresh batches in memory, else Store ─► records, cursor
+//! read    ─► positions ─► wait, scan: memory, Store or leader ─► batches or records, cursor
 //! group   ─► member ─► coordinator (pure) ─► `__groups` log ─► Persisted ─► answer
 //! ```
 //!
@@ -36,7 +36,6 @@ mod distance;
 mod ends;
 pub mod error;
 mod expected;
-mod fetch;
 mod fresh;
 mod gossip;
 mod group;
@@ -45,18 +44,18 @@ mod health;
 mod in_sync;
 mod inner;
 mod interest;
+mod lookup;
 mod mending;
 mod metadata;
 mod nodes;
 mod open;
 mod partition;
 mod placing;
-mod poll;
 mod producer_ids;
 mod producers;
 mod publish;
 mod publishers;
-mod reader;
+mod read;
 mod reconcile;
 mod remote;
 mod replay;
@@ -67,7 +66,6 @@ mod seats;
 mod settings;
 mod signing;
 mod standing;
-mod start;
 mod stored;
 mod switching;
 mod tasks;
@@ -75,7 +73,8 @@ mod tasks;
 pub mod testing;
 mod topic;
 mod topics;
-mod wake;
+mod unfinished;
+mod waiters;
 
 pub use alone::Alone;
 pub use api::*;

@@ -38,9 +38,9 @@ use crate::error::PublishError;
 use crate::fresh::Fresh;
 use crate::gossip::Grown;
 use crate::producers::{ProducerTable, Remembered, Verdict};
-use crate::reader::Unfinished;
 use crate::signing::Signer;
-use crate::wake::Wake;
+use crate::unfinished::Unfinished;
+use crate::waiters::Waiters;
 
 /// The state of one partition.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ pub(crate) struct Partition {
     end: AtomicU64,
     /// One past the last record on this disk.
     synced_end: AtomicU64,
-    wake: Arc<Wake>,
+    waiters: Arc<Waiters>,
     counts: Arc<Counts>,
 }
 
@@ -108,7 +108,7 @@ pub(crate) struct Equipment {
     pub(crate) me: NodeId,
     pub(crate) fresh: Fresh,
     pub(crate) unfinished: Unfinished,
-    pub(crate) wake: Arc<Wake>,
+    pub(crate) waiters: Arc<Waiters>,
     pub(crate) counts: Arc<Counts>,
     /// Rung when there is more for those who copy from this node.
     pub(crate) copying: Arc<Notify>,
@@ -150,7 +150,7 @@ impl Partition {
             me,
             fresh,
             unfinished,
-            wake,
+            waiters,
             counts,
             copying,
             is_gossiped,
@@ -194,7 +194,7 @@ impl Partition {
             bytes: AtomicU64::new(held.bytes),
             end: AtomicU64::new(held.bounds.start.get()),
             synced_end: AtomicU64::new(held.bounds.end.get()),
-            wake,
+            waiters,
             counts,
         }
     }
@@ -286,7 +286,7 @@ impl Partition {
         if let Some(given_up) = given_up {
             given_up.tell();
         }
-        self.wake.ring();
+        self.waiters.notify(self.id.index);
     }
 
     /// Takes nothing more, so that another node can lead with all that was taken.
@@ -301,7 +301,7 @@ impl Partition {
         self.resigns.store(false, Ordering::Release);
         let due = self.commit(&mut self.outcome.lock());
         due.tell();
-        self.wake.ring();
+        self.waiters.notify(self.id.index);
     }
 
     /// Whether all that was taken is committed.

@@ -11,11 +11,11 @@
 //! again by itself, except for batches that a second try cannot append twice. One that is known to be
 //! down is not asked at all.
 
-mod afar;
 mod answer;
 mod append;
 mod codec;
 mod copying;
+mod fetches;
 mod follow;
 mod gather;
 mod groups;
@@ -39,9 +39,9 @@ use bytes::Bytes;
 use model::{NodeId, PartitionIndex, TopicId};
 use tokio::time::timeout;
 
-pub(crate) use self::afar::{Afar, FetchSize};
 pub(crate) use self::answer::Answered;
 pub(crate) use self::append::too_late;
+pub(crate) use self::fetches::{FetchSize, Fetches};
 pub(crate) use self::follow::Followers;
 pub(crate) use self::groups::partition_of;
 pub(crate) use self::message::{

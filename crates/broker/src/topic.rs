@@ -21,7 +21,7 @@ use crate::partition::{Partition, Place};
 use crate::seat::Seat;
 use crate::seats::Seats;
 use crate::settings::effective;
-use crate::wake::Wake;
+use crate::waiters::Waiters;
 
 /// How far the clocks of two nodes may be apart.
 const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ pub(crate) struct Topic {
     me: NodeId,
     /// The log that this node writes, once it has begun.
     own: OnceLock<PartitionIndex>,
-    pub(crate) wake: Arc<Wake>,
+    pub(crate) waiters: Arc<Waiters>,
     /// Batches that two logs have, if it is gossiped.
     pub(crate) twins: Arc<Twins>,
     /// Whether it is read on this node, if it is gossiped.
@@ -72,7 +72,7 @@ impl Topic {
         twins: Arc<Twins>,
         me: NodeId,
         defaults: Arc<TopicSettings>,
-        wake: Arc<Wake>,
+        waiters: Arc<Waiters>,
     ) -> Self {
         let former = Arc::new(AtomicBool::new(agreed.name.is_former()));
         let states = (0..).map(PartitionIndex).zip(&agreed.partitions);
@@ -90,7 +90,7 @@ impl Topic {
             is_signed,
             me,
             own: OnceLock::new(),
-            wake,
+            waiters,
             twins,
             reading: Reading::default(),
             heard: AtomicI64::new(0),
@@ -247,7 +247,7 @@ impl Topic {
             seat.agree(state, me, now);
         }
         *self.agreed.write() = agreed;
-        self.wake.ring();
+        self.waiters.notify_all();
     }
 
     /// What is set for its copies.
@@ -313,7 +313,7 @@ impl Topic {
     /// Tells readers that the topic is gone.
     pub(crate) fn delete(&self) {
         self.deleted.store(true, Ordering::SeqCst);
-        self.wake.ring();
+        self.waiters.notify_all();
     }
 
     /// Where the records without a key of the next publish go.

@@ -4,8 +4,7 @@
 //! The answer is one line of JSON, [`BatchesAnswer`], and after it the batches as they are stored.
 
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
-use broker::Poll;
-use broker::api::{BatchesFrom, PolledBatches};
+use broker::{Batches, Part, Poll};
 use model::TopicName;
 use serde::Deserialize;
 
@@ -16,7 +15,7 @@ use crate::error::{Code, Refusal};
 use crate::input::{Params, Topic};
 use crate::origins::ByLink;
 use crate::paced::{Item, Paced};
-use crate::poll::{partitions, portion, start, wait_time};
+use crate::poll::{ReadOptions, partitions, start, wait_time};
 use crate::reply::{self, Reply};
 use crate::subscriptions::read_by_link;
 
@@ -66,13 +65,14 @@ pub(crate) async fn batches(
     answer(&door, name, polled)
 }
 
-async fn wait(door: &Door, poll: Poll) -> Result<PolledBatches, Refusal> {
-    let polled = door.client().poll_batches_portion(poll, portion(door));
+async fn wait(door: &Door, poll: Poll) -> Result<Batches, Refusal> {
+    let request = ReadOptions::default().request(door, poll);
+    let polled = door.client().read(vec![request]);
     let polled = door.readers().wait(polled);
-    Ok(door.unless_closing(polled).await???)
+    Ok(door.unless_closing(polled).await??.remove(0)?)
 }
 
-fn answer(door: &Door, topic: TopicName, polled: PolledBatches) -> Reply {
+fn answer(door: &Door, topic: TopicName, polled: Batches) -> Reply {
     let head = BatchesAnswer {
         batches: polled.parts.iter().map(part).collect(),
         gaps: polled.gaps.iter().map(gap_answer).collect(),
@@ -86,10 +86,7 @@ fn answer(door: &Door, topic: TopicName, polled: PolledBatches) -> Reply {
     })?;
     head.push(b'\n');
     let length = head.len() as u64 + bytes;
-    let items = polled.parts.into_iter().flat_map(|part| {
-        let item = move |batch| Item::Batch(part.partition, batch);
-        part.batches.into_iter().map(item)
-    });
+    let items = Item::batches(polled.parts);
     let paced = Paced::new(door, topic, polled.cursor.topic(), head, items.collect());
     let body = paced.into_body();
     let mut response = reply::plain(StatusCode::OK, OCTETS, body);
@@ -98,10 +95,14 @@ fn answer(door: &Door, topic: TopicName, polled: PolledBatches) -> Reply {
     Ok(response)
 }
 
-fn part(part: &BatchesFrom) -> BatchesPart {
-    let sizes = part.batches.iter().map(|batch| batch.bytes().len() as u64);
+fn part(part: &Part) -> BatchesPart {
+    let sizes = part
+        .batches
+        .iter()
+        .flatten()
+        .map(|batch| batch.bytes().len() as u64);
     BatchesPart {
-        partition: part.partition.0,
+        partition: part.index.0,
         from: part.from.get(),
         bytes: sizes.sum(),
     }

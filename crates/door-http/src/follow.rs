@@ -14,7 +14,7 @@ use crate::door::Door;
 use crate::dto::{Partitions, list_text_or_null, owned_text_or_null};
 use crate::error::Refusal;
 use crate::paced::cost;
-use crate::poll::{Manner, Order, partitions, read, start};
+use crate::poll::{Order, ReadOptions, partitions, start};
 use crate::readers::Place;
 
 /// Most records fetched at once: they wait here until the client has taken them.
@@ -37,13 +37,13 @@ pub(crate) struct FollowQuery {
     pub(crate) order: Option<Order>,
 }
 
-/// A reader's place in a topic.
+/// A reader's position in a topic.
 #[derive(Debug)]
 pub(crate) struct Follower {
     door: Door,
     topic: TopicName,
     partitions: Option<Vec<PartitionIndex>>,
-    manner: Manner,
+    options: ReadOptions,
     /// After the last item taken.
     cursor: Cursor,
     /// Read already. If the node needs the memory for others, they are read again from `cursor` on.
@@ -67,7 +67,7 @@ pub(crate) enum Item {
 }
 
 impl Follower {
-    /// Finds the place to begin, so that nothing published after this returns is missed.
+    /// Finds where to begin, so that nothing published after this returns is missed.
     pub(crate) async fn new(
         door: &Door,
         topic: TopicName,
@@ -91,7 +91,7 @@ impl Follower {
             door: door.clone(),
             topic,
             partitions: wanted,
-            manner: Manner::new(query.prefer, query.order)?,
+            options: ReadOptions::new(query.prefer, query.order)?,
             end: cursor.clone(),
             cursor,
             ahead: Kept::gone(),
@@ -105,7 +105,7 @@ impl Follower {
         &self.topic
     }
 
-    /// The place after what was taken.
+    /// The position after what was taken.
     pub(crate) const fn cursor(&self) -> &Cursor {
         &self.cursor
     }
@@ -150,9 +150,9 @@ impl Follower {
 
     /// Reads records, and reserves memory for them. A reader that has to wait for memory holds no records, and reads again.
     async fn read(&self, poll: Poll) -> Result<(Polled, Hold), FetchError> {
-        let mut memory = None;
+        let (request, mut memory) = (self.options.request(&self.door, poll), None);
         loop {
-            let polled = read(&self.door, poll.clone(), self.manner).await?;
+            let polled = self.door.client().poll(request.clone()).await?;
             let bytes = cost(polled.records.iter().map(|it| it.record.size()));
             let enough = bytes.min(self.door.answers().bytes_max());
             let taken = memory.take().filter(|it: &Hold| it.bytes() >= enough);
@@ -191,7 +191,7 @@ impl Follower {
         Some((item, self.cheap_cursor()))
     }
 
-    /// The place after what was taken, unless it is a long text.
+    /// The position after what was taken, unless it is a long text.
     pub(crate) fn cheap_cursor(&self) -> Option<String> {
         let is_cheap = self.cursor.positions().len() <= CURSOR_PER_RECORD_PARTITIONS_MAX;
         is_cheap.then(|| self.cursor.encode())

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use broker::{Delivered, FetchError, Poll, Portion, Share, Start};
+use broker::{Delivered, FetchError, Part, Poll, ReadRequest, Share, Start};
 use bytes::Bytes;
 use futures_util::stream;
 use memory::Kept;
@@ -219,10 +219,7 @@ impl Paced {
         let wanted = self.places.iter().take(count);
         let bytes = cost(wanted.map(|place| place.bytes));
         let memory = self.door.answer_memory(bytes).await;
-        let found = match first.is_batch {
-            true => batches(&self.door, poll).await,
-            false => records(&self.door, poll).await,
-        };
+        let found = read_items(&self.door, poll, first.is_batch).await;
         let found = found.map_err(|_| Lost)?.into_iter().zip(&self.places);
         let is_same = |(item, place): &(Item, &Place)| item.is_at(place);
         let items: VecDeque<_> = found.take_while(is_same).map(|(item, _)| item).collect();
@@ -287,6 +284,13 @@ pub(crate) fn poll(
 }
 
 impl Item {
+    pub(crate) fn batches(parts: Vec<Part>) -> impl Iterator<Item = Self> {
+        parts.into_iter().flat_map(|part| {
+            let batches = part.batches.into_iter().flatten();
+            batches.map(move |batch| Self::Batch(part.index, batch))
+        })
+    }
+
     fn place(&self, before: Bytes) -> Place {
         let (partition, offset, is_batch) = match self {
             Self::Record(record) => (record.partition, record.offset, false),
@@ -343,24 +347,16 @@ pub(crate) fn cost(sizes: impl Iterator<Item = usize>) -> usize {
     sizes.map(cost).sum()
 }
 
-/// As much as is read again at once.
-fn portion() -> Portion {
-    Portion {
-        share: Share::new(HTTP_ANSWER_SHARE_MIN),
+async fn read_items(door: &Door, poll: Poll, as_batches: bool) -> Result<Vec<Item>, FetchError> {
+    let request = ReadRequest {
+        max_bytes: Share::new(HTTP_ANSWER_SHARE_MIN),
         is_repeated: true,
+        ..poll.into()
+    };
+    if as_batches {
+        let batches = door.client().read(vec![request]).await.remove(0)?;
+        return Ok(Item::batches(batches.parts).collect());
     }
-}
-
-async fn records(door: &Door, poll: Poll) -> Result<Vec<Item>, FetchError> {
-    let polled = door.client().poll_portion(poll, portion()).await?;
+    let polled = door.client().poll(request).await?;
     Ok(polled.records.into_iter().map(Item::Record).collect())
-}
-
-async fn batches(door: &Door, poll: Poll) -> Result<Vec<Item>, FetchError> {
-    let polled = door.client().poll_batches_portion(poll, portion()).await?;
-    let items = polled.parts.into_iter().flat_map(|part| {
-        let item = move |batch| Item::Batch(part.partition, batch);
-        part.batches.into_iter().map(item)
-    });
-    Ok(items.collect())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::{Method, Uri};
 use axum::response::Response;
-use broker::{FetchError, GroupPoll, Poll, Polled, Portion, Start};
+use broker::{GroupPoll, Poll, Polled, ReadRequest, Start};
 use model::limits::{
     PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX, POLL_TIMEOUT_DEFAULT,
     POLL_TIMEOUT_MAX, SESSION_TIMEOUT_DEFAULT,
@@ -55,25 +55,30 @@ pub(crate) enum Order {
     Hlc,
 }
 
-/// How a reader without a group reads.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Manner {
-    Plain,
-    /// The copies of this node.
-    CopiesOf(NodeId),
-    ByTime,
+/// From which copy, and in which order, a reader without a group reads.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ReadOptions {
+    copy: Option<NodeId>,
+    by_time: bool,
 }
 
-impl Manner {
+impl ReadOptions {
     pub(crate) fn new(prefer: Option<u16>, order: Option<Order>) -> Result<Self, Refusal> {
-        match (prefer, order) {
-            (Some(_), Some(Order::Hlc)) => {
-                Err(invalid("give 'prefer' or 'order=hlc', not both".into()))
-            }
-            (Some(node), _) => Ok(Self::CopiesOf(NodeId(node))),
-            (None, Some(Order::Hlc)) => Ok(Self::ByTime),
-            (None, _) => Ok(Self::Plain),
+        match (prefer.map(NodeId), order == Some(Order::Hlc)) {
+            (Some(_), true) => Err(invalid("give 'prefer' or 'order=hlc', not both".into())),
+            (copy, by_time) => Ok(Self { copy, by_time }),
         }
+    }
+
+    pub(crate) fn request(self, door: &Door, poll: Poll) -> ReadRequest {
+        let mut request = ReadRequest::from(poll);
+        request.copy = self.copy;
+        match self.by_time {
+            // Sorting needs a record of each partition, however small the door's share is.
+            true => request.order = broker::Order::Time,
+            false => request.max_bytes = door.share().clone(),
+        }
+        request
     }
 }
 
@@ -97,17 +102,17 @@ pub(crate) async fn poll(
         }
         Box::pin(wait_in_group(door, poll, after)).await
     } else {
-        let manner = Manner::new(query.prefer, query.order)?;
+        let options = ReadOptions::new(query.prefer, query.order)?;
         let poll = plain_poll(query, door.client().now())?;
         if method == Method::HEAD {
             return head(&door, &poll.topic).await;
         }
         if by_link {
             let topic = poll.topic.clone();
-            let read = Box::pin(wait(door.clone(), poll, manner));
+            let read = Box::pin(wait(door.clone(), poll, options));
             return Box::pin(read_by_link(&door, &topic, (&method, &uri), read)).await;
         }
-        Box::pin(wait(door, poll, manner)).await
+        Box::pin(wait(door, poll, options)).await
     }
 }
 
@@ -176,29 +181,12 @@ pub(crate) fn group_poll(
     Ok((poll, after))
 }
 
-async fn wait(door: Door, poll: Poll, manner: Manner) -> Reply {
+async fn wait(door: Door, poll: Poll, options: ReadOptions) -> Reply {
     let topic = poll.topic.clone();
-    let polled = door.readers().wait(read(&door, poll, manner));
+    let polled = door.client().poll(options.request(&door, poll));
+    let polled = door.readers().wait(polled);
     let polled = door.unless_closing(polled).await???;
     answer(&door, topic, polled, None)
-}
-
-/// Reads from where and in which order the client wants.
-pub(crate) async fn read(door: &Door, poll: Poll, manner: Manner) -> Result<Polled, FetchError> {
-    let broker = door.client();
-    match manner {
-        Manner::Plain => broker.poll_portion(poll, portion(door)).await,
-        Manner::CopiesOf(node) => Box::pin(broker.poll_from(node, poll)).await,
-        Manner::ByTime => Box::pin(broker.poll_by_time(poll)).await,
-    }
-}
-
-/// How much a client is given at once.
-pub(crate) fn portion(door: &Door) -> Portion {
-    Portion {
-        share: door.share().clone(),
-        is_repeated: false,
-    }
 }
 
 async fn wait_in_group(door: Door, poll: GroupPoll, after: Option<Cursor>) -> Reply {

@@ -80,11 +80,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "start-of-an-epoch-moves-readers-to-the-end",
-        file: "broker/src/reader/taking.rs",
-        find: "if header.is_control {
-            self.next = self.next.max(header.last_offset.saturating_add(1));",
-        replace: "if header.is_control {
-            self.next = self.end;",
+        file: "broker/src/read/scan.rs",
+        find: "_ if header.is_control => true,",
+        replace: "_ if header.is_control => { self.next = self.end; true }",
         caught_by: &["G7"],
         why: "it has nothing for readers, so go on behind it",
     },

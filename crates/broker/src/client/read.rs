@@ -1,73 +1,52 @@
 //! Reading topics. Streams ask again for each read, so they end when the right does.
 
 use bytes::Bytes;
-use model::{NodeId, PartitionIndex, TopicName};
+use futures_util::future::{BoxFuture, FutureExt as _, join_all};
+use model::TopicName;
 use wire::cursor::Cursor;
 
 use super::Operation::Read;
 use super::Resource::Topic;
 use super::{Call, Client, call};
-use crate::api::{Delivered, Fetch, FetchedPartition, Poll, Polled, PolledBatches, Portion, Start};
+use crate::api::{Batches, Delivered, Polled, ReadRequest, Start};
 use crate::error::FetchError;
+use crate::read::SharedAnswer;
 
 type Reading<'a, T> = Call<'a, T, FetchError>;
 
 impl<'a> Client {
-    /// Reads records, waiting for the first.
-    pub fn poll(&'a self, mut poll: Poll) -> Reading<'a, Polled> {
-        poll.wait = self.caller().limit(poll.wait);
-        let granted = self.authorize(Read, Topic(&poll.topic));
-        call(granted, |inner| inner.poll(poll))
-    }
-
-    /// The same of another size.
-    pub fn poll_portion(&'a self, mut poll: Poll, portion: Portion) -> Reading<'a, Polled> {
-        poll.wait = self.caller().limit(poll.wait);
-        let granted = self.authorize(Read, Topic(&poll.topic));
-        call(granted, |inner| inner.poll_portion(poll, portion))
-    }
-
-    /// The same in the order of their times, across partitions. The newest records wait a moment for earlier ones.
-    pub fn poll_by_time(&'a self, mut poll: Poll) -> Reading<'a, Polled> {
-        poll.wait = self.caller().limit(poll.wait);
-        let granted = self.authorize(Read, Topic(&poll.topic));
-        call(granted, |inner| inner.poll_by_time(poll))
-    }
-
-    /// Reads committed records from the copies of one node, and from the leaders where it has no copy.
-    pub fn poll_from(&'a self, node: NodeId, mut poll: Poll) -> Reading<'a, Polled> {
-        poll.wait = self.caller().limit(poll.wait);
-        let granted = self.authorize(Read, Topic(&poll.topic));
-        call(granted, |inner| inner.poll_from(node, poll))
-    }
-
-    /// Reads batches as they are stored, waiting for the first. The poll's limit of records does not apply.
-    pub fn poll_batches_portion(
+    /// Reads batches as they are stored, and answers the requests in their order. All topics are waited for at once: the
+    /// first answer ends the wait. Byte limits count the batches of all requests together.
+    pub fn read(
         &'a self,
-        mut poll: Poll,
-        portion: Portion,
-    ) -> Reading<'a, PolledBatches> {
-        poll.wait = self.caller().limit(poll.wait);
-        let granted = self.authorize(Read, Topic(&poll.topic));
-        call(granted, |inner| inner.poll_batches(poll, portion))
+        requests: Vec<ReadRequest>,
+    ) -> BoxFuture<'a, Vec<Result<Batches, FetchError>>> {
+        let shared = SharedAnswer::default();
+        let reads = requests.into_iter().map(|mut request| {
+            request.wait = self.caller().limit(request.wait);
+            let granted = self.authorize(Read, Topic(&request.topic));
+            let read = call(granted, |inner| inner.read(request, shared.clone()));
+            let shared = shared.clone();
+            read.inspect(move |_| shared.end_waits())
+        });
+        Box::pin(join_all(reads))
     }
 
-    /// Reads whole batches.
-    pub fn fetch(&'a self, mut fetch: Fetch) -> Reading<'a, Vec<FetchedPartition>> {
-        fetch.wait = self.caller().limit(fetch.wait);
-        let granted = self.authorize(Read, Topic(&fetch.topic));
-        call(granted, |inner| inner.fetch(fetch))
-    }
-
-    /// Reads about as many stored batches as fit one answer.
-    pub fn poll_batches(&'a self, poll: Poll) -> Reading<'a, PolledBatches> {
-        self.poll_batches_portion(poll, Portion::default())
+    /// Reads one topic, and decodes its batches into records.
+    pub fn poll(&'a self, request: impl Into<ReadRequest>) -> Reading<'a, Polled> {
+        // Not generic, so that the future is compiled in this crate.
+        fn poll(client: &Client, mut request: ReadRequest) -> Reading<'_, Polled> {
+            request.wait = client.caller().limit(request.wait);
+            let granted = client.authorize(Read, Topic(&request.topic));
+            call(granted, |inner| inner.poll(request))
+        }
+        poll(self, request.into())
     }
 
     /// The newest of the last records of all partitions, by timestamp and then by offset.
     pub fn last(&'a self, topic: &'a TopicName) -> Reading<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |inner| inner.last(topic))
+        call(granted, |inner| inner.last(topic, None))
     }
 
     /// The newest record with this key. A null value says that the key was deleted.
@@ -77,7 +56,7 @@ impl<'a> Client {
         key: &'a Bytes,
     ) -> Reading<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |inner| inner.last_of_key(topic, key))
+        call(granted, |inner| inner.last(topic, Some(key)))
     }
 
     /// Whether a read that must [leave no trace](crate::quietly) finds the topic on this node.
@@ -95,16 +74,7 @@ impl<'a> Client {
     /// The position of each partition for this start. Before the topic exists, the cursor
     /// [awaits](Cursor::awaits_topic) it.
     pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> Reading<'a, Cursor> {
-        let mut start = start.clone();
-        call(self.authorize(Read, Topic(topic)), |inner| async move {
-            let now = tokio::time::Instant::now();
-            if inner.expect(topic, &mut start, now).await?.is_none() {
-                return Ok(Cursor::awaiting());
-            }
-            let topic = inner.topic_to_read_from(topic, &start).await?;
-            let partitions: Vec<PartitionIndex> = topic.indexes().collect();
-            let positions = inner.located(&topic, &partitions, &start).await?;
-            Ok(Cursor::new(topic.id, positions))
-        })
+        let granted = self.authorize(Read, Topic(topic));
+        call(granted, |inner| inner.resolve(topic, start.clone()))
     }
 }

@@ -183,11 +183,11 @@ impl Inner {
             here.map(|log| log.synced_end())
                 .filter(|there| *there >= end)
         };
-        let waiting = topic.wake.wait();
+        let waiter = topic.waiters.wait_for([log.index]);
         loop {
-            let ring = waiting.ring();
+            let grown = waiter.notified();
             let there = has_it();
-            if there.is_some() || self.is_closed() || timeout_at(until, ring).await.is_err() {
+            if there.is_some() || self.is_closed() || timeout_at(until, grown).await.is_err() {
                 return Response::Taken(vec![there]);
             }
         }

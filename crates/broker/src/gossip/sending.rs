@@ -303,7 +303,7 @@ mod tests {
     use crate::api::TopicSettings;
     use crate::inner::Makers;
     use crate::partition::Held;
-    use crate::wake::Wake;
+    use crate::waiters::Waiters;
 
     /// A log with this number of batches of about 1 KB each, all in memory.
     fn log(makers: &Makers, index: u32, batches: u64) -> (Part, Option<Arc<Partition>>) {
@@ -322,8 +322,8 @@ mod tests {
             left_out: Default::default(),
             marks: Default::default(),
         };
-        let wake = Arc::new(Wake::new(Handle::current(), Arc::default()));
-        let log = Partition::new(id, held, makers.equipment(wake));
+        let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
+        let log = Partition::new(id, held, makers.equipment(waiters));
         for base in 0..batches {
             let mut builder = BatchBuilder::new(Timestamp::default());
             let value = Some(vec![7; 1000].into());

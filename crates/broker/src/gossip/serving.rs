@@ -11,9 +11,9 @@ use super::sending::Head;
 use crate::api::FetchedPartition;
 use crate::error::FetchError;
 use crate::inner::Inner;
+use crate::lookup::read_failed;
 use crate::partition::Partition;
 use crate::remote::{Answered, Pushed, Response};
-use crate::start::read_failed;
 
 impl Inner {
     /// Puts what a node has pushed on this disk, and hands it on.

@@ -118,7 +118,7 @@ impl Twins {
             return false;
         };
         let position = positions.iter().find(|(index, _)| *index == log);
-        position.is_some_and(|(_, next)| *next > at && !crate::reader::is_to_come(*next))
+        position.is_some_and(|(_, next)| *next > at && !crate::api::is_to_come(*next))
     }
 
     /// Whether the same batch also stands in a log with a lower number. Groups read only that copy.

@@ -23,10 +23,9 @@ impl Inner {
             return Ok(None);
         }
         let slot = groups.slot(&poll.group, &poll.consumer)?;
-        let expecting = self.topics.expected.expect(name, || self.makers.wake());
-        let waiting = expecting.bell.wait();
+        let expecting = self.topics.expected.expect(name, || self.makers.waiters());
         loop {
-            let (ring, nudge) = (waiting.ring(), slot.bell.notified());
+            let nudge = slot.bell.notified();
             if self.topics.by_name(name).is_some() {
                 return Ok(None);
             }
@@ -44,7 +43,7 @@ impl Inner {
             let next_beat = now + heartbeat_interval(poll.session_timeout);
             tokio::select! {
                 biased;
-                () = ring => {}
+                () = expecting.waiter.notified() => {}
                 () = nudge => {}
                 () = sleep_until(until.min(next_beat)) => {}
             }

@@ -9,10 +9,9 @@ use model::{Offset, PartitionId, PartitionIndex};
 use super::Groups;
 use super::commit::Positions;
 use super::slot::{Membership, Slot};
-use crate::api::Start;
+use crate::api::{Start, is_to_come};
 use crate::error::{FetchError, GroupError};
 use crate::inner::Inner;
-use crate::reader::is_to_come;
 use crate::topic::Topic;
 
 impl Inner {

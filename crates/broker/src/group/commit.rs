@@ -13,11 +13,10 @@ use super::Groups;
 use super::error::refused;
 use super::member::name;
 use super::slot::{Membership, Slot};
-use crate::api::Commit;
+use crate::api::{Commit, is_to_come};
 use crate::error::{FetchError, GroupError};
 use crate::inner::Inner;
-use crate::reader::is_to_come;
-use crate::start::check_cursor;
+use crate::read::check_cursor;
 use crate::topic::Topic;
 
 /// Positions to commit.

@@ -4,31 +4,30 @@
 //! the wait: the member joins again and answers at once with what it holds now.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::limits::{FETCH_BYTES_MAX, HEARTBEAT_INTERVAL_MAX, POLL_RECORDS_MAX};
+use futures_util::FutureExt as _;
+use futures_util::future::ready;
+use model::limits::HEARTBEAT_INTERVAL_MAX;
 use model::{Offset, PartitionId, PartitionIndex, TopicName};
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
 use super::Groups;
 use super::member::check_session_timeout;
 use super::slot::{Membership, Slot};
-use crate::api::{Assignment, GroupPoll, GroupPolled, Polled, Start};
+use crate::api::{
+    Assignment, GroupPoll, GroupPolled, Order, Polled, Share, Start, deadline, is_to_come,
+};
 use crate::budget::AnswerRoom;
 use crate::error::{FetchError, GroupError};
 use crate::inner::Inner;
-use crate::poll::{deadline, hear_all, hear_patience};
-use crate::reader::{Found, Reader, is_to_come};
+use crate::read::{Decoder, FIRST_ANSWER_WAIT_MAX, Output as _, Purpose, Read, Scan};
 use crate::topic::Topic;
 
-/// How a wait for records ended.
-enum Waited {
-    Found(Found),
-    /// The member holds something else now, or must join to learn what.
-    Rebalanced,
-}
+type GroupRead = Box<Read<Decoder>>;
 
 impl Groups {
     /// Joins if need be; `None` when the deadline passes before the group is complete. The join goes
@@ -73,7 +72,7 @@ impl Inner {
             let slot = groups.known_slot(&poll.group, &poll.consumer)?;
             Box::pin(self.commit_done(groups, &slot, done)).await?;
         }
-        // Only now: whoever cannot join is not remembered.
+        // Only now: a consumer that cannot join is not remembered.
         let slot = groups.slot(&poll.group, &poll.consumer)?;
         if slot.was_before(&poll.topic) {
             poll.start = Start::Earliest;
@@ -85,59 +84,58 @@ impl Inner {
             deadline = deadline.min(Instant::now() + FORMER_WAIT_MAX);
         }
         let name = topic.agreed().name.clone();
-        let joined = groups.member_by(&slot, &poll, name.clone(), deadline);
-        let Some(mut membership) = joined.await? else {
-            return Ok(nothing_yet(&topic));
-        };
-        let mut reader =
-            Box::pin(self.group_reader(groups, &slot, &membership, &topic, &poll)).await?;
-        reader.skip_to(after.as_ref());
-        let mut found = match self
-            .wait_as_member(groups, &slot, &membership, &mut reader, room, deadline)
-            .await?
-        {
-            Waited::Found(found) => found,
-            Waited::Rebalanced => {
-                // The other members must join too; there may be no time left to wait for them.
-                membership = match groups.member_by(&slot, &poll, name, deadline).await? {
-                    Some(membership) => membership,
-                    None => return Ok(nothing_yet(&topic)),
-                };
-                reader =
-                    Box::pin(self.group_reader(groups, &slot, &membership, &topic, &poll)).await?;
-                reader.skip_to(after.as_ref());
-                Box::pin(self.hear_once(&mut reader)).await;
-                let until = deadline.max(Instant::now() + ROOM_PATIENCE);
-                match self.has_room_for(&reader, room, until).await {
-                    true => self.look_into(&mut reader, room).await?.unwrap_or_default(),
-                    false => Found::default(),
-                }
+        let mut has_rebalanced = false;
+        let (mut read, membership) = loop {
+            let joined = groups.member_by(&slot, &poll, name.clone(), deadline);
+            let Some(membership) = joined.await? else {
+                return Ok(nothing_yet(&topic));
+            };
+            let positions = self.member_positions(groups, &slot, &membership, &topic, &poll);
+            let mut read = member_read(
+                &topic,
+                Box::pin(positions).await?,
+                &poll,
+                after.as_ref(),
+                deadline,
+            );
+            if has_rebalanced {
+                read.first_answer_wait = FIRST_ANSWER_WAIT_MAX;
+                break (self.wait(read, room, pin!(ready(()))).await?, membership);
+            }
+            match self
+                .wait_as_member(groups, &slot, &membership, read, room, deadline)
+                .await?
+            {
+                Some(read) => break (read, membership),
+                None => has_rebalanced = true,
             }
         };
-        Box::pin(self.leave_out_handled(groups, &slot.group, &mut reader, &mut found)).await;
+        read.stop();
+        Box::pin(self.leave_out_handled(groups, &slot.group, &mut read.scan)).await;
+        let (records, bytes) = read.scan.output.size();
+        room.shrink_to(bytes + RECORD_BYTES_BESIDE * records);
         if poll.auto_commit {
-            let positions = positions_in(&reader);
-            // If this fails the records are not handed out: whoever has the partitions now has them.
-            self.commit_positions(groups, &slot, &membership, positions)
+            // If this fails the records are not handed out: the new owner of the partitions gets them.
+            self.commit_positions(groups, &slot, &membership, known_positions(&read.scan))
                 .await?;
         }
-        self.count_delivery(&found);
+        self.count_delivery((records, bytes));
         Ok(GroupPolled {
             assignment: self.assignment(&membership),
-            polled: reader.answer(found, None),
+            polled: read.into_polled(None),
         })
     }
 
-    /// A reader of the member's partitions, at the group's commits. A partition without one begins at the earliest, if
+    /// The group's commits in the member's partitions. A partition without one begins at the earliest, if
     /// the poll says so or the partition came later than the group.
-    async fn group_reader(
+    async fn member_positions(
         &self,
         groups: &Groups,
         slot: &Slot,
         membership: &Membership,
         topic: &Arc<Topic>,
         poll: &GroupPoll,
-    ) -> Result<Reader, GroupError> {
+    ) -> Result<Vec<(PartitionIndex, Offset)>, GroupError> {
         let mine = membership
             .partitions
             .iter()
@@ -161,100 +159,48 @@ impl Inner {
         let known = known.into_iter().map(|(id, at)| (id.index, at));
         let mut positions: Vec<(PartitionIndex, Offset)> = known.chain(begun).collect();
         positions.sort_unstable();
-        let max_records = poll.max_records.clamp(1, POLL_RECORDS_MAX);
-        Ok(Reader::new(Arc::clone(topic), positions, max_records).of_group())
+        Ok(positions)
     }
 
+    /// Waits for records, and sends heartbeats meanwhile. `None` if the member holds other partitions now, or must join
+    /// again to learn which.
     async fn wait_as_member(
         &self,
         groups: &Groups,
         slot: &Slot,
         membership: &Arc<Membership>,
-        reader: &mut Reader,
+        mut read: GroupRead,
         room: &mut AnswerRoom,
         deadline: Instant,
-    ) -> Result<Waited, GroupError> {
-        let topic = Arc::clone(&reader.topic);
-        let mut afar = Box::new(self.afar_of(reader, reader.afar()));
-        let waiting = topic.wake.wait();
+    ) -> Result<Option<GroupRead>, GroupError> {
         let interval = heartbeat_interval(membership.session_timeout);
-        // Leaders that are slow to answer are heard below, between signs of life.
-        let patience = hear_patience(deadline).min(interval);
-        let _ = timeout(patience, hear_all(reader, &mut afar)).await;
-        // The first is due at once: somebody may have joined before this bell was taken.
+        read.first_answer_wait = read.first_answer_wait.min(interval);
+        // The first heartbeat is due at once: another member may have joined already.
         let mut next_beat = Instant::now();
-        loop {
-            let (ring, nudge) = (waiting.ring(), slot.bell.notified());
-            let soon = Instant::now() + ROOM_PATIENCE;
-            let until = soon.max(next_beat.min(deadline));
-            let has_room = self.has_room_for(reader, room, until).await;
-            if has_room && let Some(found) = self.look_into(reader, room).await? {
-                return Ok(Waited::Found(found));
-            }
-            if topic.is_deleted() {
-                return Err(FetchError::UnknownTopic(topic.name.to_string()).into());
-            }
-            // Asked after the bell was taken, so that no rebalance is missed.
-            if Instant::now() >= next_beat || is_stale(slot, membership) {
-                next_beat = Instant::now() + interval;
-                match groups.heartbeat(slot, membership).await? {
-                    Some(alive) if alive == *membership => {}
-                    _ => return Ok(Waited::Rebalanced),
+        read = self.wait(read, room, pin!(ready(()))).await?;
+        while read.scan.output.is_empty() {
+            // Created before the heartbeat, so that no rebalance is missed.
+            let rebalance = slot.bell.notified();
+            let now = Instant::now();
+            let is_over = self.is_closed() || now >= deadline;
+            if !is_over || now >= next_beat || is_stale(slot, membership) {
+                next_beat = now + interval;
+                if groups.heartbeat(slot, membership).await?.as_ref() != Some(membership) {
+                    return Ok(None);
                 }
             }
-            let (now, until) = (Instant::now(), afar.silence(deadline)?);
-            if self.is_closed() || now >= deadline {
-                return Ok(Waited::Found(Found::default()));
+            if is_over {
+                break;
             }
-            if !has_room {
-                // Somebody may have joined meanwhile.
-                next_beat = now;
-                continue;
-            }
-            self.follow(reader, &mut afar);
-            afar.ask(&reader.positions, deadline - now);
-            tokio::select! {
-                // Before the ring, which is looked after in any case.
-                biased;
-                () = nudge => next_beat = Instant::now(),
-                parts = afar.next() => reader.receive(parts),
-                () = ring => {}
-                () = sleep_until(until.min(next_beat)) => {}
-            }
+            let interrupt = timeout_at(next_beat.min(deadline), rebalance).map(drop);
+            read = self.wait(read, room, pin!(interrupt)).await?;
         }
-    }
-
-    /// Waits for room for what there is to read, if it goes to another node. False when it is not there
-    /// in time.
-    async fn has_room_for(&self, reader: &Reader, room: &mut AnswerRoom, until: Instant) -> bool {
-        if !room.is_missing() || !reader.is_ready() {
-            return true;
-        }
-        let taken = timeout_at(until, room.take(&self.budget, FETCH_BYTES_MAX));
-        Box::pin(taken).await.is_ok()
-    }
-
-    /// Reads what there is now into an answer that has room for it.
-    async fn look_into(
-        &self,
-        reader: &mut Reader,
-        room: &mut AnswerRoom,
-    ) -> Result<Option<Found>, FetchError> {
-        let found = self.look(reader).await?;
-        match &found {
-            Some(found) => {
-                room.shrink_to(found.bytes + RECORD_BYTES_BESIDE * found.records.len());
-            }
-            None => room.give_back(),
-        }
-        Ok(found)
+        Ok(Some(read))
     }
 }
 
 /// How long a member waits in a topic from before a change of its mode.
 const FORMER_WAIT_MAX: Duration = Duration::from_millis(500);
-/// The least time that a poll waits for room, when there is something to answer with.
-const ROOM_PATIENCE: Duration = Duration::from_millis(500);
 /// What a record takes in an answer besides its own bytes, about.
 const RECORD_BYTES_BESIDE: usize = 64;
 
@@ -270,32 +216,44 @@ pub(super) fn heartbeat_interval(session_timeout: Duration) -> Duration {
     (session_timeout / 3).min(HEARTBEAT_INTERVAL_MAX)
 }
 
-fn positions_in(reader: &Reader) -> Vec<(PartitionId, Offset)> {
-    let known = reader.positions.iter().filter(|(_, at)| !is_to_come(*at));
-    known
-        .map(|(index, at)| (id_in(&reader.topic, *index), *at))
-        .collect()
+/// A read from these positions, or from those of `after` where they are further.
+fn member_read(
+    topic: &Arc<Topic>,
+    mut positions: Vec<(PartitionIndex, Offset)>,
+    poll: &GroupPoll,
+    after: Option<&Cursor>,
+    deadline: Instant,
+) -> GroupRead {
+    let after = after.filter(|after| after.topic() == topic.id);
+    for (index, next) in &mut positions {
+        if let Some(at) = after.and_then(|after| after.position(*index))
+            && !is_to_come(at)
+            && (is_to_come(*next) || at > *next)
+        {
+            *next = at;
+        }
+    }
+    let (topic, output) = (
+        Arc::clone(topic),
+        Decoder::new(poll.max_records, Order::Partition),
+    );
+    let scan = Scan::new(topic, positions, Purpose::Group, Share::default(), output);
+    Read::new(scan, deadline)
 }
 
-fn id_in(topic: &Topic, index: PartitionIndex) -> PartitionId {
-    PartitionId {
-        topic: topic.id,
-        index,
-    }
+fn known_positions(scan: &Scan<Decoder>) -> Vec<(PartitionId, Offset)> {
+    let known = scan.positions.iter().filter(|(_, at)| !is_to_come(*at));
+    let known = known.map(|(index, at)| (scan.topic.partition_id(*index), *at));
+    known.collect()
 }
 
 /// The answer to a consumer whose group is still rebalancing.
 fn nothing_yet(topic: &Topic) -> GroupPolled {
     GroupPolled {
         polled: Polled {
-            records: Vec::new(),
-            gaps: Vec::new(),
-            unavailable: Vec::new(),
             cursor: Cursor::new(topic.id, []),
+            ..Polled::before_topic()
         },
-        assignment: Assignment {
-            generation: 0,
-            partitions: Vec::new(),
-        },
+        assignment: Assignment::default(),
     }
 }

@@ -179,7 +179,7 @@ async fn news_of_a_rebalance_is_not_lost_beside_records() {
         let slot = groups.known_slot(&group, "one").unwrap();
         let _joining = groups.request(join(&group, "two"));
         slot.bell.notify_waiters();
-        read.wake.ring();
+        read.waiters.notify_all();
         let polled = waiting.await.unwrap().unwrap();
         let held: usize = polled
             .assignment

@@ -64,7 +64,7 @@ impl Partition {
             }
             this.copied(attempt, &header, &result);
             if this.is_gossiped {
-                this.wake.ring();
+                this.waiters.notify(this.id.index);
             }
             // They come in order: the last tells of all.
             let _ = answer.send(result.is_ok());
@@ -90,7 +90,7 @@ impl Partition {
         due.tell();
         if self.end() > before {
             // Some read from this copy.
-            self.wake.ring();
+            self.waiters.notify(self.id.index);
         }
     }
 

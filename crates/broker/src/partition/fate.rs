@@ -125,7 +125,7 @@ impl Partition {
             self.counts.bytes_published.add(size);
         }
         // Kept before it can be seen, so that the run of kept batches never ends before the log.
-        if self.wake.has_waiters() || self.is_copied() {
+        if !self.waiters.is_empty() || self.is_copied() {
             self.fresh.push(batch);
         } else {
             self.fresh.clear();
@@ -161,7 +161,7 @@ impl Partition {
         if let Some(moved) = moved {
             moved.tell();
         }
-        self.wake.ring();
+        self.waiters.notify(self.id.index);
     }
 
     /// The same for a batch that the leader has sent.
@@ -240,7 +240,7 @@ impl Partition {
         drop(outcome);
         due.tell();
         if self.end() > before {
-            self.wake.ring();
+            self.waiters.notify(self.id.index);
         }
     }
 

@@ -93,7 +93,7 @@ impl Inner {
             let partitions = self.partitions_of(agreed);
             if !topic.name.is_internal() {
                 self.coordinators.partitions_changed(&topic, partitions);
-                self.topics.expected.ring(&topic.name);
+                self.topics.expected.notify(&topic.name);
                 if self.interests.awaited.has_some() {
                     self.interests.changed.notify_one();
                 }
@@ -101,7 +101,7 @@ impl Inner {
             tracing::debug!(topic = %topic.name, id = %topic.id, partitions, "topic is known");
         } else {
             // Who waits may find a partition where there was none.
-            topic.wake.ring();
+            topic.waiters.notify_all();
             if agreed.name.is_former() {
                 // Groups that have not read all of it know it by its other name.
                 let partitions = self.partitions_of(agreed);
@@ -122,7 +122,7 @@ impl Inner {
             Arc::new(twins.unwrap_or_default()),
             self.cluster.me(),
             Arc::clone(self.makers.defaults_of(&agreed.name)),
-            self.makers.wake(),
+            self.makers.waiters(),
         ))
     }
 
@@ -238,7 +238,7 @@ impl Inner {
 
     fn open_partition(&self, topic: &Topic, id: PartitionId, mut held: Held) {
         held.marks = self.ages.of(id, held.bounds);
-        let mut equipment = self.makers.equipment(Arc::clone(&topic.wake));
+        let mut equipment = self.makers.equipment(Arc::clone(&topic.waiters));
         if topic.name.is_internal() {
             // Not among what users published.
             equipment.counts = Arc::default();

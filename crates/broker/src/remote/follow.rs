@@ -16,10 +16,10 @@ use wire::Batch;
 
 use super::answer::Answered;
 use super::message::{Copied, Followed, Following, Lane, Led, Moved, Next, Response, Session};
+use crate::api::deadline;
 use crate::budget::AnswerRoom;
 use crate::inner::Inner;
 use crate::partition::Partition;
-use crate::poll::deadline;
 
 /// How often a follower counts as heard for copies that have not changed.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);

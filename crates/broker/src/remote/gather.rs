@@ -12,9 +12,9 @@ use super::message::{Ask, Led, Response};
 use super::{Remote, Trouble, nobody, unfitting};
 use crate::api::{Delivered, Extent, Lag, Poll, Polled, Start};
 use crate::error::FetchError;
-use crate::poll::Sought;
+use crate::lookup::Sought;
 
-/// How long a leader has to say what it holds, for somebody who looks at many.
+/// How long a leader has to say what it holds, when many partitions are described.
 const DESCRIBE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Where partitions are to be read from, or why that is not known.
@@ -121,7 +121,7 @@ impl Remote {
             .collect())
     }
 
-    /// Drops the records of a partition before an offset. To do so twice is to do so once.
+    /// Drops the records of a partition before an offset. Idempotent.
     pub(crate) async fn delete_records(
         &self,
         of: PartitionId,

@@ -15,12 +15,11 @@ use wire::cursor::Cursor;
 use super::message::{Ask, GroupAnswer, GroupAsk, Led, Response};
 use super::{Remote, Trouble, nobody, unfitting};
 use crate::admin::NO_MAJORITY;
-use crate::api::{GroupPoll, Start, TopicSettings};
+use crate::api::{GroupPoll, Start, TopicSettings, deadline};
 use crate::budget::AnswerRoom;
 use crate::error::{FetchError, GroupError};
 use crate::group::{self, GROUPS_ID, GROUPS_TOPIC, Groups, STAND_IN, old_log};
 use crate::inner::Inner;
-use crate::poll::deadline;
 use crate::seams::ProposeError;
 
 /// How long a coordinator has for what needs no wait.

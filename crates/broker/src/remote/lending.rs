@@ -12,7 +12,7 @@ use super::{Remote, unfitting};
 use crate::api::FetchedPartition;
 use crate::budget::AnswerRoom;
 use crate::inner::Inner;
-use crate::start::read_failed;
+use crate::lookup::read_failed;
 
 /// About how much is lent at once.
 const LOAN_BYTES: usize = 4 << 20;

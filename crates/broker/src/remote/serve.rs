@@ -5,30 +5,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::NEWEST_VERSION;
-use model::limits::{FETCH_BYTES_MAX, PEER_FETCH_WAIT_MAX};
+use model::limits::FETCH_BYTES_MAX;
 use model::{Incarnation, NodeId, Offset, PartitionIndex, TopicId};
 use tokio::time::timeout;
 use wire::Batch;
 
+use super::FetchSize;
 use super::answer::Answered;
 use super::message::{Ask, GroupAnswer, GroupAsk, Led, Request, Response};
-use crate::api::{Acks, Start};
+use crate::api::{Acks, ReadRequest, Start, deadline};
 use crate::budget::AnswerRoom;
 use crate::error::PublishError;
-use crate::fetch::Fetching;
 use crate::group::{GROUPS_ID, STAND_IN};
 use crate::inner::Inner;
+use crate::lookup::Sought;
 use crate::partition::Place;
-use crate::poll::{Sought, deadline};
-use crate::reader::{BEGIN_TO_COME, END_TO_COME};
 use crate::seat::extent;
 use crate::topic::Topic;
 
 /// How long this node has to learn what a caller knows already.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
-
-/// A fetch is answered once there is a byte.
-const ANYTHING: usize = 1;
 
 /// The answer to a question, or the one that ends it early.
 type Answer = Result<Answered, Response>;
@@ -88,15 +84,11 @@ impl Inner {
                 max_records,
                 wait,
             } => {
-                let led = || positions.iter().map(|(led, _)| *led);
-                let topic = self.led_topic(topic, led())?;
-                let fetching = fetching(&topic, &positions, max_bytes as usize);
-                let wait = wait_for(&topic, &positions, wait);
-                let answer = self.answer_fetch(fetching.answering(from), max_records, wait);
-                let answer = Box::pin(answer).await?;
-                // It may have waited for long.
-                self.led_topic(topic.id, led())?;
-                answer
+                let size = FetchSize {
+                    max_bytes: max_bytes as usize,
+                    max_records: max_records.map(|count| count as usize),
+                };
+                Box::pin(self.answer_fetch(from, topic, &positions, size, wait)).await?
             }
             Ask::Append {
                 topic,
@@ -128,7 +120,11 @@ impl Inner {
                 extents(&topic, &partitions).into()
             }
             Ask::Poll(poll) => {
-                let polled = Box::pin(self.poll_copies(poll)).await;
+                let request = ReadRequest {
+                    copy: Some(self.cluster.me()),
+                    ..poll.into()
+                };
+                let polled = Box::pin(self.poll(request)).await;
                 polled
                     .map_or_else(Response::FetchFailed, Response::Polled)
                     .into()
@@ -139,7 +135,7 @@ impl Inner {
             }
             Ask::Last { topic, partitions } => {
                 let topic = self.led_topic(topic, partitions.iter().copied())?;
-                let last = Box::pin(self.last_here(&topic, indexes(&partitions))).await;
+                let last = Box::pin(self.last_local(&topic, indexes(&partitions))).await;
                 last.map_or_else(Response::FetchFailed, Response::Last)
                     .into()
             }
@@ -150,7 +146,7 @@ impl Inner {
                 before,
             } => {
                 let topic = self.led_topic(topic, [partition].into_iter())?;
-                let sought = self.seek_here(&topic, partition.index, &key, before);
+                let sought = self.seek_local(&topic, partition.index, &key, before);
                 match Box::pin(sought).await {
                     Ok(Sought {
                         found: None,
@@ -293,26 +289,23 @@ impl Inner {
 
     async fn answer_fetch(
         &self,
-        fetching: Fetching,
-        max_records: Option<u32>,
+        from: NodeId,
+        topic: TopicId,
+        positions: &[(Led, Offset)],
+        size: FetchSize,
         wait: Duration,
     ) -> Answer {
-        let deadline = deadline(wait.min(PEER_FETCH_WAIT_MAX));
-        let mut fetched = match self.fetch_here(fetching, ANYTHING, deadline).await {
-            // Whoever is told nothing asks again at once.
-            Ok(_) if self.is_closed() => return Err(stopping()),
-            Ok(fetched) => fetched,
-            Err(error) => return Err(Response::FetchFailed(error)),
-        };
-        if let Some(count) = max_records.filter(|count| fetched.is_worth_cutting(*count)) {
-            let cut = self.on_disk(move |_| {
-                fetched.cut(count);
-                fetched
-            });
-            fetched = cut.await.map_err(Response::FetchFailed)?;
+        let led_topic = || self.led_topic(topic, positions.iter().map(|(led, _)| *led));
+        let positions = positions.iter().map(|(led, at)| (led.index, *at)).collect();
+        let mut room = AnswerRoom::to(from);
+        let parts = self.read_for_peer(led_topic()?, positions, size, wait, &mut room);
+        let response = Response::Fetched(parts.await.map_err(Response::FetchFailed)?);
+        if self.is_closed() {
+            // After an empty answer the other node would ask again at once.
+            return Err(stopping());
         }
-        let room = fetched.take_room();
-        let response = Response::Fetched(fetched.finish());
+        // Leadership may have moved during the wait.
+        led_topic()?;
         Ok(Answered { response, room })
     }
 
@@ -320,7 +313,7 @@ impl Inner {
         if matches!(start, Start::Cursor(_)) {
             return Response::Refused("a cursor says itself where it stands".to_owned());
         }
-        let resolved = self.positions_here(topic, &indexes(led), start).await;
+        let resolved = self.local_positions(topic, &indexes(led), start).await;
         resolved.map_or_else(Response::FetchFailed, Response::Resolved)
     }
 
@@ -413,32 +406,4 @@ fn extents(topic: &Topic, led: &[Led]) -> Response {
         Some((led.index, extent(&partition)))
     });
     Response::Extents(extents.collect())
-}
-
-/// How long to wait for records: not at all where some that were asked for are deleted, which is news too.
-fn wait_for(topic: &Topic, positions: &[(Led, Offset)], wait: Duration) -> Duration {
-    let is_deleted = |(led, from): &(Led, Offset)| {
-        let partition = topic.led(led.index);
-        partition.is_some_and(|partition| *from < partition.start())
-    };
-    if positions.iter().any(is_deleted) {
-        Duration::ZERO
-    } else {
-        wait
-    }
-}
-
-/// What is to be read, from real places: the end and the begin may have been asked for, and a position
-/// before the first record kept reads from there. Whoever asked sees where that is.
-fn fetching(topic: &Arc<Topic>, positions: &[(Led, Offset)], max_bytes: usize) -> Fetching {
-    let positions = positions.iter().map(|(led, from)| {
-        let partition = topic.led(led.index);
-        let from = partition.map(|partition| match *from {
-            END_TO_COME => partition.end(),
-            BEGIN_TO_COME => partition.start(),
-            from => from.max(partition.start()),
-        });
-        (led.index, from.unwrap_or_default())
-    });
-    Fetching::new(topic, positions, max_bytes)
 }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use model::{Offset, PartitionIndex, TopicId};
 
-use crate::api::Start;
+use crate::api::{Start, is_to_come};
 use crate::inner::Inner;
-use crate::reader::is_to_come;
 use crate::topic::Topic;
 
 impl Inner {

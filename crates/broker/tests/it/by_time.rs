@@ -6,6 +6,7 @@ use broker::{Acks, Broker, NewTopic, Publish, Start};
 use model::{PartitionIndex, Timestamp, TopicName};
 
 use crate::cluster::Hub;
+use crate::fetch::by_time;
 use crate::gossip::{cluster_with, say};
 use crate::node::{poll, record, texts, topic};
 
@@ -16,7 +17,7 @@ async fn read_by_time(broker: &Broker, name: &TopicName, count: usize) -> Vec<St
         let mut poll = poll(name, start);
         poll.wait = Duration::from_secs(20);
         poll.max_records = 2;
-        let polled = broker.poll_by_time(poll).await.unwrap();
+        let polled = broker.poll(by_time(poll)).await.unwrap();
         assert!(!polled.records.is_empty(), "only {read:?}");
         read.extend(texts(&polled.records));
         start = Start::Cursor(polled.cursor);

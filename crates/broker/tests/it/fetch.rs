@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker::api::{BatchesFrom, PolledBatches};
-use broker::{Fetch, FetchError, FetchedPartition, GapReason, Start};
-use model::{PartitionId, PartitionIndex, TopicName};
+use broker::{
+    Batches, Broker, FetchError, GapReason, Order, Part, Poll, Positions, ReadRequest, Share, Start,
+};
+use model::{NodeId, PartitionId, PartitionIndex, TopicName};
+use tokio::time::timeout;
 
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, eventually, gap, offset, on_both, poll};
+use crate::node::{Engine, Node, eventually, gap, offset, on_both, poll, topic};
 
 on_both!(
     whole_batches,
@@ -18,19 +20,44 @@ on_both!(
     batches_go_on_by_cursor,
 );
 
-fn fetch(topic: &TopicName, positions: &[(u32, u64)]) -> Fetch {
+/// A request for batches at exact positions.
+pub(crate) fn fetch(topic: &TopicName, positions: &[(u32, u64)]) -> ReadRequest {
     let position = |(index, at): &(u32, u64)| (PartitionIndex(*index), offset(*at));
-    Fetch {
-        topic: topic.clone(),
-        positions: positions.iter().map(position).collect(),
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        wait: Duration::from_secs(2),
+    let positions = Positions::Exact(positions.iter().map(position).collect());
+    ReadRequest::new(topic.clone(), positions, Duration::from_secs(2))
+}
+
+pub(crate) fn by_time(poll: Poll) -> ReadRequest {
+    ReadRequest {
+        order: Order::Time,
+        ..poll.into()
+    }
+}
+
+pub(crate) fn from_copy(node: NodeId, poll: Poll) -> ReadRequest {
+    ReadRequest {
+        copy: Some(node),
+        ..poll.into()
+    }
+}
+
+/// Reads of one topic.
+pub(crate) trait ReadOne {
+    async fn batches(&self, request: impl Into<ReadRequest>) -> Result<Batches, FetchError>;
+
+    async fn fetch(&self, request: ReadRequest) -> Result<Vec<Part>, FetchError> {
+        Ok(self.batches(request).await?.parts)
+    }
+}
+
+impl ReadOne for Broker {
+    async fn batches(&self, request: impl Into<ReadRequest>) -> Result<Batches, FetchError> {
+        self.read(vec![request.into()]).await.remove(0)
     }
 }
 
 /// Base offsets of the batches.
-fn bases(row: &FetchedPartition) -> Vec<u64> {
+fn bases(row: &Part) -> Vec<u64> {
     let batches = row.batches.as_ref().unwrap();
     batches
         .iter()
@@ -64,7 +91,7 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
     node.say(&name, &["first"]).await;
     let waiting = {
         let (node, name) = (Arc::clone(&node), name.clone());
-        let fetch = Fetch {
+        let fetch = ReadRequest {
             min_bytes: 250,
             ..fetch(&name, &[(0, 0)])
         };
@@ -82,7 +109,7 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
 
     let started = Instant::now();
     let wait = Duration::from_millis(50);
-    let idle = Fetch {
+    let idle = ReadRequest {
         wait,
         ..fetch(&name, &[(0, 4)])
     };
@@ -98,7 +125,7 @@ async fn errors_are_told_at_once(engine: Engine) {
     let name = node.topic("t", 1).await;
     node.say(&name, &["a"]).await;
     let started = Instant::now();
-    let patient = Fetch {
+    let patient = ReadRequest {
         wait: Duration::from_secs(60),
         ..fetch(&name, &[(0, 1), (7, 0)])
     };
@@ -107,8 +134,8 @@ async fn errors_are_told_at_once(engine: Engine) {
         rows[1].batches.as_ref().unwrap_err().code(),
         "unknown_partition"
     );
-    let past = Fetch {
-        positions: vec![(PartitionIndex(0), offset(2))],
+    let past = ReadRequest {
+        positions: Positions::Exact(vec![(PartitionIndex(0), offset(2))]),
         ..patient.clone()
     };
     let rows = node.broker.fetch(past).await.unwrap();
@@ -117,8 +144,8 @@ async fn errors_are_told_at_once(engine: Engine) {
         "offset_out_of_range"
     );
     assert_eq!(rows[0].end, offset(1), "bounds are told with the error");
-    let nothing = Fetch {
-        positions: vec![],
+    let nothing = ReadRequest {
+        positions: Positions::Exact(vec![]),
         ..patient
     };
     assert!(node.broker.fetch(nothing).await.unwrap().is_empty());
@@ -132,14 +159,14 @@ async fn the_first_batch_comes_whole(engine: Engine) {
     for partition in [0, 0, 1] {
         node.say_in(&name, partition, &[&large]).await.unwrap();
     }
-    let small = Fetch {
-        max_bytes: 100,
+    let small = ReadRequest {
+        max_bytes: Share::new(100),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
     let rows = node.broker.fetch(small).await.unwrap();
     assert_eq!((bases(&rows[0]), bases(&rows[1])), (vec![0], vec![]));
-    let more = Fetch {
-        max_bytes: 25_000,
+    let more = ReadRequest {
+        max_bytes: Share::new(25_000),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
     let rows = node.broker.fetch(more).await.unwrap();
@@ -155,9 +182,9 @@ async fn a_full_answer_does_not_wait() {
     node.say(&name, &[&large]).await;
     node.say(&name, &[&large]).await;
     let started = Instant::now();
-    let fetch = Fetch {
+    let fetch = ReadRequest {
         min_bytes: 15_000,
-        max_bytes: 16_000,
+        max_bytes: Share::new(16_000),
         wait: Duration::from_secs(60),
         ..fetch(&name, &[(0, 0)])
     };
@@ -166,7 +193,7 @@ async fn a_full_answer_does_not_wait() {
     assert!(started.elapsed() < Duration::from_secs(30));
 }
 
-/// A partition with more than its room does not keep the next one out, and nobody waits for bytes
+/// A partition with more than its share does not keep the next one out, and nobody waits for bytes
 /// that are there.
 #[tokio::test]
 async fn a_full_partition_leaves_the_rest_to_the_next() {
@@ -177,9 +204,9 @@ async fn a_full_partition_leaves_the_rest_to_the_next() {
         node.say_in(&name, partition, &[message]).await.unwrap();
     }
     let started = Instant::now();
-    let fetch = Fetch {
+    let fetch = ReadRequest {
         min_bytes: 15_000,
-        max_bytes: 16_000,
+        max_bytes: Share::new(16_000),
         wait: Duration::from_secs(60),
         ..fetch(&name, &[(0, 0), (1, 0)])
     };
@@ -214,13 +241,14 @@ async fn damage_is_an_error_of_its_partition() {
 }
 
 /// Partition, where reading began, and the first offset of each batch.
-fn shown(polled: &PolledBatches) -> Vec<(u32, u64, Vec<u64>)> {
-    let bases = |part: &BatchesFrom| {
+fn shown(polled: &Batches) -> Vec<(u32, u64, Vec<u64>)> {
+    let bases = |part: &Part| {
         let bases = part
             .batches
             .iter()
+            .flatten()
             .map(|batch| batch.header().base_offset.get());
-        (part.partition.0, part.from.get(), bases.collect())
+        (part.index.0, part.from.get(), bases.collect())
     };
     let mut shown: Vec<_> = polled.parts.iter().map(bases).collect();
     shown.sort_unstable();
@@ -232,7 +260,7 @@ async fn batches_go_on_by_cursor(engine: Engine) {
     let name = node.topic("t", 2).await;
     node.say(&name, &["a", "b", "c"]).await;
     node.say_in(&name, 1, &["A"]).await.unwrap();
-    let ask = |start| node.broker.poll_batches(poll(&name, start));
+    let ask = |start| node.broker.batches(poll(&name, start));
 
     let first = ask(Start::Earliest).await.unwrap();
     assert_eq!(shown(&first), [(0, 0, vec![0]), (1, 0, vec![0])]);
@@ -257,4 +285,45 @@ async fn batches_go_on_by_cursor(engine: Engine) {
     assert_eq!(after_gap.gaps, [gap]);
     let rest = ask(Start::Cursor(after_gap.cursor)).await.unwrap();
     assert_eq!((shown(&rest), rest.gaps.len()), (vec![(0, 5, vec![5])], 0));
+}
+
+#[tokio::test]
+async fn one_read_waits_for_several_topics() {
+    let node = Node::new(Engine::Log).await;
+    let (idle, busy) = (node.topic("idle", 1).await, node.topic("busy", 1).await);
+    let request = |name| ReadRequest::new(name, Start::Earliest.into(), Duration::from_secs(300));
+    let requests = [idle, busy.clone(), topic("not-yet")].map(request);
+    let read = timeout(Duration::from_secs(60), node.broker.read(requests.into()));
+    let (answers, ()) = tokio::join!(read, async {
+        eventually("all wait", || {
+            node.broker.monitor().counters().polls_waiting == 3
+        })
+        .await;
+        node.say(&busy, &["a"]).await;
+    });
+    let answers = answers.unwrap().into_iter().map(|it| shown(&it.unwrap()));
+    assert_eq!(
+        answers.collect::<Vec<_>>(),
+        [vec![], vec![(0, 0, vec![0])], vec![]]
+    );
+    assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
+}
+
+#[tokio::test]
+async fn several_topics_share_the_byte_limit() {
+    let node = Node::new(Engine::Log).await;
+    let mut requests = Vec::new();
+    for name in ["a", "b", "c"] {
+        let name = node.topic(name, 1).await;
+        node.say(&name, &[&"x".repeat(10_000)]).await;
+        requests.push(ReadRequest {
+            max_bytes: Share::new(25_000),
+            ..fetch(&name, &[(0, 0)])
+        });
+    }
+    let answers = node.broker.read(requests).await.into_iter();
+    assert_eq!(
+        answers.flat_map(|it| bases(&it.unwrap().parts[0])).count(),
+        2
+    );
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use broker::{Acks, Broker, Publish, Start, TopicSubscribers, quietly};
 use model::{NodeId, TopicName};
 
+use crate::fetch::from_copy;
 use crate::gossip::{Reader, cluster_with, said, say};
 use crate::node::{poll, record, topic};
 
@@ -52,7 +53,7 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     for node in [NodeId(other), homes[0]] {
         let mut peek = poll(&name, Start::Earliest);
         peek.wait = Duration::ZERO;
-        let read = here.poll_from(node, peek);
+        let read = here.poll(from_copy(node, peek));
         assert!(quietly(read).await.is_ok());
     }
     for broker in [here, there] {

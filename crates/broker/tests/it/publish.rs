@@ -4,14 +4,14 @@ mod in_flight;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker::{Acks, BrokerOptions, Publish, PublishError, TopicSettings};
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
-use model::{Offset, PartitionIndex, Record};
+use model::{PartitionIndex, Record};
 use wire::{Batch, BatchBuilder};
 
+use crate::fetch::{ReadOne as _, fetch};
 use crate::node::{AppendAcked, Engine, Node, on_both, options, record, texts, time, topic};
 
 on_both!(
@@ -108,13 +108,7 @@ async fn a_large_publish_is_cut_into_batches(engine: Engine) {
     let receipts = node.say(&name, &all).await;
     let offsets: Vec<u64> = receipts.iter().map(|r| r.offset.get()).collect();
     assert_eq!(offsets, (0..100).collect::<Vec<_>>());
-    let fetch = broker::Fetch {
-        topic: name.clone(),
-        positions: vec![(PartitionIndex(0), Offset::ZERO)],
-        min_bytes: 0,
-        max_bytes: 1 << 20,
-        wait: Duration::ZERO,
-    };
+    let fetch = fetch(&name, &[(0, 0)]);
     let fetched = node.broker.fetch(fetch).await.unwrap();
     let batches = fetched[0].batches.as_ref().unwrap();
     assert!(batches.len() > 10);

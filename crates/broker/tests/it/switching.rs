@@ -13,6 +13,7 @@ use model::{Incarnation, Mode, NodeId, Offset, PartitionIndex, Record, TopicName
 use wire::cursor::Cursor;
 
 use crate::cluster::{ClusterNode, Hub};
+use crate::fetch::ReadOne as _;
 use crate::groups::group_poll;
 use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
 
@@ -182,12 +183,12 @@ async fn chosen_partitions_are_read_on_when_there_are_more() {
             let mut poll = poll(&name, start);
             poll.partitions = Some(vec![PartitionIndex(partition)]);
             poll.wait = Duration::from_secs(1);
-            let batches = broker.poll_batches(poll.clone()).await.unwrap();
+            let batches = broker.batches(poll.clone()).await.unwrap();
             assert!(
                 batches
                     .parts
                     .iter()
-                    .all(|part| part.partition == PartitionIndex(partition))
+                    .all(|part| part.index == PartitionIndex(partition))
             );
             let polled = broker.poll(poll).await.unwrap();
             read.extend(texts(&polled.records));

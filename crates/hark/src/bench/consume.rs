@@ -5,7 +5,7 @@ mod files;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use broker::{Broker, Fetch};
+use broker::{Broker, Positions, ReadRequest, Share};
 use clap::Args;
 use model::{Offset, PartitionIndex, TopicName};
 use terminal::exit::{Failure, Outcome, While as _};
@@ -171,15 +171,14 @@ async fn read_tail(broker: &Broker, load: &Load, end: Offset, bursts: u32) -> Ou
 impl Reader<'_> {
     /// The bytes of the next fetch.
     async fn step(&mut self) -> Outcome<u64> {
-        let fetch = Fetch {
-            topic: self.topic.clone(),
-            positions: vec![(PartitionIndex(0), self.at)],
-            min_bytes: 1,
-            max_bytes: FETCH_BYTES,
-            wait: Duration::from_secs(5),
+        let positions = Positions::Exact(vec![(PartitionIndex(0), self.at)]);
+        let request = ReadRequest {
+            max_bytes: Share::new(FETCH_BYTES),
+            ..ReadRequest::new(self.topic.clone(), positions, Duration::from_secs(5))
         };
+        let answer = self.broker.read(vec![request]).await.remove(0);
         let mut bytes = 0;
-        for partition in self.broker.fetch(fetch).await.while_doing("read")? {
+        for partition in answer.while_doing("read")?.parts {
             for batch in partition.batches.while_doing("read a partition")? {
                 bytes += batch.bytes().len() as u64;
                 self.at = batch.header().last_offset.saturating_add(1);

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::PROGRESS_ID;
 use crate::group::Groups;
 use crate::inner::Inner;
-use crate::reader::{Found, Reader};
+use crate::read::{Decoder, Scan};
 use crate::topic::Topic;
 
 /// How long they are waited for.
@@ -24,21 +24,21 @@ impl Inner {
         &self,
         groups: &Groups,
         group: &GroupName,
-        reader: &mut Reader,
-        found: &mut Found,
+        scan: &mut Scan<Decoder>,
     ) {
-        if !reader.topic.is_gossiped || found.records.is_empty() || !self.hear_returned().await {
+        let found = &mut scan.output.found;
+        if !scan.topic.is_gossiped || found.records.is_empty() || !self.hear_returned().await {
             return;
         }
-        let topic = Arc::clone(&reader.topic);
-        let partitions = reader.positions.iter();
+        let topic = Arc::clone(&scan.topic);
+        let partitions = scan.positions.iter();
         let partitions = partitions.map(|(index, _)| topic.partition_id(*index));
         let handled = groups.commits(group, Some(partitions.collect()));
         let handled_to = |index| handled.get(&topic.partition_id(index)).copied();
         found
             .records
             .retain(|record| handled_to(record.partition).is_none_or(|to| record.offset >= to));
-        for (index, next) in &mut reader.positions {
+        for (index, next) in &mut scan.positions {
             *next = handled_to(*index).map_or(*next, |to| to.max(*next));
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker::{Commit, Fetch, FetchError, FetchedPartition, GapReason, Start};
+use broker::{Commit, FetchError, GapReason, Part, ReadRequest, Start};
 use catalog::Command;
 use model::{NodeId, Offset, PartitionIndex, TopicName};
 use tokio::time::timeout;
@@ -12,6 +12,7 @@ use wire::cursor::Cursor;
 
 use super::{LONG, led_by, peek, polled, say, spread};
 use crate::cluster::{ClusterNode, Hub};
+use crate::fetch::ReadOne as _;
 use crate::node::{after, at, eventually, offset, texts};
 
 /// Three partitions on three nodes, with five records each of which the first two are deleted, each
@@ -34,21 +35,21 @@ async fn trimmed() -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
     (hub, nodes, name)
 }
 
-fn fetch(name: &TopicName, positions: &[(u32, u64)], min_bytes: usize, wait: Duration) -> Fetch {
-    let positions = positions.iter();
-    Fetch {
-        topic: name.clone(),
-        positions: positions
-            .map(|(index, at)| (PartitionIndex(*index), offset(*at)))
-            .collect(),
+fn fetch(
+    name: &TopicName,
+    positions: &[(u32, u64)],
+    min_bytes: usize,
+    wait: Duration,
+) -> ReadRequest {
+    ReadRequest {
         min_bytes,
-        max_bytes: 1 << 20,
         wait,
+        ..crate::fetch::fetch(name, positions)
     }
 }
 
 /// Partition, how many batches, or why there are none.
-fn batches(part: &FetchedPartition) -> (u32, Result<usize, &'static str>) {
+fn batches(part: &Part) -> (u32, Result<usize, &'static str>) {
     let batches = part.batches.as_ref();
     (
         part.index.0,

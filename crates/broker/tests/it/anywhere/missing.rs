@@ -7,6 +7,7 @@ use model::{Incarnation, NodeId, PartitionIndex};
 use super::groups::{choose_coordinators, group_poll, one_of_each, poll_until};
 use super::{led_by, peek, polled, say, sorted, spread};
 use crate::cluster::Hub;
+use crate::fetch::{ReadOne as _, by_time};
 use crate::node::after;
 
 /// The partitions that are named, all of them for this node.
@@ -40,9 +41,9 @@ async fn a_replay_names_the_partitions_that_are_away() {
         (next.records.len(), named(&next.unavailable, gone)),
         (0, away.clone())
     );
-    let batches = broker.poll_batches(peek(&name, Start::Earliest)).await;
+    let batches = broker.batches(peek(&name, Start::Earliest)).await;
     assert_eq!(named(&batches.unwrap().unavailable, gone), away);
-    let by_time = broker.poll_by_time(peek(&name, Start::Earliest)).await;
+    let by_time = broker.poll(by_time(peek(&name, Start::Earliest))).await;
     assert_eq!(named(&by_time.unwrap().unavailable, gone), away);
     // A reader of other partitions misses nothing.
     let others = (0..6).filter(there).map(PartitionIndex).collect();

@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Commit, Delivered, Fetch, FetchedPartition, GroupPoll, GroupPolled, NewTopic,
-    Poll, Polled, ProducerGrant, Publish, Receipt, Start,
+    Acks, Broker, Commit, Delivered, GroupPoll, GroupPolled, NewTopic, Part, Poll, Polled,
+    ProducerGrant, Publish, ReadRequest, Receipt, Start,
 };
 use model::{PartitionIndex, Record, TopicName};
 use proptest::sample::Index;
@@ -13,6 +13,7 @@ use wire::cursor::Cursor;
 
 use super::{Ask, From, GROUPS, PARTITIONS};
 use crate::cluster::{ClusterNode, Hub};
+use crate::fetch::{ReadOne as _, fetch};
 use crate::idempotence::batch;
 use crate::node::{AppendAcked, eventually, offset, record, time, topic};
 
@@ -128,15 +129,9 @@ impl World {
                 told(polled.map(found).map_err(|e| (e.code(), e.to_string())))
             }
             Ask::Fetch { positions } => {
-                let positions = positions
-                    .iter()
-                    .map(|(p, at)| (PartitionIndex(*p), offset(*at)));
-                let fetch = Fetch {
-                    topic: self.name.clone(),
-                    positions: positions.collect(),
-                    min_bytes: 1,
-                    max_bytes: 1 << 20,
+                let fetch = ReadRequest {
                     wait: Duration::ZERO,
+                    ..fetch(&self.name, positions)
                 };
                 let fetched = broker.fetch(fetch).await;
                 let fetched = fetched.map(|all| all.into_iter().map(part).collect::<Vec<_>>());
@@ -267,7 +262,7 @@ fn found(polled: Polled) -> impl Debug {
     (records, gaps, cursor.positions().to_vec())
 }
 
-fn part(part: FetchedPartition) -> impl Debug {
+fn part(part: Part) -> impl Debug {
     let batches = part.batches.map(|batches| {
         let headers = batches.iter().map(|batch| batch.header());
         headers

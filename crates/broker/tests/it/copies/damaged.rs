@@ -1,9 +1,9 @@
 //! Records that are damaged on one disk and whole on another.
 
-use broker::Fetch;
 use model::limits::FRESH_BYTES_PER_PARTITION_MAX;
 
 use super::*;
+use crate::fetch::{ReadOne as _, fetch};
 
 const SAID: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -49,13 +49,7 @@ async fn readers_get_what_another_copy_has() {
         assert_eq!(copies.stored(leader).len(), 8);
     }
     copies.damage(leader, 0);
-    let fetch = Fetch {
-        topic: copies.name.clone(),
-        positions: vec![(copies.id.index, Offset::ZERO)],
-        min_bytes: 1,
-        max_bytes: 1000,
-        wait: Duration::ZERO,
-    };
+    let fetch = fetch(&copies.name, &[(copies.id.index.0, 0)]);
     let broker = &copies.nodes[usize::from(leader.0)].broker;
     let fetched = broker.fetch(fetch).await.unwrap();
     assert_eq!(fetched[0].batches.as_ref().unwrap().len(), SAID.len());

@@ -1,9 +1,12 @@
 //! Polls that wait.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use broker::{Poll, Start};
+use model::PartitionIndex;
 
 use crate::node::{Engine, Node, at, eventually, on_both, poll, texts};
 
@@ -126,6 +129,40 @@ async fn a_waiting_poll_is_small() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     let waiting = node.broker.poll(poll(&name, Start::Latest));
-    let size = size_of_val(&waiting);
+    let size = size_of_val(&*waiting);
     assert!(size < 2048, "{size} bytes");
+}
+
+#[tokio::test]
+async fn a_reader_is_woken_only_for_its_partitions() {
+    let node = Node::new(Engine::Log).await;
+    let name = node.topic("t", 2).await;
+    let mut read = Box::pin(node.broker.poll(Poll {
+        partitions: Some(vec![PartitionIndex(1)]),
+        wait: Duration::from_secs(60),
+        ..poll(&name, Start::Earliest)
+    }));
+    let woken = Arc::new(Woken::default());
+    let waker = Waker::from(Arc::clone(&woken));
+    assert!(
+        read.as_mut()
+            .poll(&mut Context::from_waker(&waker))
+            .is_pending()
+    );
+    for _ in 0..3 {
+        node.say_in(&name, 0, &["other"]).await.unwrap();
+    }
+    assert!(!woken.0.load(Ordering::SeqCst));
+    node.say_in(&name, 1, &["mine"]).await.unwrap();
+    eventually("it is woken", || woken.0.load(Ordering::SeqCst)).await;
+    assert_eq!(texts(&read.await.unwrap().records), ["mine"]);
+}
+
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::SeqCst);
+    }
 }

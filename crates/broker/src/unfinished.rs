@@ -35,22 +35,22 @@ pub(crate) struct Kept {
 #[derive(Debug, Clone)]
 pub(crate) struct Begun {
     /// The first one is at `from`.
-    pub(super) records: Records,
-    pub(super) from: Offset,
+    pub(crate) records: Records,
+    pub(crate) from: Offset,
     /// Offset of the batch's first record.
-    pub(super) base: Offset,
+    pub(crate) base: Offset,
     /// Offset of its last record.
-    pub(super) last: Offset,
+    pub(crate) last: Offset,
     /// Whether the records have their memory for themselves.
-    pub(super) is_apart: bool,
+    pub(crate) is_apart: bool,
 }
 
 /// One that is kept.
 #[derive(Debug, Clone)]
 pub(crate) struct Rest {
-    pub(super) begun: Begun,
+    pub(crate) begun: Begun,
     /// The partition's when the batch was read.
-    pub(super) version: u64,
+    pub(crate) version: u64,
     /// Where the read ended.
     until: Offset,
     age: u64,
@@ -65,7 +65,7 @@ impl Unfinished {
     }
 
     /// To be asked before a batch is read that may be kept.
-    pub(super) fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
@@ -76,7 +76,7 @@ impl Unfinished {
 
     /// The rest of the batch that holds the record at `next`, from there on. None of a batch that begins there: whether
     /// that is read at all is decided anew.
-    pub(super) fn at(&self, partition: PartitionId, next: Offset) -> Option<Rest> {
+    pub(crate) fn at(&self, partition: PartitionId, next: Offset) -> Option<Rest> {
         let mut rest = self.node.lock().before(partition, next)?.clone();
         let begun = &mut rest.begun;
         if next <= begun.base || begun.last < next || rest.version != self.version() {
@@ -88,7 +88,7 @@ impl Unfinished {
     }
 
     /// Keeps a batch of which a read has taken the records before `until`.
-    pub(super) fn keep(&self, partition: PartitionId, begun: Begun, until: Offset, version: u64) {
+    pub(crate) fn keep(&self, partition: PartitionId, begun: Begun, until: Offset, version: u64) {
         if version != self.version() {
             return;
         }
@@ -108,8 +108,8 @@ impl Unfinished {
 
 impl Kept {
     fn before(&self, partition: PartitionId, next: Offset) -> Option<&Rest> {
-        let places = (partition, Offset::ZERO)..=(partition, next);
-        self.rests.range(places).next_back().map(|(_, rest)| rest)
+        let keys = (partition, Offset::ZERO)..=(partition, next);
+        self.rests.range(keys).next_back().map(|(_, rest)| rest)
     }
 
     fn keep(&mut self, partition: PartitionId, rest: Rest) {
@@ -136,8 +136,8 @@ impl Kept {
         self.rests.insert((partition, from), Rest { age, ..rest });
     }
 
-    fn remove(&mut self, place: (PartitionId, Offset)) {
-        if let Some(rest) = self.rests.remove(&place) {
+    fn remove(&mut self, key: (PartitionId, Offset)) {
+        if let Some(rest) = self.rests.remove(&key) {
             self.bytes -= rest.bytes();
             self.ages.remove(&rest.age);
         }
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn all_together_take_so_many_bytes_and_no_more() {
+    fn all_together_take_at_most_the_limit() {
         let unfinished = Unfinished::new(Arc::default());
         let count = 100;
         for index in 0..count {

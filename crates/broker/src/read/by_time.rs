@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use model::{Offset, PartitionIndex, Timestamp};
 
-use super::Found;
+use super::decode::Found;
 use crate::api::Delivered;
 
 /// How long a record may take from its publisher's node to the others and still be in order.

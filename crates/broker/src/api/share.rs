@@ -6,16 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use memory::Pool;
 use model::limits::{FETCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
 
-/// How much a reader takes at once.
-#[derive(Debug, Clone, Default)]
-pub struct Portion {
-    /// About the most bytes to answer with. A first batch that is larger comes whole.
-    pub share: Share,
-    /// Whether the reader was given the same before: then it does not count as delivered.
-    pub is_repeated: bool,
-}
-
-/// About what those who read at the same moment take together.
+/// About the total size of all reads in progress.
 const READ_AT_ONCE_BYTES: usize = 4 * FETCH_BYTES_MAX;
 
 /// A number of bytes, up to [`FETCH_BYTES_MAX`], that all clones share. It is looked at when something is read, so it can
@@ -32,7 +23,7 @@ struct Sizes {
     readers: AtomicUsize,
 }
 
-/// Somebody who reads now, until this is dropped.
+/// A read in progress, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Reading(Arc<Sizes>);
 
@@ -47,7 +38,7 @@ impl Share {
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self(Arc::new(Sizes {
-            bytes,
+            bytes: bytes.min(FETCH_BYTES_MAX),
             answers: None,
             readers: AtomicUsize::new(0),
         }))
@@ -74,7 +65,7 @@ impl Share {
         self.0.bytes.min(fair.max(HTTP_ANSWER_SHARE_MIN))
     }
 
-    /// Counts as somebody who reads now.
+    /// Counts as a read in progress.
     pub(crate) fn reading(&self) -> Reading {
         self.0.readers.fetch_add(1, Ordering::Relaxed);
         Reading(Arc::clone(&self.0))

@@ -1,46 +1,87 @@
-//! Cuts large batches for a reader on another node that needs a few of their records.
+//! Reads for other nodes, which fetch the partitions that this node leads.
 //!
-//! Without this each small poll would move a whole batch from node to node.
+//! Large batches are cut for a poll that needs few of their records. Otherwise each small poll would move a whole batch
+//! from node to node.
 
-use model::{Offset, Timestamp};
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use model::limits::PEER_FETCH_WAIT_MAX;
+use model::{Offset, PartitionIndex, Timestamp};
 use wire::{Batch, BatchBuilder};
 
-use super::Fetching;
-use super::row::Row;
+use super::scan::resolved;
+use super::{Purpose, Read, Scan, Stored};
+use crate::api::{FetchedPartition, Part, Share, deadline};
+use crate::budget::AnswerRoom;
+use crate::error::FetchError;
+use crate::inner::Inner;
+use crate::remote::FetchSize;
+use crate::topic::Topic;
 
-/// What is not larger is sent as it is.
+/// A part up to this size is never cut.
 const WHOLE_BYTES_MAX: usize = 64 * 1024;
 
-impl Fetching {
-    /// Whether so many records of each partition are much less than what was read.
-    pub(crate) fn is_worth_cutting(&self, records: u32) -> bool {
-        self.rows.iter().any(|row| row.is_worth_cutting(records))
-    }
-
-    /// Leaves no more than so many records of each partition, where that is worth it. Takes as long as
-    /// decompressing does.
-    pub(crate) fn cut(&mut self, records: u32) {
-        for row in &mut self.rows {
-            if row.is_worth_cutting(records) {
-                row.batches = cut(&row.batches, row.from, records);
+impl Inner {
+    /// Waits for the first batch. Ends early if this node no longer leads one of the partitions.
+    pub(crate) async fn read_for_peer(
+        &self,
+        topic: Arc<Topic>,
+        mut positions: Vec<(PartitionIndex, Offset)>,
+        size: FetchSize,
+        mut wait: Duration,
+        memory: &mut AnswerRoom,
+    ) -> Result<Vec<FetchedPartition>, FetchError> {
+        for (index, next) in &mut positions {
+            let bounds = topic.led(*index).map(|it| (it.start(), it.end()));
+            let (start, end) = bounds.unwrap_or_default();
+            if *next < start {
+                // The other node must learn at once that records were deleted.
+                wait = Duration::ZERO;
             }
+            *next = resolved(*next, start, end).max(start);
+        }
+        let (max_bytes, output) = (Share::new(size.max_bytes), Stored::new(1, Arc::default()));
+        let scan = Scan::new(topic, positions, Purpose::Peer, max_bytes, output);
+        let read = Read::new(scan, deadline(wait.min(PEER_FETCH_WAIT_MAX)));
+        let never = pin!(pending().fuse());
+        let parts = self.wait(read, memory, never).await?.take_parts();
+
+        let records = size.max_records.and_then(|it| u32::try_from(it).ok());
+        let cut_to = move |part: &Part| records.filter(|it| is_worth_cutting(part, *it));
+        let must_decode = parts.iter().any(|part| cut_to(part).is_some());
+        let parts = parts.into_iter().map(move |part| FetchedPartition {
+            index: part.index,
+            start: part.start,
+            end: part.end,
+            batches: match cut_to(&part) {
+                Some(records) => part.batches.map(|run| cut(&run, part.from, records)),
+                None => part.batches,
+            },
+        });
+        match must_decode {
+            true => self.on_disk(move |_| parts.collect()).await,
+            false => Ok(parts.collect()),
         }
     }
 }
 
-impl Row {
-    fn is_worth_cutting(&self, records: u32) -> bool {
-        let bytes: usize = self.batches.iter().map(|batch| batch.bytes().len()).sum();
-        let count = |batch: &Batch| u64::from(batch.header().record_count);
-        let all: u64 = self.batches.iter().map(count).sum();
-        let first = self.batches.first();
-        let passed = first.map_or(0, |batch| self.from.since(batch.header().base_offset));
-        let needed = all.saturating_sub(passed).min(u64::from(records));
-        bytes > WHOLE_BYTES_MAX && 2 * needed <= all
-    }
+/// Whether this many records are much less than the part.
+fn is_worth_cutting(part: &Part, records: u32) -> bool {
+    let headers = || part.batches.iter().flatten().map(Batch::header);
+    let bytes: usize = headers().map(|it| it.size).sum();
+    let all: u64 = headers().map(|it| u64::from(it.record_count)).sum();
+    let passed = headers()
+        .next()
+        .map_or(0, |it| part.from.since(it.base_offset));
+    let needed = all.saturating_sub(passed).min(u64::from(records));
+    bytes > WHOLE_BYTES_MAX && 2 * needed <= all
 }
 
-/// The first so many records from an offset on.
+/// The first `records` records from an offset on.
 fn cut(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
     let (mut all, mut left) = (Vec::new(), records);
     for batch in batches {
@@ -62,8 +103,8 @@ fn cut(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
     all
 }
 
-/// A batch of some records of this one, at their place. `None` when that is no smaller, and when they
-/// cannot be decoded, which whoever reads them tells.
+/// A batch of some records of this one, at their offsets. `None` when that is no smaller, and when they
+/// cannot be decoded, which their reader reports.
 fn part_of(batch: &Batch, from: Offset, records: u32) -> Option<Batch> {
     let header = batch.header();
     let mut builder = BatchBuilder::new(Timestamp::default());

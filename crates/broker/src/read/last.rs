@@ -1,0 +1,150 @@
+//! The newest record of a topic, or of one of its keys.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::join;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use model::{Offset, PartitionIndex, TopicName};
+use wire::partition_for_key;
+
+use crate::api::Delivered;
+use crate::error::FetchError;
+use crate::inner::Inner;
+use crate::lookup::{Sought, last_of, look_back};
+use crate::topic::Topic;
+
+/// How many partitions are searched at a time.
+const SEARCHED_AT_ONCE: usize = 4;
+
+impl Inner {
+    /// The newest of the partitions' last records, or of those with this key. Needs all leaders: any of them may have it.
+    pub(crate) async fn last(
+        &self,
+        name: &TopicName,
+        key: Option<&Bytes>,
+    ) -> Result<Option<Delivered>, FetchError> {
+        let current = self.topic_to_read(name).await?;
+        // The topic may have had no such record since it changed its mode.
+        let former = self.topics_before(&current);
+        for topic in [current].into_iter().chain(former) {
+            let found = match key {
+                Some(key) => self.seek_in(&topic, key).await?,
+                None => self.last_in(&topic).await?,
+            };
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {
+        let (local, remote) = topic.indexes().partition(|index| topic.is_here(*index));
+        let remote = self.remote.last(topic.id, remote);
+        let (local, remote) = join(self.last_local(topic, local), remote).await;
+        let found = newest(local?.into_iter().chain(remote?));
+        Ok(found.inspect(|it| self.count_delivery((1, it.record.size()))))
+    }
+
+    /// The same of partitions that this node leads.
+    pub(crate) async fn last_local(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: Vec<PartitionIndex>,
+    ) -> Result<Option<Delivered>, FetchError> {
+        if partitions.is_empty() {
+            return Ok(None);
+        }
+        self.read_repaired(topic, move |store, topic| {
+            let mut found = None;
+            // Compares two at a time, because each record keeps its batch in memory.
+            for partition in partitions.iter().filter_map(|index| topic.led(*index)) {
+                found = newest(found.into_iter().chain(last_of(store, topic, &partition)?));
+            }
+            Ok(found)
+        })
+        .await
+    }
+
+    async fn seek_in(
+        &self,
+        topic: &Arc<Topic>,
+        key: &Bytes,
+    ) -> Result<Option<Delivered>, FetchError> {
+        let mut partitions: Vec<PartitionIndex> = topic.indexes().collect();
+        if !topic.is_gossiped {
+            let home = partition_for_key(key, topic.partition_count());
+            let newest = self.seek(topic, home, key).await?;
+            if newest.is_some() {
+                return Ok(newest);
+            }
+            // A client may place its keys as it likes.
+            partitions.retain(|index| *index != home);
+        }
+        let searches = partitions.into_iter();
+        let searches = stream::iter(searches.map(|index| self.seek(topic, index, key)));
+        let found = searches.buffer_unordered(SEARCHED_AT_ONCE);
+        let found: Vec<Option<Delivered>> = found.try_collect().await?;
+        Ok(newest(found.into_iter().flatten()))
+    }
+
+    /// Looks back through one partition, turn by turn.
+    async fn seek(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        key: &Bytes,
+    ) -> Result<Option<Delivered>, FetchError> {
+        let mut before = Offset::MAX;
+        loop {
+            let sought = match topic.is_here(index) {
+                true => self.seek_local(topic, index, key, before).await?,
+                false => {
+                    let partition = topic.partition_id(index);
+                    self.remote.seek(partition, key, before).await?
+                }
+            };
+            match sought.before {
+                Some(next) if sought.found.is_none() => before = next,
+                _ => return Ok(sought.found),
+            }
+        }
+    }
+
+    /// One turn in a partition that this node leads.
+    pub(crate) async fn seek_local(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        key: &Bytes,
+        before: Offset,
+    ) -> Result<Sought, FetchError> {
+        let key = key.clone();
+        self.read_repaired(topic, move |store, topic| match topic.led(index) {
+            Some(partition) => look_back(store, topic, &partition, Some(&key), before),
+            None => Ok(Sought::default()),
+        })
+        .await
+    }
+
+    /// Reads from the disk, and once more each time that damage on the way was repaired.
+    async fn read_repaired<T: Send + 'static>(
+        &self,
+        topic: &Arc<Topic>,
+        read: impl Fn(&dyn seglog::Store, &Topic) -> Result<T, FetchError> + Clone + Send + 'static,
+    ) -> Result<T, FetchError> {
+        loop {
+            let (topic_read, read) = (Arc::clone(topic), read.clone());
+            match self.on_disk(move |store| read(store, &topic_read)).await? {
+                Err(FetchError::Damaged { partition, at, .. })
+                    if self.mend(topic.partition_id(partition), at).await => {}
+                read => return read,
+            }
+        }
+    }
+}
+
+fn newest(records: impl Iterator<Item = Delivered>) -> Option<Delivered> {
+    records.max_by_key(|it| (it.record.timestamp, it.offset, it.partition))
+}

@@ -1,0 +1,398 @@
+//! Where reading begins.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::sync::Arc;
+
+use futures_util::future::join;
+use model::{Offset, PartitionIndex, TopicName};
+use tokio::time::{Instant, sleep_until};
+use wire::cursor::Cursor;
+
+use super::scan::resolved;
+use super::{Output, Purpose, Read, Scan};
+use crate::admin::{led_here, seat_of};
+use crate::api::{BEGIN_TO_COME, END_TO_COME, Positions, ReadRequest, Start, is_to_come};
+use crate::error::FetchError;
+use crate::inner::Inner;
+use crate::lookup::find_time;
+use crate::partition::Partition;
+use crate::topic::Topic;
+
+/// Where a partition is to be read from, or why that is not known.
+type Position = Result<Offset, FetchError>;
+
+impl Inner {
+    /// Finds the positions of a request, and its topic unless that is given.
+    pub(super) async fn open_read<O: Output>(
+        &self,
+        request: &ReadRequest,
+        topic: Option<Arc<Topic>>,
+        mut output: O,
+        until: Instant,
+    ) -> Result<Box<Read<O>>, FetchError> {
+        let (topic, positions, purpose) = match &request.positions {
+            Positions::Start { start, partitions } => {
+                let topic = match topic {
+                    Some(topic) => topic,
+                    None => self.topic_to_read_from(&request.topic, start).await?,
+                };
+                let partitions = partitions_asked(&topic, partitions.as_deref())?;
+                let mut positions = match O::DECODES {
+                    true => self.positions(&topic, &partitions, start).await?,
+                    false => self.located(&topic, &partitions, start).await?,
+                };
+                if positions.len() < partitions.len() {
+                    positions.extend(partitions.iter().map(|index| (*index, BEGIN_TO_COME)));
+                    positions = each_once(positions);
+                }
+                (topic, positions, Purpose::Cursor)
+            }
+            Positions::Exact(positions) => {
+                let topic = self.topic_to_read(&request.topic).await?;
+                for (slot, (index, _)) in positions.iter().enumerate() {
+                    if let Err(error) = seat_of(&topic, *index) {
+                        output.fail(slot, error)?;
+                    }
+                }
+                match O::DECODES {
+                    true => (topic, each_once(positions.clone()), Purpose::Cursor),
+                    false => (topic, positions.clone(), Purpose::Exact),
+                }
+            }
+        };
+        let mut scan = Scan::new(topic, positions, purpose, request.max_bytes.clone(), output);
+        scan.reads_copies |= request.copy == Some(self.cluster.me());
+        Ok(Read::new(scan, until))
+    }
+
+    /// The cursor that a start stands for now.
+    pub(crate) async fn resolve(
+        &self,
+        name: &TopicName,
+        mut start: Start,
+    ) -> Result<Cursor, FetchError> {
+        let now = Instant::now();
+        if self
+            .expect(name, &mut start, now, pending())
+            .await?
+            .is_none()
+        {
+            return Ok(Cursor::awaiting());
+        }
+        let topic = self.topic_to_read_from(name, &start).await?;
+        let partitions: Vec<_> = topic.indexes().collect();
+        let positions = self.located(&topic, &partitions, &start).await?;
+        Ok(Cursor::new(topic.id, positions))
+    }
+
+    /// The topic of this name. Waits for it if a publish would create it. A reader that came before its topic starts at
+    /// the first record.
+    pub(super) async fn expect(
+        &self,
+        name: &TopicName,
+        start: &mut Start,
+        until: Instant,
+        interrupt: impl Future<Output = ()>,
+    ) -> Result<Option<Arc<Topic>>, FetchError> {
+        if let Start::Cursor(cursor) = start
+            && (cursor.awaits_topic() || self.would_make(name) && self.is_of_none(cursor))
+        {
+            *start = Start::Earliest;
+        }
+        if let Some(topic) = self.topics.by_name(name) {
+            return Ok(Some(topic));
+        }
+        if let Some(topic) = Box::pin(self.find_expected(name)).await? {
+            return Ok(Some(topic));
+        }
+        *start = Start::Earliest;
+        let expecting = self.topics.expected.expect(name, || self.makers.waiters());
+        let created = async {
+            while self.topics.by_name(name).is_none() && !self.is_closed() {
+                expecting.waiter.notified().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = created => {}
+            () = interrupt => {}
+            () = sleep_until(until) => {}
+        }
+        Ok(self.topics.by_name(name))
+    }
+
+    /// A topic to read from. Internal topics are not found.
+    pub(crate) async fn topic_to_read(&self, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
+        let topic = match self.topics.by_name(name) {
+            Some(topic) => topic,
+            None => Box::pin(self.find_topic(name)).await?,
+        };
+        Ok(self.with_subscription(topic).await)
+    }
+
+    /// The same for this start. A cursor may be of a topic that was made again under this name a moment
+    /// ago, which this node does not know yet.
+    pub(crate) async fn topic_to_read_from(
+        &self,
+        name: &TopicName,
+        start: &Start,
+    ) -> Result<Arc<Topic>, FetchError> {
+        if let Start::Cursor(cursor) = start {
+            self.look_for(cursor.topic()).await?;
+        }
+        let topic = self.topic_to_read(name).await?;
+        Ok(match self.topic_before(&topic, start) {
+            Some(before) => self.with_subscription(before).await,
+            None => topic,
+        })
+    }
+
+    /// Subscribes this node to a gossiped topic that is about to be read.
+    pub(super) async fn with_subscription(&self, topic: Arc<Topic>) -> Arc<Topic> {
+        if topic.is_gossiped {
+            self.attend(&topic).await;
+        }
+        topic
+    }
+
+    /// The offset at which each of these partitions is to be read for this start. An explicit offset
+    /// must be in range; what a cursor does not name begins at the earliest.
+    ///
+    /// Begin and end of a partition that another node leads are found by reading: until then they are
+    /// [`BEGIN_TO_COME`] and [`END_TO_COME`].
+    pub(crate) async fn positions(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let is_here = |index: &PartitionIndex| topic.is_here(*index);
+        match start {
+            Start::Time(_) => return self.located(topic, partitions, start).await,
+            Start::Offset(_) if !partitions.iter().all(is_here) => {
+                return self.located(topic, partitions, start).await;
+            }
+            Start::Cursor(cursor) => check_cursor(topic, cursor)?,
+            _ => {}
+        }
+        let position = |index: &PartitionIndex| {
+            let position = match (
+                gossiped_end(topic, *index, start),
+                seat_of(topic, *index)?.led(),
+            ) {
+                // All records of this log are still to come.
+                (Some(Offset::ZERO), _) => BEGIN_TO_COME,
+                (Some(end), _) => end,
+                (None, Some(partition)) => position_in(&partition, start)?,
+                (None, None) => unresolved(*index, start),
+            };
+            Ok((*index, position))
+        };
+        partitions.iter().map(position).collect()
+    }
+
+    /// The same as numbers, asked of the leaders.
+    ///
+    /// Of a partition whose leader does not answer, the place to begin at may not be known. The
+    /// earliest is left out, for a cursor that does not name a partition means just that; the end is
+    /// [`END_TO_COME`]; an offset is taken as it is. To find a time all leaders are needed.
+    pub(crate) async fn located(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let found = Box::pin(self.positions_anywhere(topic, partitions, start)).await?;
+        known_positions(found, start)
+    }
+
+    /// The same, but fails unless all leaders answer.
+    pub(crate) async fn all_positions(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let found = Box::pin(self.positions_anywhere(topic, partitions, start)).await?;
+        let sure = |(index, at): (_, Position)| Ok((index, at?));
+        let positions = found.into_iter().map(sure);
+        let mut positions = positions.collect::<Result<Vec<_>, FetchError>>()?;
+        positions.retain(|(_, at)| !is_to_come(*at));
+        Ok(positions)
+    }
+
+    /// Asks the leader of each partition, all at once.
+    async fn positions_anywhere(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<BTreeMap<PartitionIndex, Position>, FetchError> {
+        if let Start::Cursor(cursor) = start {
+            check_cursor(topic, cursor)?;
+        }
+        let mut found = BTreeMap::new();
+        let (mut local, mut remote) = (Vec::new(), Vec::new());
+        for index in partitions {
+            match (seat_of(topic, *index)?.led(), start) {
+                (Some(_), _) => local.push(*index),
+                (None, Start::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
+                    found.insert(*index, Ok(at));
+                }
+                // A gossiped log of which this node has nothing yet.
+                (None, _) if topic.is_here(*index) => {
+                    let end = gossiped_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
+                    found.extend(end.map(|end| (*index, Ok(end))));
+                }
+                (None, _) => remote.push(*index),
+            }
+        }
+        let remote_start = match start {
+            Start::Cursor(_) => &Start::Earliest,
+            other => other,
+        };
+        let (local, remote) = join(
+            self.local_positions(topic, &local, start),
+            self.remote.resolve(topic.id, remote, remote_start),
+        )
+        .await;
+        found.extend(local?);
+        found.extend(remote);
+        Ok(found)
+    }
+
+    /// The same for partitions that this node leads.
+    pub(crate) async fn local_positions(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        start: &Start,
+    ) -> Result<Vec<(PartitionIndex, Position)>, FetchError> {
+        let Start::Time(time) = *start else {
+            let position = |index: &PartitionIndex| (*index, local_position(topic, *index, start));
+            return Ok(partitions.iter().map(position).collect());
+        };
+        if partitions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (topic, partitions) = (Arc::clone(topic), partitions.to_vec());
+        self.on_disk(move |store| {
+            let find = |index| find_time(store, &topic, &*led_here(&topic, index)?, time);
+            let find = |index: PartitionIndex| (index, find(index));
+            partitions.into_iter().map(find).collect()
+        })
+        .await
+    }
+}
+
+/// What a reader begins with, of what was found.
+fn known_positions(
+    found: BTreeMap<PartitionIndex, Position>,
+    start: &Start,
+) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+    let mut positions = Vec::with_capacity(found.len());
+    let mut silent = None;
+    for (index, at) in found {
+        match (at, start) {
+            (Ok(at), _) => positions.push((index, at)),
+            (Err(FetchError::LeaderUnavailable(_)), Start::Latest) => {
+                positions.push((index, END_TO_COME));
+            }
+            (Err(FetchError::LeaderUnavailable(_)), Start::Offset(at)) => {
+                positions.push((index, *at));
+            }
+            (Err(error @ FetchError::LeaderUnavailable(_)), Start::Earliest | Start::Cursor(_)) => {
+                silent = Some(error);
+            }
+            (Err(error), _) => return Err(error),
+        }
+    }
+    match silent {
+        Some(error) if positions.is_empty() => Err(error),
+        _ => Ok(positions),
+    }
+}
+
+/// Every partition, or those asked for: each once, in order, and all of them there. A topic that another one has followed
+/// may have had fewer.
+fn partitions_asked(
+    topic: &Topic,
+    asked: Option<&[PartitionIndex]>,
+) -> Result<Vec<PartitionIndex>, FetchError> {
+    let Some(asked) = asked else {
+        return Ok(topic.indexes().collect());
+    };
+    let mut partitions = asked.to_vec();
+    if topic.is_former() {
+        partitions.retain(|index| seat_of(topic, *index).is_ok());
+    }
+    for index in &partitions {
+        seat_of(topic, *index)?;
+    }
+    partitions.sort_unstable();
+    partitions.dedup();
+    Ok(partitions)
+}
+
+/// Sorts positions by partition, and keeps the first one of each.
+fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionIndex, Offset)> {
+    positions.sort_by_key(|(index, _)| *index);
+    positions.dedup_by_key(|(index, _)| *index);
+    positions
+}
+
+/// A cursor of another topic, or of one deleted since, is refused; so is one that names partitions
+/// which this topic never had.
+pub(crate) fn check_cursor(topic: &Topic, cursor: &Cursor) -> Result<(), FetchError> {
+    let last = cursor.positions().last();
+    if let Some((PartitionIndex(last), _)) = last.filter(|_| topic.is_gossiped) {
+        // Another node may know of more logs.
+        topic.grow(last + 1);
+    }
+    let has_partitions = last.is_none_or(|(index, _)| topic.seat(*index).is_some());
+    if cursor.topic() == topic.id && has_partitions {
+        Ok(())
+    } else {
+        Err(FetchError::ForeignCursor)
+    }
+}
+
+fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Position {
+    match gossiped_end(topic, index, start) {
+        Some(end) => Ok(end),
+        None => position_in(&*led_here(topic, index)?, start),
+    }
+}
+
+/// Where a read from the latest record begins in a gossiped log, which may be longer on other nodes.
+fn gossiped_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option<Offset> {
+    let applies = topic.is_gossiped && *start == Start::Latest;
+    Some(topic.seat(index).filter(|_| applies)?.known_end())
+}
+
+/// Times are looked up elsewhere, because that needs the disk.
+fn position_in(local: &Partition, from: &Start) -> Position {
+    let (partition, start, end) = (local.id.index, local.start(), local.end());
+    match *from {
+        // The logs of a gossiped topic begin and end at different offsets.
+        Start::Offset(wanted) if local.is_gossiped() => Ok(wanted.clamp(start, end)),
+        Start::Offset(wanted) if !(start..=end).contains(&wanted) => Err(FetchError::OutOfRange {
+            partition,
+            wanted,
+            start,
+            end,
+        }),
+        _ => Ok(resolved(unresolved(partition, from), start, end)),
+    }
+}
+
+/// A position in a partition whose bounds are not known.
+fn unresolved(index: PartitionIndex, start: &Start) -> Offset {
+    match start {
+        Start::Latest => END_TO_COME,
+        Start::Cursor(cursor) => cursor.position(index).unwrap_or(BEGIN_TO_COME),
+        Start::Offset(at) => *at,
+        Start::Earliest | Start::Time(_) => BEGIN_TO_COME,
+    }
+}

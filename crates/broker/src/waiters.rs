@@ -1,0 +1,268 @@
+//! The readers that wait in a topic. A new batch wakes only those that read its partition.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use model::PartitionIndex;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+use tokio::task::yield_now;
+
+use crate::counts::Counts;
+
+/// The notifier itself wakes up to this many waiters. A task wakes larger numbers, so that the thread that makes records
+/// durable is not delayed.
+const WAKE_INLINE_MAX: usize = 8;
+/// Number of waiters that the task wakes before it lets other tasks run. Each waiter has an answer to write, and a
+/// publisher must not wait for ten thousand of them.
+const WAKE_AT_ONCE: usize = 32;
+
+/// The waiters of one topic.
+#[derive(Debug)]
+pub(crate) struct Waiters {
+    state: Mutex<State>,
+    waiting: AtomicUsize,
+    counts: Arc<Counts>,
+    runtime: Handle,
+}
+
+/// A registered reader. It misses no notification until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Waiter {
+    waiters: Arc<Waiters>,
+    id: u64,
+    events: Vec<Event>,
+    signal: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    next_id: u64,
+    signals: BTreeMap<(Event, u64), Arc<Notify>>,
+    /// Events that the task has yet to deliver, each to the waiters below an id. `None` while no task runs.
+    due: Option<BTreeMap<Event, u64>>,
+}
+
+/// What has changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Topic,
+    AnyPartition,
+    Partition(PartitionIndex),
+}
+
+impl Waiters {
+    pub(crate) fn new(runtime: Handle, counts: Arc<Counts>) -> Self {
+        Self {
+            state: Mutex::default(),
+            waiting: AtomicUsize::new(0),
+            counts,
+            runtime,
+        }
+    }
+
+    /// A caller that has made a record visible sees every waiter that has not seen the record.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waiting.load(Ordering::SeqCst) == 0
+    }
+
+    /// Registers a reader of these partitions. It must look for records once more before it sleeps.
+    pub(crate) fn wait_for(
+        self: &Arc<Self>,
+        partitions: impl IntoIterator<Item = PartitionIndex>,
+    ) -> Waiter {
+        let events = partitions.into_iter().map(Event::Partition);
+        self.register(events.chain([Event::Topic]).collect())
+    }
+
+    /// The same for all partitions, at the cost of one.
+    pub(crate) fn wait_for_any(self: &Arc<Self>) -> Waiter {
+        self.register(vec![Event::AnyPartition, Event::Topic])
+    }
+
+    /// Wakes the readers of a partition.
+    pub(crate) fn notify(self: &Arc<Self>, partition: PartitionIndex) {
+        self.deliver(&[Event::AnyPartition, Event::Partition(partition)]);
+    }
+
+    /// Wakes all readers, because the topic itself has changed.
+    pub(crate) fn notify_all(self: &Arc<Self>) {
+        self.deliver(&[Event::Topic]);
+    }
+
+    fn register(self: &Arc<Self>, events: Vec<Event>) -> Waiter {
+        self.waiting.fetch_add(1, Ordering::SeqCst);
+        self.counts.polls_waiting.add(1);
+        let signal = Arc::new(Notify::new());
+        let mut state = self.state.lock();
+        let id = state.next_id;
+        state.next_id += 1;
+        for event in &events {
+            state.signals.insert((*event, id), Arc::clone(&signal));
+        }
+        Waiter {
+            waiters: Arc::clone(self),
+            id,
+            events,
+            signal,
+        }
+    }
+
+    fn deliver(self: &Arc<Self>, events: &[Event]) {
+        if self.is_empty() {
+            return;
+        }
+        let mut state = self.state.lock();
+        let below = state.next_id;
+        let signals = events.iter().flat_map(|it| state.signals_of(*it, 0..below));
+        let signals: Vec<_> = signals.take(WAKE_INLINE_MAX + 1).collect();
+        if signals.len() <= WAKE_INLINE_MAX {
+            drop(state);
+            return signals.iter().for_each(|(_, it)| it.notify_one());
+        }
+        let has_task = state.due.is_some();
+        let due = state.due.get_or_insert_default();
+        due.extend(events.iter().map(|event| (*event, below)));
+        drop(state);
+        if !has_task {
+            self.runtime.spawn(Arc::clone(self).deliver_due());
+        }
+    }
+
+    async fn deliver_due(self: Arc<Self>) {
+        while let Some(due) = self.take_due() {
+            for (event, below) in due {
+                let mut next = 0;
+                while let Some(last) = self.wake_some(event, next..below) {
+                    next = last + 1;
+                    yield_now().await;
+                }
+            }
+        }
+    }
+
+    fn take_due(&self) -> Option<BTreeMap<Event, u64>> {
+        let mut state = self.state.lock();
+        state.due.take_if(|due| due.is_empty());
+        state.due.as_mut().map(std::mem::take)
+    }
+
+    /// Returns the id of the last waiter that it woke.
+    fn wake_some(&self, event: Event, ids: Range<u64>) -> Option<u64> {
+        let state = self.state.lock();
+        let signals: Vec<_> = state.signals_of(event, ids).take(WAKE_AT_ONCE).collect();
+        drop(state);
+        signals.iter().for_each(|(_, it)| it.notify_one());
+        signals.last().map(|(id, _)| *id)
+    }
+}
+
+impl State {
+    fn signals_of(
+        &self,
+        event: Event,
+        ids: Range<u64>,
+    ) -> impl Iterator<Item = (u64, Arc<Notify>)> {
+        let signals = self.signals.range((event, ids.start)..(event, ids.end));
+        signals.map(|((_, id), signal)| (*id, Arc::clone(signal)))
+    }
+}
+
+impl Waiter {
+    /// Ends once there was a notification since the last such wait ended.
+    pub(crate) fn notified(&self) -> Notified<'_> {
+        self.signal.notified()
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.waiters.waiting.fetch_sub(1, Ordering::SeqCst);
+        self.waiters.counts.polls_waiting.subtract(1);
+        let mut state = self.waiters.state.lock();
+        for event in &self.events {
+            state.signals.remove(&(*event, self.id));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::mpsc;
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    const FOLLOWERS: usize = 1000;
+
+    fn woken(woken: &AtomicUsize) -> usize {
+        woken.load(Ordering::SeqCst)
+    }
+
+    /// A publish passes through several tasks, and stands behind those that are woken each time.
+    #[tokio::test]
+    async fn others_get_their_turn_while_a_thousand_are_woken() {
+        let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
+        let (count, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+        for _ in 0..FOLLOWERS {
+            let (waiters, count) = (Arc::clone(&waiters), Arc::clone(&count));
+            followers.spawn(async move {
+                waiters.wait_for_any().notified().await;
+                count.fetch_add(1, Ordering::SeqCst);
+            });
+        }
+        while waiters.waiting.load(Ordering::SeqCst) < FOLLOWERS {
+            yield_now().await;
+        }
+        let (first, mut inbox) = mpsc::channel(1);
+        for _ in 0..4 {
+            let (next, next_inbox) = mpsc::channel(1);
+            let mut inbox = std::mem::replace(&mut inbox, next_inbox);
+            tokio::spawn(async move {
+                inbox.recv().await;
+                next.send(()).await
+            });
+        }
+        waiters.notify(PartitionIndex(0));
+        while woken(&count) == 0 {
+            yield_now().await;
+        }
+        first.send(()).await.unwrap();
+        inbox.recv().await;
+        let before = woken(&count);
+        assert!(before < FOLLOWERS / 2, "{before} were woken before");
+        while followers.join_next().await.is_some() {}
+        assert_eq!(woken(&count), FOLLOWERS);
+    }
+
+    /// Nobody is left behind by notifications that come while others are woken.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn no_notification_is_lost() {
+        let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
+        let (sent, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+        for _ in 0..100 {
+            let (waiters, sent) = (Arc::clone(&waiters), Arc::clone(&sent));
+            followers.spawn(async move {
+                loop {
+                    let waiter = waiters.wait_for([PartitionIndex(0)]);
+                    if sent.load(Ordering::SeqCst) == 500 {
+                        return;
+                    }
+                    waiter.notified().await;
+                }
+            });
+        }
+        for _ in 0..500 {
+            sent.fetch_add(1, Ordering::SeqCst);
+            waiters.notify(PartitionIndex(0));
+            yield_now().await;
+        }
+        let all = async { while followers.join_next().await.is_some() {} };
+        let in_time = tokio::time::timeout(std::time::Duration::from_secs(20), all);
+        in_time.await.unwrap();
+    }
+}
