@@ -7,16 +7,14 @@
     reason = "these files are a part of the program, which is no library"
 )]
 
-#[path = "../../crates/hark/src/assemble/finding/address.rs"]
+#[path = "../../crates/node/src/finding/address.rs"]
 mod address;
-#[path = "../../crates/hark/src/discovery/book.rs"]
+#[path = "../../crates/node/src/discovery/book.rs"]
 mod book;
 
 /// Where the book expects the address.
-mod assemble {
-    pub(crate) mod finding {
-        pub(crate) use crate::address::PeerAddress;
-    }
+mod finding {
+    pub(crate) use crate::address::PeerAddress;
 }
 
 use book::Book;

@@ -7,9 +7,9 @@
     reason = "these files are a part of the program, which is no library"
 )]
 
-#[path = "../../crates/hark/src/assemble/finding/address.rs"]
+#[path = "../../crates/node/src/finding/address.rs"]
 mod address;
-#[path = "../../crates/hark/src/assemble/finding/messages.rs"]
+#[path = "../../crates/node/src/finding/messages.rs"]
 mod messages;
 
 use address::PeerAddress;

@@ -16,8 +16,8 @@ use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::bench;
 use crate::commands::{
-    completions, discovery, export, group, init, last, local, node, publish, serve, simulate,
-    subscribe, subscription, topic, verify,
+    completions, discovery, export, group, init, last, local, node, publish, simulate, subscribe,
+    subscription, topic, verify,
 };
 use crate::config::CommonOptions;
 
@@ -37,7 +37,7 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a node.
-    Serve(Box<serve::ServeOptions>),
+    Serve(Box<::node::ServeOptions>),
     /// Make the certificates and the key that protect a cluster.
     Init(init::InitArgs),
     /// Run a service that helps nodes find each other.

@@ -9,7 +9,6 @@ pub(crate) mod last;
 pub(crate) mod local;
 pub(crate) mod node;
 pub(crate) mod publish;
-pub(crate) mod serve;
 pub(crate) mod simulate;
 pub(crate) mod status;
 pub(crate) mod subscribe;
@@ -45,7 +44,7 @@ pub(crate) struct Context {
 /// Runs a command to its end.
 pub(crate) fn run(command: Command, settings: Settings) -> Outcome {
     match command {
-        Command::Serve(options) => serve::run(*options, settings),
+        Command::Serve(options) => ::node::serve(options.over(settings.serve), settings.format),
         Command::Init(args) => init::run(args, &settings),
         Command::Discovery(args) => discovery::run(args, &settings),
         Command::Topic(command) => with_client(&settings, |context| topic::run(command, context)),

@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use node::ServeOptions;
+use node::hand_written;
 use serde::{Deserialize, Deserializer};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::Format;
 use terminal::url::UrlText;
-
-use crate::commands::serve::ServeOptions;
-use crate::hand_written;
 
 /// The server that commands talk to when nobody names one.
 pub(crate) const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";

@@ -1,20 +1,14 @@
 //! One binary: the node, its command line and its benchmark.
 //!
 //! Where to start: [`cli`] names the commands, [`commands`] holds one file for each, and
-//! [`assemble`] puts a node together from its parts.
+//! [`node`] puts a node together from its parts.
 
-mod assemble;
 mod away;
 mod bench;
 mod cli;
 mod client;
 mod commands;
 mod config;
-mod discovery;
-mod files;
-mod hand_written;
-mod logging;
-mod majority;
 
 use std::process::ExitCode;
 

@@ -7,11 +7,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use door_http::dto::StatusAnswer;
+use node::Banner;
 use rustix::process::{Pid, Signal, kill_process};
 use terminal::exit::{Failure, Outcome, While as _};
 
 use super::connection::{Connection, request};
-use crate::assemble::Banner;
 
 /// How long a node may take to become ready, or to end.
 const PATIENCE: Duration = Duration::from_secs(60);

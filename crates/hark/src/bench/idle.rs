@@ -156,7 +156,7 @@ async fn wait_until_all_wait(node: &Node, count: u32) -> Outcome {
 /// Both this process and the node, which inherits the limit, need a file for every poll.
 fn check_files(count: u32) -> Outcome {
     let wanted = u64::from(count) + 256;
-    if crate::files::raise_limit() >= wanted {
+    if node::files::raise_limit() >= wanted {
         return Ok(());
     }
     Err(Failure::failed(format!(

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use node::Engine;
 use terminal::exit::Outcome;
 use terminal::mode::ModeArg;
 use terminal::output::note;
@@ -27,7 +28,6 @@ use super::machine::SmallWrites;
 use super::report::{Report, Times};
 use super::scratch::Scratch;
 use super::{Session, at_least_one};
-use crate::assemble::Engine;
 
 /// Not measured, beside those that are: the first ones find everything cold.
 const WARM_UP_PERCENT: u32 = 10;

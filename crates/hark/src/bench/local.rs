@@ -1,7 +1,5 @@
 //! A broker in this process, on the log engine, as `hark serve` puts it together.
 
-use std::path::Path;
-
 use broker::{Broker, NewTopic};
 use bytes::Bytes;
 use model::{Record, Timestamp, TopicName};
@@ -9,24 +7,9 @@ use terminal::exit::{Failure, Outcome, While as _};
 use wire::{Batch, BatchBuilder};
 
 use super::machine::noise;
-use crate::assemble::{self, NodePlan};
-use crate::commands::serve::{ServeOptions, plan};
 
 /// Bytes of one record's value.
 pub(super) const RECORD_BYTES: usize = 1024;
-
-/// Opens the broker in this directory.
-pub(super) async fn open(data: &Path) -> Outcome<Broker> {
-    assemble::broker(&node_plan(data)?).await
-}
-
-fn node_plan(data: &Path) -> Outcome<NodePlan> {
-    let options = ServeOptions {
-        data: Some(data.to_owned()),
-        ..ServeOptions::default()
-    };
-    plan(options, None)
-}
 
 /// Makes a topic.
 pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outcome<TopicName> {

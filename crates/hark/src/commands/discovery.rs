@@ -2,19 +2,15 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use clap::Args;
-use door_http::{HostName, Registry as _};
+use door_http::HostName;
+use node::http_address;
 use serde_json::json;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::exit::Outcome;
 use terminal::output::{Format, Out};
-use terminal::stop::StopSignal;
-use tokio::net::TcpListener;
 
-use super::serve::http_address;
 use crate::config::Settings;
-use crate::discovery::{FileRegistry, push};
 
 /// Options of `hark discovery`.
 #[derive(Debug, Args)]
@@ -48,31 +44,8 @@ pub(crate) struct DiscoveryArgs {
 
 /// Serves until it is told to stop.
 pub(crate) fn run(args: DiscoveryArgs, settings: &Settings) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .while_doing("start the runtime")?;
-    runtime.block_on(live(args, settings.format))
-}
-
-async fn live(args: DiscoveryArgs, format: Format) -> Outcome {
-    let stop = StopSignal::new()?;
-    let listener = TcpListener::bind(args.listen).await.map_err(|error| {
-        let why = format!("cannot listen on --listen {}: {error}", args.listen);
-        Failure::new(Exit::Refused, why)
-    })?;
-    let registry = Arc::new(FileRegistry::open(args.file.clone())?);
-    let address = listener.local_addr()?;
-    say(&args, address, &registry, format)?;
-    let http = reqwest::Client::builder()
-        .no_proxy()
-        .redirect(reqwest::redirect::Policy::none())
-        .build()
-        .while_doing("start the HTTP client")?;
-    let pushing = tokio::spawn(push(registry.changes(), http));
-    door_http::serve_discovery(listener, registry, &args.allow_host, stop.received()).await;
-    pushing.abort();
-    Ok(())
+    let ready = |address, brokers| say(&args, address, brokers, settings.format);
+    node::discovery::serve(args.listen, &args.file, &args.allow_host, &ready)
 }
 
 /// The command that starts a node. That the service listens on every address does not say where others find it.
@@ -84,14 +57,8 @@ fn start(address: SocketAddr) -> String {
     format!("hark serve --discovery http://{host}")
 }
 
-fn say(
-    args: &DiscoveryArgs,
-    address: SocketAddr,
-    registry: &FileRegistry,
-    format: Format,
-) -> Outcome {
+fn say(args: &DiscoveryArgs, address: SocketAddr, brokers: usize, format: Format) -> Outcome {
     let mut out = Out::new(format)?;
-    let brokers = registry.map().brokers.len();
     match format {
         Format::Json => out.json(&json!({
             "address": address.to_string(),

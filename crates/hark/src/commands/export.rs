@@ -13,6 +13,8 @@ use clap::builder::BoolishValueParser;
 use door_http::dto::PublishLine;
 use door_http::record_answer;
 use model::TopicName;
+use node::{KEY_VARIABLE, read_keys};
+use node::{lock_directory, open_stopped};
 use seglog::Store;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Out, note};
@@ -20,9 +22,7 @@ use tokio::sync::mpsc;
 
 use self::present::Present;
 use super::publish::publish_records;
-use super::serve::{KEY_VARIABLE, read_keys};
 use super::{Context, program};
-use crate::assemble::{lock_directory, open_stopped};
 use crate::client::Client;
 use crate::config::Settings;
 

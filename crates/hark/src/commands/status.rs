@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use door_http::dto::{CountersAnswer, StatusAnswer};
 use model::NodeId;
+use node::majority;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Format, Table};
 use terminal::text::counted;
@@ -13,7 +14,6 @@ use terminal::units::Size;
 use super::Context;
 use super::node::{cluster_rows, nodes_table};
 use crate::client::Request;
-use crate::majority;
 
 /// Asks and shows.
 pub(crate) async fn run(mut context: Context) -> Outcome {

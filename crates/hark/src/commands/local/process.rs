@@ -9,11 +9,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args as _;
+use node::{KEY_VARIABLE, ServeOptions};
 use rustix::process::{Pid, kill_process};
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Failure, Outcome, While as _};
-
-use crate::commands::serve::{KEY_VARIABLE, ServeOptions};
 
 /// How often it is looked whether a process has ended.
 const LOOK: Duration = Duration::from_millis(20);

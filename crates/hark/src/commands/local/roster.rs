@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use model::NodeId;
+use node::is_data_directory;
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::text::{counted, quoted};
 
 use super::DIR_DEFAULT;
 use super::process::{Process, Signal};
-use crate::assemble::is_data_directory;
 
 /// The file in the cluster's directory.
 const FILE: &str = "local.json";
@@ -401,7 +401,7 @@ mod tests {
     #[test]
     fn the_directory_of_a_node_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        drop(crate::assemble::lock_directory(dir.path()).unwrap());
+        drop(node::lock_directory(dir.path()).unwrap());
         let refused = Roster::open_or_make(dir.path(), None, None, Vec::new()).unwrap_err();
         assert_eq!(refused.exit, Exit::Refused);
         assert!(!dir.path().join(FILE).exists());

@@ -13,11 +13,11 @@ use ::broker::seams::{Entropy as _, OsEntropy};
 use clap::Args;
 use control::{RecoverError, SqliteStore, Survivor};
 use model::ClusterId;
+use node::lock_directory;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Format, Out};
 
 use self::show::{Action, RecoverAnswer};
-use crate::assemble::lock_directory;
 use crate::config::Settings;
 
 /// Options of `hark node recover`.

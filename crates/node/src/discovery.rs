@@ -1,0 +1,66 @@
+//! The discovery service, and a node's way to it.
+//!
+//! A node registers when it starts without a cluster, and again and again as a member. The service keeps the map in a
+//! file and pushes it to every registered node whenever it changes. It does not watch the nodes, and they do not need
+//! it: without it a running cluster runs on, and so does a node that starts again.
+//!
+//! **A lost map founds no second cluster.** A service that starts with an empty map cannot know whether there was
+//! another one. The members of a cluster know, and register again within seconds. For so long the service says that its
+//! map is not settled, and nodes without a cluster wait.
+
+mod book;
+mod client;
+mod push;
+mod registry;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use door_http::{HostName, Registry as _};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::stop::StopSignal;
+use tokio::net::TcpListener;
+
+pub(crate) use self::client::Client;
+use self::push::push;
+use self::registry::FileRegistry;
+
+/// Runs the service until a signal stops it. `ready` gets its address and the number of brokers in its map.
+pub fn serve(
+    listen: SocketAddr,
+    file: &Path,
+    hosts: &[HostName],
+    ready: &dyn Fn(SocketAddr, usize) -> Outcome,
+) -> Outcome {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .while_doing("start the runtime")?;
+    runtime.block_on(async {
+        let stop = StopSignal::new()?;
+        let listener = TcpListener::bind(listen).await.map_err(|error| {
+            let why = format!("cannot listen on --listen {listen}: {error}");
+            Failure::new(Exit::Refused, why)
+        })?;
+        let registry = Arc::new(FileRegistry::open(file.to_owned())?);
+        ready(listener.local_addr()?, registry.map().brokers.len())?;
+        let http = reqwest::Client::builder()
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            .build()
+            .while_doing("start the HTTP client")?;
+        let pushing = tokio::spawn(push(registry.changes(), http));
+        door_http::serve_discovery(listener, registry, hosts, stop.received()).await;
+        pushing.abort();
+        Ok(())
+    })
+}
+
+/// The mean pause of a member between two registrations. Those of a cluster come twice a second together, however many
+/// it has, and that of a single node every second.
+pub(crate) fn pause(members: usize) -> Duration {
+    let members = u32::try_from(members).unwrap_or(u32::MAX);
+    Duration::from_millis(500).saturating_mul(members.max(2))
+}
