@@ -27,11 +27,11 @@ use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
+use client::url::UrlText;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Out, note};
 use terminal::stop::StopSignal;
 use terminal::units::{Size, Span};
-use terminal::url::UrlText;
 
 use self::machine::Limits;
 use self::report::Report;

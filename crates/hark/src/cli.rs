@@ -12,12 +12,12 @@ use std::ffi::OsString;
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use pubsub::{last, publish, subscribe};
 use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::bench;
 use crate::commands::{
-    completions, discovery, export, group, init, last, local, node, publish, simulate, subscribe,
-    subscription, topic, verify,
+completions, discovery, export, group, init, local, node, simulate, subscription, topic, verify,
 };
 use crate::config::CommonOptions;
 

@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use node::ServeOptions;
-use node::hand_written;
+use node::{ServeOptions, hand_written};
+use client::Client;
+use client::url::UrlText;
 use serde::{Deserialize, Deserializer};
+use terminal::context::{Context, program};
 use terminal::exit::{Failure, Outcome};
-use terminal::output::Format;
-use terminal::url::UrlText;
+use terminal::output::{Format, Out};
 
 /// The server that commands talk to when nobody names one.
 pub(crate) const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";
@@ -115,6 +116,15 @@ impl Settings {
                 .output
                 .or(file.client.output)
                 .unwrap_or_default(),
+        })
+    }
+
+    /// A client of the servers, and standard output.
+    pub(crate) fn context(&self) -> Outcome<Context> {
+        Ok(Context {
+            client: Client::new(&self.server)?,
+            out: Out::new(self.format)?,
+            program: program(self.server_to_repeat.as_ref()),
         })
     }
 }

@@ -3,10 +3,8 @@
 //! Where to start: [`cli`] names the commands, [`commands`] holds one file for each, and
 //! [`node`] puts a node together from its parts.
 
-mod away;
 mod bench;
 mod cli;
-mod client;
 mod commands;
 mod config;
 

@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use ::broker::seams::{Cluster, OsEntropy, SystemClock};
 use ::broker::{Alone, Broker, BrokerOptions};
+use client::url::UrlText;
 use door_http::{HostName, Origin};
 use futures_util::future::BoxFuture;
 use model::{NodeId, Site};
@@ -29,7 +30,6 @@ use seglog::disk::RealDisk;
 use seglog::{Sealer, Store};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output;
-use terminal::url::UrlText;
 use tokio::task::JoinHandle;
 
 pub use banner::Banner;

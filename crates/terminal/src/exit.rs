@@ -4,6 +4,9 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
+use client::producer::Undelivered;
+use client::{CallError, InvalidServer};
+
 /// Exit codes. They never change their meaning; `hark --help` and the README list them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -114,8 +117,65 @@ impl From<io::Error> for Failure {
     }
 }
 
+/// The exit code follows from whose fault it is.
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Self {
+        let exit = match &error {
+            CallError::Unreachable(_) => Exit::Unreachable,
+            CallError::Refused { status, .. } if *status == 404 => Exit::NotFound,
+            CallError::Refused { .. } if error.is_passing() => Exit::Busy,
+            CallError::Refused { status, .. } if status.is_client_error() => Exit::Refused,
+            _ => Exit::Failed,
+        };
+        Self::new(exit, error.to_string())
+    }
+}
+
+impl From<Undelivered> for Failure {
+    fn from(undelivered: Undelivered) -> Self {
+        let mut failure = Self::from(undelivered.error);
+        if undelivered.perhaps_there {
+            failure.message += "\nThe message may have been published nevertheless.";
+        }
+        failure
+    }
+}
+
+impl From<InvalidServer> for Failure {
+    fn from(error: InvalidServer) -> Self {
+        Self::config(error.0)
+    }
+}
+
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(exit as u8)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use door_http::dto::ErrorBody;
+
+    use super::*;
+
+    #[test]
+    fn a_stream_that_ends_for_now_is_taken_up_again() {
+        let ended = |code: &'static str| {
+            CallError::ended(ErrorBody {
+                code: code.into(),
+                ..ErrorBody::default()
+            })
+        };
+        let cases = [
+            ("leader_unavailable", true, Exit::Busy),
+            ("shutting_down", true, Exit::Busy),
+            ("unknown_topic", false, Exit::NotFound),
+            ("damaged", false, Exit::Failed),
+        ];
+        for (code, passes, exit) in cases {
+            assert_eq!(ended(code).is_passing(), passes, "{code}");
+            assert_eq!(Failure::from(ended(code)).exit, exit, "{code}");
+        }
     }
 }

@@ -1,10 +1,11 @@
 //! What all commands share: exit codes, output, units and signals.
 
+pub mod context;
 pub mod exit;
 pub mod mode;
 pub mod output;
+pub mod prompt;
 pub mod stop;
 pub mod text;
 pub mod time;
 pub mod units;
-pub mod url;

@@ -5,10 +5,11 @@ use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 use std::os::fd::AsFd as _;
 
 use clap::ValueEnum;
+use client::producer::Notice;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::{Outcome, While as _};
-use crate::text::{escaped, escaped_json, harmless};
+use crate::text::{counted, escaped, escaped_json, harmless};
 
 /// So much is written at once. While a slow reader takes it, the command hears no signal.
 const BUFFER_BYTES: usize = 16 * 1024;
@@ -178,6 +179,17 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
 pub fn note(text: &str) {
     // There is nobody to tell that standard error is closed.
     let _ = writeln!(io::stderr(), "{}", harmless(text));
+}
+
+/// Shows the notice of a producer.
+pub fn note_producer(notice: Notice<'_>) {
+    note(&match notice {
+        Notice::Created(topic) => {
+            let partitions = counted(u64::from(topic.partitions), "partition");
+            format!("hark: created topic '{}' with {partitions}", topic.name)
+        }
+        Notice::Retrying(error) => format!("hark: {error}\nhark: trying again"),
+    });
 }
 
 #[cfg(test)]

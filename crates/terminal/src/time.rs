@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use model::Timestamp;
+
 const MILLIS_PER_DAY: i64 = 86_400_000;
 
 /// Milliseconds since 1970 as `2026-11-20T21:58:12.000Z`.
@@ -54,6 +56,11 @@ const fn civil(days: i64) -> (i64, i64, i64) {
     };
     let year = year_of_era + era * 400 + if month <= 2 { 1 } else { 0 };
     (year, month, day)
+}
+
+/// The current time, for a record.
+pub fn timestamp() -> Option<Timestamp> {
+    Timestamp::from_millis(now())
 }
 
 #[cfg(test)]

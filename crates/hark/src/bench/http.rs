@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use clap::Args;
+use client::url::UrlText;
 use reqwest::Url;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::units::Size;
-use terminal::url::UrlText;
 use tokio::task::JoinSet;
 
 use super::child::Node;

@@ -4,10 +4,10 @@
 use std::ffi::OsString;
 
 use clap::builder::Styles;
+use client::url::UrlText;
 use terminal::exit::Outcome;
 use terminal::output::{Format, Out, note};
 use terminal::text::harmless;
-use terminal::url::UrlText;
 
 use super::{command, read};
 

@@ -10,20 +10,19 @@ use std::sync::Arc;
 use broker::{Delivered, StoredTopic, stored_topics};
 use clap::Args;
 use clap::builder::BoolishValueParser;
+use client::Client;
 use door_http::dto::PublishLine;
 use door_http::record_answer;
 use model::TopicName;
-use node::{KEY_VARIABLE, read_keys};
-use node::{lock_directory, open_stopped};
+use node::{KEY_VARIABLE, read_keys, lock_directory, open_stopped};
+use pubsub::publish::publish_records;
 use seglog::Store;
-use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::context::{Context, block_on, program};
+use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Out, note};
 use tokio::sync::mpsc;
 
 use self::present::Present;
-use super::publish::publish_records;
-use super::{Context, program};
-use crate::client::Client;
 use crate::config::Settings;
 
 /// Messages that are handed over together.
@@ -59,13 +58,7 @@ pub(crate) struct ExportArgs {
 
 /// Runs the command.
 pub(crate) fn run(args: ExportArgs, settings: Settings) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .while_doing("start the runtime")?;
-    let outcome = runtime.block_on(export(args, settings));
-    runtime.shutdown_background();
-    outcome
+    block_on(Box::pin(export(args, settings)))
 }
 
 async fn export(args: ExportArgs, settings: Settings) -> Outcome {
@@ -110,7 +103,7 @@ async fn export(args: ExportArgs, settings: Settings) -> Outcome {
                     out: Out::new(settings.format)?,
                     program: program(settings.server_to_repeat.as_ref()),
                 };
-                Box::pin(publish_records(name, context, records)).await?;
+                publish_records(name, context, records).await?;
             }
             continue;
         }

@@ -3,14 +3,14 @@
 mod table;
 
 use clap::Subcommand;
+use client::Request;
 use door_http::dto::{DeletedAnswer, GroupAnswer, GroupsAnswer, ResetRequest};
 use model::TopicName;
+use pubsub::group_request;
+use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out, Table, note};
 use terminal::text::escaped;
-
-use super::Context;
-use crate::client::Request;
 
 /// How many partitions get a note below the table.
 const NOTES_MAX: usize = 20;
@@ -54,12 +54,12 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
     match command {
         GroupCommand::List => list(&mut context).await?,
         GroupCommand::Describe { name } => {
-            let request = about(&name, Request::get, &[])?;
+            let request = group_request(&name, Request::get, &[])?;
             let group: GroupAnswer = context.client.call(&request).await?;
             show(&group, &mut context.out)?;
         }
         GroupCommand::Reset { name, topic, from } => {
-            let request = about(&name, Request::post, &["reset"])?;
+            let request = group_request(&name, Request::post, &["reset"])?;
             let request = request.json(&ResetRequest {
                 topic: topic.to_string(),
                 from,
@@ -68,7 +68,7 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
             show(&group, &mut context.out)?;
         }
         GroupCommand::Delete { name } => {
-            let request = about(&name, Request::delete, &[])?;
+            let request = group_request(&name, Request::delete, &[])?;
             let answer: DeletedAnswer = context.client.call(&request).await?;
             context.out.show(&answer, || {
                 let mut table = Table::default();
@@ -120,15 +120,4 @@ fn show(group: &GroupAnswer, out: &mut Out) -> Outcome {
         out.line(&format!("partition {partition} of {topic}: {reason}"))?;
     }
     Ok(())
-}
-
-/// A request about a group. Dots alone would mean another path, so they go in the query.
-pub(crate) fn about(name: &str, method: fn(&[&str]) -> Request, rest: &[&str]) -> Outcome<Request> {
-    if name.is_empty() {
-        return Err(Failure::usage("the name of a group is not empty"));
-    }
-    let dots = Some(name).filter(|name| matches!(*name, "." | ".."));
-    let segment = dots.map_or(name, |_| "-");
-    let path = [&["admin", "groups", segment], rest].concat();
-    Ok(method(&path).query_opt("group", dots))
 }

@@ -7,16 +7,17 @@ mod show;
 use std::io::IsTerminal as _;
 
 use clap::{Args, Subcommand};
+use client::Request;
 use door_http::dto::ClusterAnswer;
 use model::NodeId;
 use terminal::exit::{Exit, Failure, Outcome};
+use terminal::prompt::prompt;
 use terminal::text::CORNER_DIGITS_MIN;
 
 use self::add::AddArgs;
 use self::recover::RecoverArgs;
 pub(super) use self::show::{cluster_rows, nodes_table};
-use super::{Context, prompt, with_client};
-use crate::client::Request;
+use super::{Context, with_client};
 use crate::config::Settings;
 
 /// What to do with nodes.

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use client::Request;
 use door_http::dto::{CountersAnswer, StatusAnswer};
 use model::NodeId;
 use node::majority;
+use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Format, Table};
 use terminal::text::counted;
 use terminal::time::{rfc3339, rough};
 use terminal::units::Size;
 
-use super::Context;
 use super::node::{cluster_rows, nodes_table};
-use crate::client::Request;
 
 /// Asks and shows.
 pub(crate) async fn run(mut context: Context) -> Outcome {

@@ -1,13 +1,12 @@
 //! `hark subscribe`, `hark unsubscribe`, `hark subscribers`: which nodes keep which gossiped topics.
 
 use clap::Args;
+use client::Request;
 use door_http::dto::{SubscribeRequest, SubscribersAnswer, SubscriptionAnswer, UnsubscribeRequest};
 use model::TopicName;
+use terminal::context::Context;
 use terminal::exit::Outcome;
 use terminal::output::{Format, Table};
-
-use super::Context;
-use crate::client::Request;
 
 /// Options of `hark subscribe`.
 #[derive(Debug, Args)]

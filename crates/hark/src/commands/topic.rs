@@ -5,21 +5,22 @@ mod table;
 use std::io::IsTerminal as _;
 
 use clap::{Args, Subcommand, ValueEnum};
+use client::Request;
 use door_http::dto::{
     CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, DeletedAnswer, IntegrityName,
     ModeName, ModeRequest, TopicAnswer, TopicConfig, TopicsAnswer,
 };
 use model::{NodeId, TopicName};
+use pubsub::unavailable;
+use terminal::context::{Context, delete_command};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::mode::ModeArg;
 use terminal::output::{Table, note};
+use terminal::prompt::prompt;
 use terminal::text::escaped;
 use terminal::units::{Size, Span};
 
 use self::table::{ABOUT_LOGS, logs, partitions, publishers, summary};
-use super::{Context, prompt};
-use crate::away;
-use crate::client::Request;
 
 /// How many partitions get a note below the table.
 const NOTES_MAX: usize = 20;
@@ -241,7 +242,7 @@ async fn list(context: &mut Context) -> Outcome {
     context.out.flush()?;
     let incomplete = answer.topics.iter().filter(|it| !it.unavailable.is_empty());
     for topic in incomplete.take(NOTES_MAX) {
-        let missing = away::named(&topic.unavailable);
+        let missing = unavailable::named(&topic.unavailable);
         note(&format!("hark: {} has more in {missing}", topic.name));
     }
     Ok(())
@@ -276,7 +277,7 @@ async fn describe(name: &TopicName, context: &mut Context) -> Outcome {
     }
     context.out.flush()?;
     if !topic.unavailable.is_empty() {
-        let silent = away::named(&topic.unavailable);
+        let silent = unavailable::named(&topic.unavailable);
         note(&format!(
             "hark: what is marked with ? is not known of {silent}"
         ));
@@ -346,14 +347,6 @@ async fn delete(args: &DeleteArgs, context: &mut Context) -> Outcome {
         table.row([format!("deleted {}", answer.deleted)]);
         table
     })
-}
-
-/// The command that deletes a topic without asking. Names may begin like options.
-pub(crate) fn delete_command(name: &str) -> String {
-    match name.starts_with('-') {
-        true => format!("topic delete --yes -- {name}"),
-        false => format!("topic delete {name} --yes"),
-    }
 }
 
 /// A person types the name once more; a script says `--yes`.

@@ -346,7 +346,7 @@ fn a_topic_that_a_publish_makes_is_told() {
     let (_data, node) = node();
     let publish = |input: &str| run_with_input(&mut node.hark(&["pub", "ordres"]), input);
     let first = publish("one\n");
-    let says = "there was no topic 'ordres'; it was made, with 1 partition";
+    let says = "created topic 'ordres' with 1 partition";
     assert!(first.stderr.contains(says), "{first:?}");
     assert_eq!(
         (first.code, publish("two\n").stderr.as_str()),

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::url::{ServerUrl, UrlText};
 use door_http::dto::{BrokerEntry, BrokerMap};
 use model::NodeId;
 use model::limits::BROKER_MAP_BYTES_MAX;
@@ -11,7 +12,6 @@ use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::text::escaped;
-use terminal::url::{ServerUrl, UrlText};
 
 /// Time that the service has to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);

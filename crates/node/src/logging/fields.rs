@@ -3,8 +3,8 @@
 
 use std::fmt::{self, Debug};
 
+use client::url::without_passwords;
 use terminal::text::escaped;
-use terminal::url::without_passwords;
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
+use client::url::UrlText;
 use door_http::{HostName, Origin};
 use model::{NodeId, Site};
 use serde::{Deserialize, Deserializer};
 use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
-use terminal::url::UrlText;
 
 use crate::Engine;
 use crate::finding::PeerAddress;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use client::sse::Parser;
 use reqwest::{Client, Response};
 use terminal::exit::{Failure, Outcome, While as _};
 use tokio::task::JoinHandle;
@@ -9,7 +10,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::bench::copies::PATIENCE;
 use crate::bench::report::Times;
-use crate::client::sse::Parser;
 
 /// Follows a topic by server-sent events.
 #[derive(Debug)]

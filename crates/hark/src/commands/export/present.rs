@@ -7,14 +7,13 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use broker::Delivered;
+use client::{Backoff, Client, Request};
 use door_http::dto::{PollAnswer, RecordAnswer};
 use door_http::record_answer;
 use model::TopicName;
+use pubsub::subscribe::Ends;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use wire::cursor::Cursor;
-
-use crate::client::{Client, Patience, Request};
-use crate::commands::subscribe::Ends;
 
 /// How many messages are asked for at once.
 const RECORDS: usize = 5000;
@@ -27,7 +26,7 @@ impl Present {
     /// Reads a topic of the cluster to its end. One that it does not have is empty.
     pub(super) async fn ask(client: &Client, topic: &TopicName) -> Outcome<Self> {
         let mut present = Self::default();
-        let mut ends = match Ends::ask(client, Patience::brief(), topic, &[]).await {
+        let mut ends = match Ends::ask(client, Backoff::brief(), topic, &[]).await {
             Ok(ends) => ends,
             Err(failure) if failure.exit == Exit::NotFound => return Ok(present),
             Err(failure) => return Err(failure),

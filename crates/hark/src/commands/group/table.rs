@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use door_http::dto::{GroupAnswer, GroupCommitAnswer};
+use pubsub::subscribe::Crowd;
 use terminal::output::Table;
 use terminal::time::{now, rough};
-
-use crate::commands::subscribe::Crowd;
 
 /// All groups.
 pub(super) fn list(groups: &[GroupAnswer]) -> Table {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use client::{Client, Request};
 use door_http::dto::{NodeAnswer, StatusAnswer};
 use model::NodeId;
 use serde::Serialize;
@@ -13,7 +14,6 @@ use terminal::text::counted;
 
 use super::roster::{LocalNode, Roster};
 use super::{block_on, forming};
-use crate::client::{Client, Request};
 
 /// How often it is looked whether the cluster has formed.
 pub(super) const LOOK: Duration = Duration::from_millis(50);

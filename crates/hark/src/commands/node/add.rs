@@ -6,15 +6,14 @@
 use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
+use client::Request;
 use door_http::dto::ClusterAnswer;
 use model::{NodeId, Site};
 use serde::Serialize;
+use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
 use terminal::text::quoted;
-
-use crate::client::Request;
-use crate::commands::Context;
 
 /// What stands in the place of the new node's host, which only the person knows.
 const HOST: &str = "HOST";

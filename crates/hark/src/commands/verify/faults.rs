@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use client::url::UrlText;
+use client::{Client, Request};
 use door_http::dto::TopicAnswer;
 use model::NodeId;
 use serde::Serialize;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
-use terminal::url::UrlText;
 use tokio::time::{Instant, sleep};
 
 use super::outages::millis;
 use super::run::Run;
-use crate::client::{Client, Request};
 use crate::commands::local::forming;
 use crate::commands::local::process::Signal;
 use crate::commands::local::roster::{LocalNode, Roster};
@@ -80,7 +80,7 @@ pub(super) struct Plan {
 }
 
 /// Brings a node back when it goes out of scope: also when the run is interrupted or fails.
-struct Away<'a> {
+struct Unavailable<'a> {
     plan: &'a Plan,
     node: NodeId,
     fault: Fault,
@@ -144,7 +144,7 @@ impl Plan {
             outage: Duration::ZERO,
             whole_after: Duration::ZERO,
         });
-        let mut gone = Away {
+        let mut gone = Unavailable {
             plan: self,
             node,
             fault,
@@ -246,7 +246,7 @@ async fn until_ended(node: &LocalNode) -> Outcome {
     Ok(())
 }
 
-impl Away<'_> {
+impl Unavailable<'_> {
     /// Lets the node go on, or starts it again.
     fn bring_back(&mut self) -> Outcome {
         if std::mem::replace(&mut self.is_back, true) {
@@ -266,7 +266,7 @@ impl Away<'_> {
     }
 }
 
-impl Drop for Away<'_> {
+impl Drop for Unavailable<'_> {
     fn drop(&mut self) {
         if let Err(failure) = self.bring_back() {
             note(&format!(

@@ -13,7 +13,7 @@ use std::io::Write as _;
 use bytes::Bytes;
 use model::{PartitionIndex, Record};
 
-use crate::commands::publish::sender::now;
+use terminal::time::timestamp;
 
 /// Smallest message: its fields fit in this.
 pub(super) const SIZE_MIN: usize = 100;
@@ -103,7 +103,7 @@ impl Shape {
         Record {
             key: Some(Bytes::from(key)),
             value: Some(Bytes::from(value)),
-            timestamp: now(),
+            timestamp: timestamp(),
             ..Record::default()
         }
     }

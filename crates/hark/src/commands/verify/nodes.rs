@@ -1,10 +1,9 @@
 //! The nodes of the cluster, each with a client that talks to it alone.
 
+use client::{Client, Request};
 use door_http::dto::StatusAnswer;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
-
-use crate::client::{Client, Request};
 
 /// Nodes that are read through, at most.
 const NODES_MAX: usize = 16;

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use client::{CallError, Request};
 use door_http::dto::PollAnswer;
 use terminal::exit::Outcome;
 use tokio::time::Instant;
@@ -11,7 +12,6 @@ use super::check::Check;
 use super::findings::Reading;
 use super::nodes::Node;
 use super::run::Run;
-use crate::client::{CallError, Request};
 
 /// Records of one answer, at most.
 const RECORDS_PER_POLL: u32 = 2_000;

@@ -1,18 +1,18 @@
 //! The topic of a run and its consumer group: made for it, and removed after it.
 
 use ::broker::seams::{Entropy as _, OsEntropy};
+use client::Request;
 use door_http::dto::{
     CommitAnswer, CreateTopicRequest, DeletedAnswer, ModeName, TopicAnswer, TopicConfig,
     UnsubscribeRequest,
 };
+use terminal::context::Context;
+use terminal::context::delete_command;
 use terminal::exit::Outcome;
 use terminal::output::note;
 
 use super::nodes::Node;
 use super::options::VerifyArgs;
-use crate::client::Request;
-use crate::commands::Context;
-use crate::commands::topic::delete_command;
 
 /// Ten years.
 const RETENTION_MS: u64 = 10 * 365 * 86_400_000;
@@ -48,7 +48,7 @@ pub(super) async fn make(
             ..TopicConfig::default()
         },
     });
-    context.client.call(&request).await
+    Ok(context.client.call(&request).await?)
 }
 
 /// The group is named like the topic. An interrupted run leaves its members in it.

@@ -3,19 +3,20 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use client::Client;
+use client::batcher::{Batcher, SealedBatch};
+use client::producer::{Producer, Retry, Undelivered};
 use door_http::dto::BatchReceipt;
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::note_producer;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::message::{Message, Series};
 use super::outages::Outage;
 use super::run::Run;
-use crate::client::Client;
-use crate::commands::publish::courier::{Courier, Retry, Undelivered};
-use crate::commands::publish::lanes::{Lanes, Load};
 
 /// A writer pauses while this many bytes wait for their acknowledgement.
 const BYTES_AHEAD_MAX: usize = 8 << 20;
@@ -32,8 +33,8 @@ const LAST_ANSWERS: Duration = Duration::from_secs(2);
 struct Writer<'a> {
     run: &'a Run,
     id: u32,
-    courier: &'a Courier<'a>,
-    lanes: Lanes,
+    producer: &'a Producer<'a>,
+    lanes: Batcher,
     under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     /// Messages made, over all partitions.
     count: u64,
@@ -53,7 +54,7 @@ struct Sent {
 
 /// A batch and what became of it.
 struct Delivery {
-    load: Load,
+    load: SealedBatch,
     /// When it was first sent, since the run began.
     from: Duration,
     outcome: Result<BatchReceipt, Undelivered>,
@@ -65,14 +66,14 @@ pub(super) async fn write(run: &Run, id: u32, client: &Client) -> Outcome {
         time: DRAIN,
         is_asked_for: false,
     };
-    let courier = Courier::new(client, &run.topic, None, retry)
+    let producer = Producer::new(client, &run.topic, None, retry, note_producer)
         .await?
         .quietly();
     let mut writer = Writer {
         run,
         id,
-        lanes: Lanes::new(courier.terms(), None),
-        courier: &courier,
+        lanes: Batcher::new(producer.terms(), None),
+        producer: &producer,
         under_way: FuturesUnordered::new(),
         count: 0,
         sent: BTreeMap::new(),
@@ -82,7 +83,7 @@ pub(super) async fn write(run: &Run, id: u32, client: &Client) -> Outcome {
     match timeout_at(deadline, writer.write()).await {
         Ok(outcome) => outcome,
         Err(_) => {
-            courier.stop();
+            producer.stop();
             // What has no answer by then stays uncertain.
             timeout(LAST_ANSWERS, writer.write())
                 .await
@@ -152,10 +153,10 @@ impl Writer<'_> {
         while self.under_way.len() < SENDS_MAX
             && let Some(load) = self.lanes.next(true)
         {
-            let courier = self.courier;
+            let producer = self.producer;
             let from = self.run.elapsed();
             self.under_way.push(Box::pin(async move {
-                let outcome = courier.deliver(&load).await;
+                let outcome = producer.deliver(&load).await;
                 Delivery {
                     load,
                     from,
@@ -184,7 +185,7 @@ impl Writer<'_> {
             to: self.run.elapsed(),
         });
         let receipt = outcome.map_err(|undelivered| {
-            let mut failure = undelivered.into_failure();
+            let mut failure = Failure::from(undelivered);
             failure.message = format!(
                 "writer {} cannot go on in partition {}: {}",
                 self.id, series.partition, failure.message

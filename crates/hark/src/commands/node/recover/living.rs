@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use catalog::Node;
+use client::{Client, Request};
 use control::Survivor;
 use door_http::dto::StatusAnswer;
 use futures_util::future::join_all;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output;
-
-use crate::client::{Client, Request};
 
 /// How long a node has to tell how it is.
 const ANSWER: Duration = Duration::from_secs(2);

@@ -85,7 +85,7 @@ impl RecoverAnswer {
 
     /// What this node knows, and what may be lost.
     pub(super) fn text(&self, action: Action) -> String {
-        let about = self.about().text();
+        let about = self.group_request().text();
         let nodes = self.nodes_table().text();
         let loss = match action {
             Action::Recover => RECOVER_LOSS,
@@ -94,7 +94,7 @@ impl RecoverAnswer {
         format!("{about}\n\n{nodes}\n\n{loss}")
     }
 
-    fn about(&self) -> Table {
+    fn group_request(&self) -> Table {
         let id = NodeId(self.id);
         let name = format!("{id} ({})", id.corner(CORNER_DIGITS_MIN));
         let last = self.last_entry.as_ref().map_or_else(

@@ -1,0 +1,243 @@
+//! What is asked of a node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::limits::CURSOR_IN_HEAD_BYTES_MAX;
+use reqwest::{Method, Url, header};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::url::ServerUrl;
+
+/// Time that a node has for an answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same on top of a wait that was asked for.
+const WAIT_MARGIN: Duration = Duration::from_secs(10);
+/// Parameters that are numbers in JSON.
+const NUMBERS: [&str; 4] = ["max", "prefer", "session_timeout_ms", "timeout_ms"];
+
+/// One request. Built anew for every server it is sent to.
+#[derive(Debug, Clone)]
+pub struct Request {
+    method: Method,
+    path: Vec<String>,
+    query: Vec<(&'static str, String)>,
+    /// Where the parameters go in a body when they are too long for a head.
+    long_path: Option<Vec<String>>,
+    headers: Vec<(&'static str, String)>,
+    body: Bytes,
+    /// How long the answer may take; `None` for streams.
+    timeout: Option<Duration>,
+    /// Whether doing it twice is the same as doing it once.
+    pub repeatable: bool,
+}
+
+impl Request {
+    /// A read of the resource with these path segments.
+    pub fn get(path: &[&str]) -> Self {
+        Self::new(Method::GET, path, true)
+    }
+
+    /// A change; not repeated when its answer was lost.
+    pub fn post(path: &[&str]) -> Self {
+        Self::new(Method::POST, path, false)
+    }
+
+    /// A change of settings.
+    pub fn patch(path: &[&str]) -> Self {
+        Self::new(Method::PATCH, path, true)
+    }
+
+    /// A removal.
+    pub fn delete(path: &[&str]) -> Self {
+        Self::new(Method::DELETE, path, false)
+    }
+
+    fn new(method: Method, path: &[&str], repeatable: bool) -> Self {
+        Self {
+            method,
+            path: owned(path),
+            query: Vec::new(),
+            long_path: None,
+            headers: Vec::new(),
+            body: Bytes::new(),
+            timeout: Some(ANSWER_TIMEOUT),
+            repeatable,
+        }
+    }
+
+    /// With a query parameter.
+    pub fn query(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.query.push((name, value.to_string()));
+        self
+    }
+
+    /// With a query parameter, if there is a value.
+    pub fn query_opt(self, name: &'static str, value: Option<impl ToString>) -> Self {
+        match value {
+            Some(value) => self.query(name, value),
+            None => self,
+        }
+    }
+
+    /// With a body instead of a query, and a POST to this path, if the query is too long for the head of a request:
+    /// cursors grow with the number of partitions.
+    pub fn or_post(mut self, path: &[&str]) -> Self {
+        self.long_path = Some(owned(path));
+        self
+    }
+
+    /// With a header.
+    pub fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.headers.push((name, value.into()));
+        self
+    }
+
+    /// With a body of this type.
+    pub fn body(self, content_type: &str, body: impl Into<Bytes>) -> Self {
+        let body = body.into();
+        Self { body, ..self }.header(header::CONTENT_TYPE.as_str(), content_type)
+    }
+
+    /// With a JSON body.
+    pub fn json(self, value: &impl Serialize) -> Self {
+        // The shapes sent hold nothing that JSON cannot: an error would be a fault in this program.
+        let body = serde_json::to_vec(value).unwrap_or_default();
+        debug_assert!(!body.is_empty(), "a request's shape always has a JSON form");
+        self.body("application/json", body)
+    }
+
+    /// With an answer that the node may hold back this long.
+    pub fn waits(mut self, wait: Duration) -> Self {
+        self.timeout = Some(wait.saturating_add(WAIT_MARGIN));
+        self
+    }
+
+    /// With an answer that is of no use later.
+    pub const fn answers_within(mut self, time: Duration) -> Self {
+        self.timeout = Some(time);
+        self
+    }
+
+    /// Doing it twice is the same as doing it once.
+    pub const fn harmless(mut self) -> Self {
+        self.repeatable = true;
+        self
+    }
+
+    /// With an answer that never ends.
+    pub fn streams(mut self) -> Self {
+        self.timeout = None;
+        self
+    }
+
+    /// Whether its answer never ends.
+    pub(super) const fn is_stream(&self) -> bool {
+        self.timeout.is_none()
+    }
+
+    /// The request to this server.
+    pub(super) fn build(
+        &self,
+        http: &reqwest::Client,
+        server: &ServerUrl,
+    ) -> reqwest::RequestBuilder {
+        let url = self.url(server);
+        let length = url.query().unwrap_or_default().len();
+        let mut builder = match &self.long_path {
+            Some(path) if length > CURSOR_IN_HEAD_BYTES_MAX => http
+                .post(url_of(server, path))
+                .header(header::CONTENT_TYPE, "application/json")
+                .body(self.query_as_json()),
+            _ => http
+                .request(self.method.clone(), url)
+                .body(self.body.clone()),
+        };
+        for (name, value) in &self.headers {
+            builder = builder.header(*name, value);
+        }
+        match self.timeout {
+            Some(timeout) => builder.timeout(timeout),
+            None => builder,
+        }
+    }
+
+    fn query_as_json(&self) -> Vec<u8> {
+        let value = |name: &str, text: &str| match text.parse::<u64>() {
+            Ok(number) if NUMBERS.contains(&name) => Value::from(number),
+            _ => Value::from(text),
+        };
+        let fields = self.query.iter();
+        let fields = fields.map(|(name, text)| ((*name).to_owned(), value(name, text)));
+        Value::Object(fields.collect()).to_string().into_bytes()
+    }
+
+    fn url(&self, server: &ServerUrl) -> Url {
+        let mut url = url_of(server, &self.path);
+        if !self.query.is_empty() {
+            url.query_pairs_mut().extend_pairs(&self.query);
+        }
+        url
+    }
+}
+
+fn owned(path: &[&str]) -> Vec<String> {
+    path.iter().map(|&segment| segment.to_owned()).collect()
+}
+
+fn url_of(server: &ServerUrl, path: &[String]) -> Url {
+    let mut url = server.exposed().clone();
+    if let Ok(mut segments) = url.path_segments_mut() {
+        segments.pop_if_empty().extend(path);
+    }
+    url
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(url: &str) -> ServerUrl {
+        Url::parse(url).unwrap().into()
+    }
+
+    #[test]
+    fn a_query_that_is_too_long_goes_in_the_body() {
+        let (http, server) = (reqwest::Client::new(), server("http://h:1"));
+        let build = |cursor: &str| {
+            let request = Request::get(&["poll"]).query("max", 5).query("group", 7);
+            let request = request.query("cursor", cursor).or_post(&["fetch"]);
+            request.build(&http, &server).build().unwrap()
+        };
+        let short = build("c");
+        assert_eq!(
+            short.url().as_str(),
+            "http://h:1/poll?max=5&group=7&cursor=c"
+        );
+        assert_eq!(short.method(), Method::GET);
+        let cursor = "c".repeat(CURSOR_IN_HEAD_BYTES_MAX);
+        let long = build(&cursor);
+        assert_eq!(
+            (long.url().as_str(), long.method()),
+            ("http://h:1/fetch", &Method::POST)
+        );
+        let body: Value = serde_json::from_slice(long.body().unwrap().as_bytes().unwrap()).unwrap();
+        assert_eq!(
+            body,
+            serde_json::json!({"max": 5, "group": "7", "cursor": cursor})
+        );
+    }
+
+    #[test]
+    fn paths_and_queries_are_escaped() {
+        let request = Request::get(&["admin", "groups", "a/b c"]).query("from", "a&b=1");
+        let url = request.url(&server("http://h:1"));
+        assert_eq!(
+            url.as_str(),
+            "http://h:1/admin/groups/a%2Fb%20c?from=a%26b%3D1"
+        );
+        let url = Request::get(&["status"]).url(&server("http://h:1/base/"));
+        assert_eq!(url.as_str(), "http://h:1/base/status");
+    }
+}

@@ -1,0 +1,24 @@
+//! The commands that move messages: `hark pub`, `sub` and `last`. Unlike the other commands, they must be fast.
+
+pub mod last;
+pub mod publish;
+pub mod subscribe;
+pub mod unavailable;
+
+use client::Request;
+use terminal::exit::{Failure, Outcome};
+
+/// A request about a group. Dots alone would mean another path, so they go in the query.
+pub fn group_request(
+    name: &str,
+    method: fn(&[&str]) -> Request,
+    rest: &[&str],
+) -> Outcome<Request> {
+    if name.is_empty() {
+        return Err(Failure::usage("the name of a group is not empty"));
+    }
+    let dots = Some(name).filter(|name| matches!(*name, "." | ".."));
+    let segment = dots.map_or(name, |_| "-");
+    let path = [&["admin", "groups", segment], rest].concat();
+    Ok(method(&path).query_opt("group", dots))
+}

@@ -1,0 +1,175 @@
+//! The options of `hark sub`.
+
+use std::time::Duration;
+
+use broker::Start;
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use door_http::{STARTS, parse_start};
+use model::{NodeId, Timestamp, TopicName};
+use terminal::units::Span;
+
+/// Options of `hark sub`.
+#[derive(Debug, Args)]
+pub struct SubscribeArgs {
+    /// The topic; without it, the command asks for one.
+    pub(super) topic: Option<TopicName>,
+    /// Where to start: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
+    /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
+    /// if there is none].
+    #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked)]
+    pub(super) from: Option<String>,
+    /// Where to stop: `end` means everything published before the command started.
+    #[arg(long, env = "HARK_SUB_UNTIL", value_name = "POSITION")]
+    pub(super) until: Option<Until>,
+    /// Read only these partitions, separated by commas.
+    #[arg(
+        long,
+        short,
+        env = "HARK_SUB_PARTITION",
+        value_name = "N",
+        value_delimiter = ',',
+        conflicts_with = "group"
+    )]
+    pub(super) partition: Vec<u32>,
+    /// Share the topic with the other members of this group and remember its progress. A message
+    /// counts as finished when the program that reads the output asks for more, or when --exec says
+    /// so. Unfinished messages come again.
+    #[arg(long, short, env = "HARK_SUB_GROUP", value_name = "NAME")]
+    pub(super) group: Option<String>,
+    /// Name of this member; after a restart it gets its old partitions back [default: random].
+    #[arg(
+        long,
+        env = "HARK_SUB_CONSUMER",
+        value_name = "NAME",
+        requires = "group"
+    )]
+    pub(super) consumer: Option<String>,
+    /// Run this shell command for each message, which it gets on its standard input. The message is
+    /// done when the command ends with 0. HARK_TOPIC, HARK_PARTITION, HARK_OFFSET, HARK_KEY,
+    /// HARK_TIMESTAMP, HARK_HEADERS (JSON) and HARK_ATTEMPT (from 1) describe it.
+    #[arg(
+        long,
+        env = "HARK_SUB_EXEC",
+        value_name = "COMMAND",
+        conflicts_with_all = ["json", "key_separator"]
+    )]
+    pub(super) exec: Option<String>,
+    /// How often a command that fails runs again for the same message, after growing pauses
+    /// [default: 3].
+    #[arg(long, env = "HARK_SUB_RETRIES", value_name = "N", requires = "exec")]
+    pub(super) retries: Option<u32>,
+    /// Publish messages whose command keeps failing to this topic and go on. Without it `hark sub`
+    /// ends with code 1.
+    #[arg(
+        long,
+        env = "HARK_SUB_FAILED_TOPIC",
+        value_name = "TOPIC",
+        requires = "exec"
+    )]
+    pub(super) failed_topic: Option<TopicName>,
+    /// How many commands run at once; those for messages with the same key run one after the other
+    /// [default: 1].
+    #[arg(
+        long,
+        short,
+        env = "HARK_SUB_JOBS",
+        value_name = "N",
+        requires = "exec",
+        value_parser = clap::value_parser!(u16).range(1..=256)
+    )]
+    pub(super) jobs: Option<u16>,
+    /// Read the copies on this node, up to the last record that it knows to be committed.
+    #[arg(
+        long,
+        env = "HARK_SUB_PREFER_REPLICA",
+        value_name = "NODE",
+        conflicts_with = "group"
+    )]
+    pub(super) prefer_replica: Option<NodeId>,
+    /// Order of messages from several partitions or nodes.
+    #[arg(
+        long,
+        env = "HARK_SUB_ORDER",
+        value_name = "ORDER",
+        conflicts_with_all = ["group", "prefer_replica"]
+    )]
+    pub(super) order: Option<Order>,
+    /// Stop after this many messages.
+    #[arg(
+        long,
+        short = 'n',
+        env = "HARK_SUB_COUNT",
+        value_name = "N",
+        value_parser = clap::value_parser!(u64).range(1..)
+    )]
+    pub(super) count: Option<u64>,
+    /// One line of JSON per message, with partition, offset, key and headers.
+    #[arg(long, env = "HARK_SUB_JSON", value_parser = BoolishValueParser::new())]
+    pub(super) json: bool,
+    /// Print the key and this separator before each message (`\t` for a tab).
+    #[arg(
+        long,
+        env = "HARK_SUB_KEY_SEPARATOR",
+        value_name = "TEXT",
+        conflicts_with = "json"
+    )]
+    pub(super) key_separator: Option<String>,
+    /// Stop after this time; with --count, the exit code is 7 if messages are missing. A number
+    /// alone means seconds.
+    #[arg(long, short, env = "HARK_SUB_TIMEOUT", value_name = "DURATION", value_parser = timeout)]
+    pub(super) timeout: Option<Span>,
+    /// How long this member may be silent before others get its partitions [default: 10s].
+    #[arg(
+        long,
+        env = "HARK_SUB_SESSION_TIMEOUT",
+        value_name = "DURATION",
+        requires = "group"
+    )]
+    pub(super) session_timeout: Option<Span>,
+    /// How long to retry when no server answers [default: without end, once one has answered].
+    #[arg(long, env = "HARK_SUB_RETRY_FOR", value_name = "DURATION")]
+    pub(super) retry_for: Option<Span>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Order {
+    /// As they arrive; each partition in order
+    Partition,
+    /// By timestamp; new messages are held back for a quarter of a second
+    Hlc,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Until {
+    /// Everything that was published before the command began
+    End,
+}
+
+fn checked(text: &str) -> Result<String, String> {
+    let start = parse_start(text, Timestamp::default());
+    start.map_or_else(|| Err(format!("write {STARTS}")), |_| Ok(text.to_owned()))
+}
+
+/// Where to begin, as every server understands it. How long ago that is counts from now on, also when the command
+/// connects again later.
+pub(super) fn place(text: &str, now: Timestamp) -> String {
+    match parse_start(text, now) {
+        Some(Start::Time(time)) => format!("@{}", time.as_millis()),
+        _ => text.to_owned(),
+    }
+}
+
+/// Whether a place depends on what time it is.
+pub(super) fn is_ago(text: &str) -> bool {
+    let at = |millis| parse_start(text, Timestamp::from_millis(millis).unwrap_or_default());
+    at(i64::MAX) != at(i64::MAX - 1)
+}
+
+/// A duration; a number alone is seconds.
+fn timeout(text: &str) -> Result<Span, String> {
+    match text.parse::<u64>() {
+        Ok(seconds) => Ok(Span(Duration::from_secs(seconds))),
+        Err(_) => text.parse(),
+    }
+}

@@ -1,0 +1,340 @@
+//! Following as a member of a group, by long polls.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::pin;
+use std::time::Duration;
+
+use client::{CallError, Request};
+use door_http::dto::{GroupAnswer, PollAnswer, RecordAnswer};
+use model::PartitionIndex;
+use model::limits::{POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX};
+use terminal::exit::Outcome;
+use terminal::stop::HURRY;
+use tokio::time::{Instant, sleep, timeout};
+use wire::cursor::Cursor;
+
+use super::asking::Doing;
+use super::goodbye::READER_PATIENCE;
+use super::idle::Idle;
+use super::membership::{Membership, cursor, is_out};
+use super::progress::{Progress, pass};
+use super::pulse::{Beat, Pulse};
+use super::{End, Ending, Reading, SubscribeArgs};
+use crate::group_request;
+
+/// How long one poll waits. Short enough that a dead connection is noticed, long enough to be rare.
+const POLL_WAIT: Duration = Duration::from_secs(20);
+/// The same of the first one: its answer tells that there is a server, which is waited for from then on.
+const POLL_WAIT_FIRST: Duration = Duration::from_millis(300);
+/// The same while the group has not come to the end that was asked for.
+const POLL_WAIT_AT_END: Duration = Duration::from_millis(200);
+const ZERO: Duration = Duration::ZERO;
+
+/// One member.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) reading: Reading,
+    pub(super) membership: Membership,
+    /// Whether the group may know of this member.
+    has_asked: bool,
+    /// Fetched and not yet shown.
+    ahead: VecDeque<RecordAnswer<'static>>,
+    pub(super) progress: Progress,
+    pub(super) pulse: Pulse,
+    idle: Idle,
+    /// The topic has become another one, and what was published before must be finished first.
+    is_former: bool,
+    /// The server is of a release that always reads on at the commits.
+    reads_at_commits: bool,
+}
+
+/// Shows messages until the end; then commits what was finished, and leaves.
+pub(super) async fn run(reading: Reading, group: &str, args: &SubscribeArgs) -> Outcome {
+    let membership = Membership::new(group, args);
+    let mut member = Member {
+        reading,
+        has_asked: false,
+        ahead: VecDeque::new(),
+        progress: Progress::new(),
+        pulse: Pulse::new(membership.session()),
+        idle: Idle::default(),
+        is_former: false,
+        membership,
+        reads_at_commits: false,
+    };
+    let mut ending = Ending::new(args.timeout)?;
+    let end = ending.of(member.follow()).await;
+    if member.has_asked {
+        let is_over = tokio::select! {
+            () = member.say_goodbye(end.as_ref().ok(), &ending.reader) => true,
+            () = ending.stop.again() => false,
+        };
+        if !is_over {
+            // Else the others would have to wait for the end of the session.
+            let client = &member.reading.context.client;
+            let _ = timeout(HURRY, member.membership.leave(client)).await;
+        }
+    }
+    // What the reader was not given comes again.
+    member.reading.context.out.kept().clear();
+    member.reading.finish(end?, &mut ending).await
+}
+
+impl Member {
+    async fn follow(&mut self) -> Outcome<End> {
+        while !self.reading.is_done() && !self.has_come_to_end().await? {
+            if let Some(answer) = self.pulse.answer().await {
+                self.hear(answer);
+            }
+            if self.reads_at_commits || self.holds_up_others().await {
+                self.progress.finish();
+            }
+            let client = &self.reading.context.client;
+            let (group, topic) = (&self.membership.group, &self.reading.topic);
+            self.idle.tell(client, group, topic).await;
+            let after = self.after().cloned();
+            let news = self.progress.news().cloned();
+            let request = self.poll();
+            self.has_asked = true;
+            match self.ask(&request).await {
+                Ok(answer) => {
+                    if self.progress.news() == news.as_ref() {
+                        self.progress.committed(news);
+                    }
+                    self.reading.reached().await;
+                    self.show(answer, after.as_ref()).await?;
+                }
+                Err(error) => self.recover(error, after.is_some()).await?,
+            }
+        }
+        Ok(End::Complete)
+    }
+
+    /// Polls. What the reader finishes meanwhile is committed at once.
+    async fn ask(&mut self, request: &Request) -> Result<PollAnswer<'static>, CallError> {
+        let client = self.reading.context.client.clone();
+        let mut answer = pin!(client.ask(request));
+        if let Some(since) = self.progress.in_hand_since() {
+            tokio::select! {
+                biased;
+                answer = &mut answer => return answer,
+                () = self.reading.outlet.asked_for_more(since) => self.progress.finish(),
+            }
+            // If this fails, the next poll commits it, or tells what is wrong.
+            let _ = self.commit().await;
+        }
+        answer.await
+    }
+
+    /// Whether nothing more comes to anybody until the reader has finished what it holds, and nobody can see whether it has.
+    async fn holds_up_others(&self) -> bool {
+        let since = self.progress.in_hand_since().filter(|_| self.is_former);
+        if since.is_none_or(|since| since.elapsed() < READER_PATIENCE) {
+            return false;
+        }
+        self.reading.outlet.doing().await != Doing::Works
+    }
+
+    /// Where to read on, while the reader has not finished everything before.
+    fn after(&self) -> Option<&Cursor> {
+        self.progress.ahead().filter(|_| !self.reads_at_commits)
+    }
+
+    fn poll(&self) -> Request {
+        let wait = match self.reading.retry.has_reached() {
+            false => POLL_WAIT_FIRST,
+            true if self.reading.until.is_some() => POLL_WAIT_AT_END,
+            true => self.idle.due_in().unwrap_or(POLL_WAIT),
+        };
+        // As many as a quick reader takes, so that it does not wait for a commit after every few.
+        let pace = match self.reading.outlet.is_pipe() {
+            true => self.progress.burst(),
+            false => POLL_RECORDS_MAX,
+        };
+        let most = pace.clamp(POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX) as u64;
+        let left = self.reading.shower.left().unwrap_or(u64::MAX);
+        self.request(left.min(most), wait)
+    }
+
+    /// A poll that commits what is finished.
+    pub(super) fn request(&self, most: u64, wait: Duration) -> Request {
+        let request = Request::get(&["poll"])
+            .or_post(&["poll"])
+            .query("topic", &self.reading.topic);
+        self.membership
+            .introduce(request)
+            .query("max", most)
+            .query("timeout_ms", wait.as_millis())
+            .query_opt("cursor", self.progress.news())
+            .query_opt("after", self.after())
+            .waits(wait)
+    }
+
+    /// Shows an answer as fast as the reader takes it, and stays a member meanwhile.
+    async fn show(&mut self, answer: PollAnswer<'static>, after: Option<&Cursor>) -> Outcome {
+        self.reading.retry.succeeded();
+        self.pulse.renew();
+        if answer.generation == Some(0) {
+            // The group still waits for others.
+            return Ok(());
+        }
+        let gaps = answer.gaps.iter();
+        gaps.for_each(|gap| self.reading.shower.gap(gap));
+        self.reading
+            .awaits
+            .hear(&answer.cursor, &self.reading.topic);
+        self.idle.hear(&answer, self.reading.awaits.is_awaited());
+        self.progress.keep(&self.held(&answer));
+        let fetched = cursor(&answer.cursor)?;
+        let is_named = |held: &BTreeMap<_, _>| held.contains_key(self.reading.topic.as_str());
+        self.is_former =
+            !fetched.positions().is_empty() && !answer.assignment.as_ref().is_some_and(is_named);
+        self.progress.fetch(fetched, after);
+        let came = answer.records.len();
+        self.ahead = answer.records.into();
+        self.reading.away.hear(answer.unavailable);
+        if let Some(after) = after {
+            // A coordinator of an earlier release reads on at the commits.
+            self.ahead.retain(|record| {
+                let next = after.position(PartitionIndex(record.partition));
+                next.is_none_or(|next| record.offset >= next.get())
+            });
+            if self.ahead.is_empty() && came > 0 {
+                sleep(POLL_WAIT_FIRST).await;
+            }
+        }
+        if self.ahead.is_empty() {
+            self.progress.pass_over();
+        }
+        while !self.ahead.is_empty() {
+            self.show_burst().await?;
+        }
+        Ok(())
+    }
+
+    async fn show_burst(&mut self) -> Outcome {
+        let burst = match self.reading.outlet.is_pipe() {
+            true => self.progress.burst_of(self.ahead.len()),
+            false => usize::MAX,
+        };
+        let Some(mut up_to) = self.progress.last_offered() else {
+            return Ok(());
+        };
+        for record in self.ahead.drain(..burst.min(self.ahead.len())) {
+            pass(&mut up_to, record.partition, record.offset);
+            let out = &mut self.reading.context.out;
+            self.reading.shower.record(out, &record)?;
+        }
+        if let Some(fetched) = &self.progress.fetched
+            && self.ahead.is_empty()
+        {
+            up_to.clone_from(fetched);
+        }
+        self.reading.pass_on().await?;
+        self.progress.offer(up_to, Instant::now());
+        self.until_taken().await
+    }
+
+    /// Waits for the reader, and tells the group meanwhile that this member lives.
+    async fn until_taken(&mut self) -> Outcome {
+        loop {
+            tokio::select! {
+                biased;
+                taken = self.reading.outlet.taken() => {
+                    taken?;
+                    self.note_taken();
+                    return Ok(());
+                }
+                beat = self.pulse.next() => self.beat(beat),
+            }
+        }
+    }
+
+    /// Tells the group that this member lives, and hears what it says.
+    pub(super) fn beat(&mut self, beat: Beat) {
+        match beat {
+            Beat::Due => {
+                let request = self.request(1, ZERO);
+                self.pulse.send(&self.reading.context.client, request);
+            }
+            Beat::Answered(answer) => self.hear(answer),
+        }
+    }
+
+    pub(super) fn note_taken(&mut self) {
+        self.progress.taken(Instant::now());
+        if !self.reading.outlet.is_pipe() {
+            self.progress.finish();
+        }
+    }
+
+    /// What a node says to a sign of life.
+    fn hear(&mut self, answer: Result<PollAnswer<'static>, CallError>) {
+        match answer {
+            Ok(answer) if answer.generation != Some(0) => {
+                let held = self.held(&answer);
+                self.ahead
+                    .retain(|record| held.contains(&PartitionIndex(record.partition)));
+                self.progress.keep(&held);
+            }
+            Err(error) if is_out(&error) => self.forget(),
+            // The next poll tells what is wrong, if it still is.
+            _ => {}
+        }
+    }
+
+    /// The partitions that this member has now. Those of a topic that changes its mode have no name, only places.
+    fn held(&self, answer: &PollAnswer<'_>) -> BTreeSet<PartitionIndex> {
+        let assignment = answer.assignment.as_ref();
+        let named = assignment.and_then(|held| held.get(self.reading.topic.as_str()));
+        let named = named.into_iter().flatten().copied().map(PartitionIndex);
+        let places = answer.cursor.parse::<Cursor>().ok();
+        let topic = self.progress.fetched.as_ref().map(Cursor::topic);
+        let places = places.filter(|places| Some(places.topic()) == topic);
+        let places = places.iter().flat_map(|places| places.positions());
+        named.chain(places.map(|(index, _)| *index)).collect()
+    }
+
+    /// After a rebalance what was fetched may belong to another member, who will show it.
+    async fn recover(&mut self, error: CallError, was_ahead: bool) -> Outcome {
+        if is_out(&error) && self.progress.fetched.is_some() {
+            self.forget();
+            return Ok(());
+        }
+        if was_ahead && error.code() == Some("invalid_query") {
+            self.reads_at_commits = true;
+            return Ok(());
+        }
+        self.reading.retry.pause(error).await
+    }
+
+    fn forget(&mut self) {
+        self.ahead.clear();
+        self.progress.forget();
+    }
+
+    /// Whether the group has finished everything before the end that was asked for.
+    async fn has_come_to_end(&mut self) -> Outcome<bool> {
+        let (Some(ends), Some(fetched)) = (&mut self.reading.until, &self.progress.fetched) else {
+            return Ok(false);
+        };
+        if !ends.is_share_reached(fetched) {
+            return Ok(false);
+        }
+        if let Some(since) = self.progress.in_hand_since() {
+            match self.reading.outlet.doing().await {
+                Doing::Asks | Doing::Collects => self.progress.finish(),
+                Doing::Unknown if since.elapsed() >= READER_PATIENCE => return Ok(true),
+                Doing::Works | Doing::Unknown => return Ok(false),
+            }
+        }
+        if let Err(error) = self.commit().await {
+            self.recover(error, false).await?;
+            return Ok(false);
+        }
+        let request = group_request(&self.membership.group, Request::get, &[])?;
+        let group: GroupAnswer = self.reading.context.client.call(&request).await?;
+        let ends = self.reading.until.as_ref();
+        Ok(ends.is_some_and(|ends| ends.is_finished(&self.reading.topic, &group)))
+    }
+}

@@ -1,0 +1,104 @@
+//! How `hark sub` speaks to a group as one of its members.
+
+use std::time::Duration;
+
+use client::{CallError, Client, Request};
+use door_http::dto::{CommitAnswer, CommitRequest, UnsubscribeRequest};
+use model::limits::SESSION_TIMEOUT_DEFAULT;
+use terminal::exit::{Failure, Outcome};
+use wire::cursor::Cursor;
+
+use super::SubscribeArgs;
+
+/// How long a commit or a farewell may take.
+const LAST_WORD_MAX: Duration = Duration::from_secs(5);
+
+/// A consumer of a group.
+#[derive(Debug)]
+pub(super) struct Membership {
+    pub(super) group: String,
+    consumer: String,
+    from: String,
+    session_timeout: Option<Duration>,
+}
+
+impl Membership {
+    pub(super) fn new(group: &str, args: &SubscribeArgs) -> Self {
+        Self {
+            group: group.to_owned(),
+            consumer: args.consumer.clone().unwrap_or_else(made_up_name),
+            from: args.from.clone().unwrap_or_else(|| "earliest".to_owned()),
+            session_timeout: args.session_timeout.map(|span| span.0),
+        }
+    }
+
+    /// How long it may be silent.
+    pub(super) fn session(&self) -> Duration {
+        self.session_timeout.unwrap_or(SESSION_TIMEOUT_DEFAULT)
+    }
+
+    /// A poll of this member.
+    pub(super) fn introduce(&self, poll: Request) -> Request {
+        poll.query("group", &self.group)
+            .query("consumer", &self.consumer)
+            .query("from", &self.from)
+            .query_opt(
+                "session_timeout_ms",
+                self.session_timeout.map(|time| time.as_millis()),
+            )
+    }
+
+    /// Commits everything before this place.
+    pub(super) async fn commit(&self, client: &Client, place: &Cursor) -> Result<(), CallError> {
+        let request = Request::post(&["commit"]).json(&CommitRequest {
+            group: self.group.clone(),
+            consumer: Some(self.consumer.clone()),
+            cursor: place.encode(),
+        });
+        say(client, request).await
+    }
+
+    /// Leaving spares the others the session timeout; without it they wait, and nothing is lost.
+    pub(super) async fn leave(&self, client: &Client) -> Result<(), CallError> {
+        let request = Request::post(&["unsubscribe"]).json(&UnsubscribeRequest {
+            group: Some(self.group.clone()),
+            consumer: Some(self.consumer.clone()),
+            ..UnsubscribeRequest::default()
+        });
+        say(client, request).await
+    }
+}
+
+/// Tells the group, once: a command that ends waits for nobody.
+async fn say(client: &Client, request: Request) -> Result<(), CallError> {
+    let request = request.answers_within(LAST_WORD_MAX);
+    client.ask::<CommitAnswer>(&request).await.map(drop)
+}
+
+/// Whether the group no longer counts on this member.
+pub(super) fn is_out(error: &CallError) -> bool {
+    matches!(error.code(), Some("rebalanced" | "not_a_member"))
+}
+
+pub(super) fn cursor(text: &str) -> Outcome<Cursor> {
+    text.parse()
+        .map_err(|error| Failure::failed(format!("the server sent a broken cursor: {error}")))
+}
+
+/// Moves the end of an answer on to the place that was asked for: a coordinator of an earlier release may have begun before
+/// it.
+pub(super) fn go_on(up_to: &mut Cursor, after: Option<&Cursor>) {
+    let after = after.filter(|after| after.topic() == up_to.topic());
+    for (index, next) in after.into_iter().flat_map(Cursor::positions) {
+        if up_to.position(*index).is_some_and(|at| at < *next) {
+            up_to.set(*index, *next);
+        }
+    }
+}
+
+/// A name that no other member has: the process and the moment.
+fn made_up_name() -> String {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    let nanos = now.unwrap_or_default().as_nanos();
+    format!("hark-{}-{:x}", std::process::id(), nanos & 0xffff_ffff)
+}

@@ -1,0 +1,47 @@
+//! Questions at the terminal.
+
+use inquire::InquireError;
+use model::TopicName;
+
+use crate::exit::{Exit, Failure, Outcome};
+use crate::text::harmless;
+
+/// Asks the person at the terminal.
+pub fn prompt(question: &str) -> Outcome<String> {
+    answered(inquire::Text::new(&harmless(question)).prompt())
+}
+
+/// The same for the name of a topic.
+pub fn prompt_topic() -> Outcome<TopicName> {
+    let name = prompt("Topic:")?;
+    name.trim()
+        .parse()
+        .map_err(|error| Failure::usage(format!("'{name}': {error}")))
+}
+
+/// What a person answered at a prompt. Ctrl-C and Escape end the command, and are no fault.
+pub fn answered<T>(answer: Result<T, InquireError>) -> Outcome<T> {
+    answer.map_err(|error| match error {
+        InquireError::OperationInterrupted | InquireError::OperationCanceled => {
+            Failure::new(Exit::Interrupted, "interrupted")
+        }
+        error => Failure::failed(format!("cannot ask: {error}")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prompt_that_is_left_ends_like_ctrl_c() {
+        let cases = [
+            (InquireError::OperationInterrupted, Exit::Interrupted),
+            (InquireError::OperationCanceled, Exit::Interrupted),
+            (InquireError::NotTTY, Exit::Failed),
+        ];
+        for (error, exit) in cases {
+            assert_eq!(answered::<()>(Err(error)).unwrap_err().exit, exit);
+        }
+    }
+}
