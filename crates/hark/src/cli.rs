@@ -12,13 +12,11 @@ use std::ffi::OsString;
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use pubsub::{last, publish, subscribe};
+use measure::{bench, local, simulate, verify};
+use pubsub::{export, last, publish, subscribe};
 use terminal::exit::{CODES_HELP, Outcome};
 
-use crate::bench;
-use crate::commands::{
-completions, discovery, export, group, init, local, node, simulate, subscription, topic, verify,
-};
+use crate::commands::{completions, discovery, group, init, node, subscription, topic};
 use crate::config::CommonOptions;
 
 /// Publish and subscribe: durable topics in one program, the node and its command line.

@@ -2,29 +2,24 @@
 
 pub(crate) mod completions;
 pub(crate) mod discovery;
-pub(crate) mod export;
 pub(crate) mod group;
 pub(crate) mod init;
-pub(crate) mod local;
 pub(crate) mod node;
-pub(crate) mod simulate;
 pub(crate) mod status;
 pub(crate) mod subscription;
 pub(crate) mod topic;
-pub(crate) mod verify;
 
-use pubsub::{last, publish, subscribe};
-use terminal::context::{Context, block_on};
+use measure::{bench, local, simulate, verify};
+use pubsub::{export, last, publish, subscribe};
+use terminal::context::{Settings, with_client};
 use terminal::exit::Outcome;
 
-use crate::bench;
 use crate::cli::Command;
-use crate::config::Settings;
 
 /// Runs a command to its end.
-pub(crate) fn run(command: Command, settings: Settings) -> Outcome {
+pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOptions) -> Outcome {
     match command {
-        Command::Serve(options) => ::node::serve(options.over(settings.serve), settings.format),
+        Command::Serve(options) => ::node::serve(options.over(serve), settings.format),
         Command::Init(args) => init::run(args, &settings),
         Command::Discovery(args) => discovery::run(args, &settings),
         Command::Topic(command) => with_client(&settings, |context| topic::run(command, context)),
@@ -39,8 +34,8 @@ pub(crate) fn run(command: Command, settings: Settings) -> Outcome {
         }),
         Command::Subscribers => with_client(&settings, subscription::list),
         Command::Group(command) => with_client(&settings, |context| group::run(command, context)),
-        Command::Node(command) => node::run(command, settings),
-        Command::Export(args) => export::run(args, settings),
+        Command::Node(command) => node::run(command, &settings, serve.data),
+        Command::Export(args) => export::run(args, &settings, serve),
         Command::Status => with_client(&settings, status::run),
         Command::Local(command) => local::run(command, &settings),
         Command::Verify(args) => verify::run(*args, settings),
@@ -48,12 +43,4 @@ pub(crate) fn run(command: Command, settings: Settings) -> Outcome {
         Command::Simulate(args) => simulate::run(&args, &settings),
         Command::Completions(args) => completions::run(&args),
     }
-}
-
-/// Runs a command that talks to a node.
-fn with_client<F: Future<Output = Outcome>>(
-    settings: &Settings,
-    command: impl FnOnce(Context) -> F,
-) -> Outcome {
-    block_on(Box::pin(command(settings.context()?)))
 }

@@ -3,16 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use node::{ServeOptions, hand_written};
-use client::Client;
 use client::url::UrlText;
+use node::{ServeOptions, hand_written};
 use serde::{Deserialize, Deserializer};
-use terminal::context::{Context, program};
+use terminal::context::{SERVER_DEFAULT, Settings};
 use terminal::exit::{Failure, Outcome};
-use terminal::output::{Format, Out};
+use terminal::output::Format;
 
-/// The server that commands talk to when nobody names one.
-pub(crate) const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";
 /// Over the options that every command has, below its own.
 const EVERYWHERE: &str = "Options of every command";
 
@@ -72,61 +69,33 @@ struct ConfigFile {
     client: ClientOptions,
 }
 
-/// What the options, the environment and the file say together.
-#[derive(Debug, Default)]
-pub(crate) struct Settings {
-    /// The table `[serve]`, still without the options of the command.
-    pub serve: ServeOptions,
-    /// The servers to talk to, as one text.
-    pub server: UrlText,
-    /// The same, if they stand on the command line itself: for what must not be done to the server
-    /// that somebody named once for all commands.
-    pub server_on_command_line: Option<UrlText>,
-    /// The same for a command that a person is to type next: the environment stays as it is, the command line and the
-    /// file may not be given again.
-    pub server_to_repeat: Option<UrlText>,
-    /// How to show.
-    pub format: Format,
-}
-
-impl Settings {
-    /// Reads the file, if one is named, and lays the options over it.
-    pub(crate) fn load(common: CommonOptions) -> Outcome<Self> {
-        let file = common
-            .config
-            .as_deref()
-            .map(ConfigFile::read)
-            .transpose()?
-            .unwrap_or_default();
-        let given = joined(&common.client.server);
-        let server_on_command_line = given.clone().filter(|_| common.names_server);
-        let of_file = joined(&file.client.server);
-        let server_to_repeat = match given {
-            Some(_) => server_on_command_line.clone(),
-            None => of_file.clone(),
-        };
-        let server = given.or(of_file);
-        Ok(Self {
-            serve: file.serve,
-            server: server.unwrap_or_else(|| SERVER_DEFAULT.into()),
-            server_on_command_line,
-            server_to_repeat,
-            format: common
-                .client
-                .output
-                .or(file.client.output)
-                .unwrap_or_default(),
-        })
-    }
-
-    /// A client of the servers, and standard output.
-    pub(crate) fn context(&self) -> Outcome<Context> {
-        Ok(Context {
-            client: Client::new(&self.server)?,
-            out: Out::new(self.format)?,
-            program: program(self.server_to_repeat.as_ref()),
-        })
-    }
+/// Reads the file, if one is named, and lays the options over it. Also returns its table `[serve]`.
+pub(crate) fn load(common: CommonOptions) -> Outcome<(Settings, ServeOptions)> {
+    let file = common
+        .config
+        .as_deref()
+        .map(ConfigFile::read)
+        .transpose()?
+        .unwrap_or_default();
+    let given = joined(&common.client.server);
+    let server_on_command_line = given.clone().filter(|_| common.names_server);
+    let of_file = joined(&file.client.server);
+    let server_to_repeat = match given {
+        Some(_) => server_on_command_line.clone(),
+        None => of_file.clone(),
+    };
+    let server = given.or(of_file);
+    let settings = Settings {
+        server: server.unwrap_or_else(|| SERVER_DEFAULT.into()),
+        server_on_command_line,
+        server_to_repeat,
+        format: common
+            .client
+            .output
+            .or(file.client.output)
+            .unwrap_or_default(),
+    };
+    Ok((settings, file.serve))
 }
 
 /// Several servers as one text; none as nothing.
@@ -175,11 +144,12 @@ mod tests {
 
     fn load(text: &str, client: ClientOptions) -> Outcome<Settings> {
         let file = written(text);
-        Settings::load(CommonOptions {
+        super::load(CommonOptions {
             config: Some(file.path().to_owned()),
             client,
             names_server: false,
         })
+        .map(|(settings, _)| settings)
     }
 
     #[test]
@@ -212,7 +182,7 @@ mod tests {
                 client,
                 names_server,
             };
-            Settings::load(common).unwrap().server_to_repeat
+            super::load(common).unwrap().0.server_to_repeat
         };
         let none = ClientOptions::default;
         assert_eq!(

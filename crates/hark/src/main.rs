@@ -3,7 +3,6 @@
 //! Where to start: [`cli`] names the commands, [`commands`] holds one file for each, and
 //! [`node`] puts a node together from its parts.
 
-mod bench;
 mod cli;
 mod commands;
 mod config;
@@ -34,6 +33,6 @@ fn run(cli: cli::Cli) -> Outcome {
     let Some(command) = cli.command else {
         return cli::print_help();
     };
-    let settings = config::Settings::load(cli.common)?;
-    commands::run(command, settings)
+    let (settings, serve) = config::load(cli.common)?;
+    commands::run(command, settings, serve)
 }

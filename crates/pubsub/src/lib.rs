@@ -1,5 +1,6 @@
-//! The commands that move messages: `hark pub`, `sub` and `last`. Unlike the other commands, they must be fast.
+//! The commands that move messages: `hark pub`, `sub`, `last` and `export`. They must be fast.
 
+pub mod export;
 pub mod last;
 pub mod publish;
 pub mod subscribe;

@@ -25,13 +25,11 @@ use clap::builder::BoolishValueParser;
 use client::batcher::{Batcher, Unfit};
 use client::producer::{Acks, Producer, Retry};
 use door_http::dto::Receipt;
-use futures_util::future::LocalBoxFuture;
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, PartitionIndex, Record, TopicName};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
-use terminal::output::Table;
-use terminal::output::note_producer;
+use terminal::output::{Table, note_producer};
 use terminal::prompt::{prompt, prompt_topic};
 use terminal::time::timestamp;
 use terminal::units::Span;
@@ -136,12 +134,12 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
 }
 
 /// Publishes records of any source as lines are published. Those that have a time keep it.
-pub fn publish_records(
+pub(crate) async fn publish_records(
     topic: TopicName,
     context: Context,
     records: Receiver<Outcome<Vec<Record>>>,
-) -> LocalBoxFuture<'static, Outcome> {
-    Box::pin(async { sender::run(topic, &PublishArgs::default(), context, records).await })
+) -> Outcome {
+    sender::run(topic, &PublishArgs::default(), context, records).await
 }
 
 /// A file as one message.

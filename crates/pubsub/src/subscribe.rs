@@ -41,10 +41,10 @@ pub use self::args::SubscribeArgs;
 use self::args::{Order, Until, is_ago, place};
 use self::awaits::Awaits;
 use self::ending::{End, Ending};
-pub use self::ends::Ends;
+pub(crate) use self::ends::Ends;
 pub use self::idle::Crowd;
 use self::outlet::{Outlet, is_reader_gone};
-pub use self::show::Shower;
+pub(crate) use self::show::Shower;
 use crate::unavailable::Unavailable;
 
 /// How long a server has to say what time it is.

@@ -5,8 +5,26 @@ use client::url::UrlText;
 use futures_util::future::LocalBoxFuture;
 
 use crate::exit::{Outcome, While as _};
-use crate::output::Out;
+use crate::output::{Format, Out};
 use crate::text::quoted;
+
+/// The server that commands talk to when nobody names one.
+pub const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";
+
+/// What the options, the environment and the file say together.
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// The servers to talk to, as one text.
+    pub server: UrlText,
+    /// The same, if they stand on the command line itself: for what must not be done to the server
+    /// that somebody named once for all commands.
+    pub server_on_command_line: Option<UrlText>,
+    /// The same for a command that a person is to type next: the environment stays as it is, the command line and the
+    /// file may not be given again.
+    pub server_to_repeat: Option<UrlText>,
+    /// How to show.
+    pub format: Format,
+}
 
 /// What a command that talks to a node works with.
 #[derive(Debug)]
@@ -19,8 +37,27 @@ pub struct Context {
     pub program: String,
 }
 
+impl Settings {
+    /// A client of the servers, and standard output.
+    pub fn context(&self) -> Outcome<Context> {
+        Ok(Context {
+            client: Client::new(&self.server)?,
+            out: Out::new(self.format)?,
+            program: program(self.server_to_repeat.as_ref()),
+        })
+    }
+}
+
+/// Runs a command that talks to a node.
+pub fn with_client<F: Future<Output = Outcome>>(
+    settings: &Settings,
+    command: impl FnOnce(Context) -> F,
+) -> Outcome {
+    block_on(Box::pin(command(settings.context()?)))
+}
+
 /// A command that a person is to type must go where this one went.
-pub fn program(server: Option<&UrlText>) -> String {
+fn program(server: Option<&UrlText>) -> String {
     server.map_or_else(
         || "hark".to_owned(),
         |server| format!("hark --server {}", quoted(&server.to_string())),

@@ -1,8 +1,7 @@
 //! How a command ends: one code per kind of failure, stable, and a message for a person.
 
-use std::fmt;
-use std::io;
 use std::process::ExitCode;
+use std::{fmt, io};
 
 use client::producer::Undelivered;
 use client::{CallError, InvalidServer};

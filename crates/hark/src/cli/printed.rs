@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Command, CommandFactory as _};
+use measure::local::{Roster, try_out};
 
 use super::Cli;
 
@@ -172,4 +174,17 @@ fn faults_are_found() {
         assert_eq!(fault(line).as_deref(), expected, "{line}");
     }
     assert_eq!(words(r"a 'b c'  'd'\''e'"), ["a", "b c", "d'e"]);
+}
+
+#[test]
+fn commands_that_local_up_suggests_work() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path().join("my cluster");
+    let roster = Roster::open_or_make(&dir, Some(2), Some(9200), Vec::new()).unwrap();
+    let text = try_out(&roster, Duration::ZERO);
+    let (_, lines) = text.split_once("Try:\n").unwrap();
+    let parts = lines.split(['|', '&', '\n']).map(str::trim);
+    let typed: Vec<&str> = parts.filter(|part| part.starts_with("hark")).collect();
+    assert_eq!(typed.len(), 7, "{text}");
+    typed.into_iter().for_each(assert_works);
 }

@@ -7,10 +7,9 @@ use clap::Args;
 use door_http::HostName;
 use node::http_address;
 use serde_json::json;
+use terminal::context::Settings;
 use terminal::exit::Outcome;
 use terminal::output::{Format, Out};
-
-use crate::config::Settings;
 
 /// Options of `hark discovery`.
 #[derive(Debug, Args)]

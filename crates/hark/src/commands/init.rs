@@ -7,11 +7,10 @@ use model::NodeId;
 use peer::SecurityError;
 use peer::pki::{self, Holder, Made};
 use serde_json::json;
+use terminal::context::Settings;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{self, Format, Out};
 use terminal::text::quoted;
-
-use crate::config::Settings;
 
 /// Most certificates made at once.
 const NODES_MAX: u16 = 1024;

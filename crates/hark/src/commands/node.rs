@@ -5,11 +5,13 @@ mod recover;
 mod show;
 
 use std::io::IsTerminal as _;
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use client::Request;
 use door_http::dto::ClusterAnswer;
 use model::NodeId;
+use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::prompt::prompt;
 use terminal::text::CORNER_DIGITS_MIN;
@@ -17,8 +19,6 @@ use terminal::text::CORNER_DIGITS_MIN;
 use self::add::AddArgs;
 use self::recover::RecoverArgs;
 pub(super) use self::show::{cluster_rows, nodes_table};
-use super::{Context, with_client};
-use crate::config::Settings;
 
 /// What to do with nodes.
 #[derive(Debug, Subcommand)]
@@ -75,10 +75,10 @@ enum Forever {
 }
 
 /// Does it.
-pub(crate) fn run(command: NodeCommand, settings: Settings) -> Outcome {
+pub(crate) fn run(command: NodeCommand, settings: &Settings, data: Option<PathBuf>) -> Outcome {
     match command {
-        NodeCommand::Ask(command) => with_client(&settings, |context| ask(command, context)),
-        NodeCommand::Recover(args) => recover::run(args, settings),
+        NodeCommand::Ask(command) => with_client(settings, |context| ask(command, context)),
+        NodeCommand::Recover(args) => recover::run(args, settings, data),
     }
 }
 

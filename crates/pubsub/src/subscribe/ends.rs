@@ -10,7 +10,7 @@ use wire::cursor::Cursor;
 
 /// The ends of the partitions that are to be read.
 #[derive(Debug)]
-pub struct Ends {
+pub(crate) struct Ends {
     /// One past the last message, where there are any.
     ends: BTreeMap<u32, u64>,
     /// The topic that they belong to. With another mode or number of partitions a topic has another identity.
@@ -31,7 +31,7 @@ enum Place {
 
 impl Ends {
     /// Asks for the ends of these partitions, or of all.
-    pub async fn ask(
+    pub(crate) async fn ask(
         client: &Client,
         patience: Backoff,
         topic: &TopicName,
@@ -82,7 +82,7 @@ impl Ends {
     }
 
     /// Whether a reader at this cursor has read everything.
-    pub fn is_reached(&mut self, at: &Cursor) -> bool {
+    pub(crate) fn is_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
         match self.place {
             Place::Before => false,

@@ -9,8 +9,7 @@ use door_http::dto::{GapAnswer, RecordAnswer, SocketFrame};
 use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
 
-use super::batches;
-use super::{End, Ending, Reading, SubscribeArgs};
+use super::{End, Ending, Reading, SubscribeArgs, batches};
 
 /// A node sends a sign of life every 15 seconds; after this much silence the connection is dead.
 const SILENCE_MAX: Duration = Duration::from_secs(35);

@@ -10,14 +10,14 @@ use terminal::output::{Out, note};
 
 /// How messages are shown, and how many still shall be.
 #[derive(Debug)]
-pub struct Shower {
+pub(crate) struct Shower {
     json: bool,
     key_separator: Option<String>,
     left: Option<u64>,
 }
 
 impl Shower {
-    pub const fn new(json: bool, key_separator: Option<String>, count: Option<u64>) -> Self {
+    pub(crate) const fn new(json: bool, key_separator: Option<String>, count: Option<u64>) -> Self {
         Self {
             json,
             key_separator,
@@ -36,7 +36,7 @@ impl Shower {
     }
 
     /// Shows one message.
-    pub fn record(&mut self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
+    pub(crate) fn record(&mut self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
         if self.json {
             out.json(record)?;
         } else {

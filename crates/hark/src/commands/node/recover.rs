@@ -14,11 +14,11 @@ use clap::Args;
 use control::{RecoverError, SqliteStore, Survivor};
 use model::ClusterId;
 use node::lock_directory;
+use terminal::context::{Settings, block_on};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Format, Out};
 
 use self::show::{Action, RecoverAnswer};
-use crate::config::Settings;
 
 /// Options of `hark node recover`.
 #[derive(Debug, Args)]
@@ -35,19 +35,15 @@ pub(crate) struct RecoverArgs {
 }
 
 /// Runs the command.
-pub(crate) fn run(args: RecoverArgs, settings: Settings) -> Outcome {
-    let data = args.data.or(settings.serve.data);
+pub(crate) fn run(args: RecoverArgs, settings: &Settings, data: Option<PathBuf>) -> Outcome {
+    let data = args.data.or(data);
     let data = data.unwrap_or_else(|| PathBuf::from("hark-data"));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .while_doing("start the runtime")?;
     let action = match args.rejoin {
         None => Action::Recover,
         Some(cluster) => Action::Rejoin(cluster),
     };
     let mut out = Out::new(settings.format)?;
-    runtime.block_on(act(&data, action, args.yes, &mut out))?;
+    block_on(Box::pin(act(&data, action, args.yes, &mut out)))?;
     out.flush()
 }
 

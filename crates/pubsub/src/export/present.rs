@@ -11,9 +11,10 @@ use client::{Backoff, Client, Request};
 use door_http::dto::{PollAnswer, RecordAnswer};
 use door_http::record_answer;
 use model::TopicName;
-use pubsub::subscribe::Ends;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use wire::cursor::Cursor;
+
+use crate::subscribe::Ends;
 
 /// How many messages are asked for at once.
 const RECORDS: usize = 5000;

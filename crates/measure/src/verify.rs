@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use door_http::dto::TopicAnswer;
 use futures_util::future::{try_join, try_join_all};
+use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::StopSignal;
@@ -38,14 +39,12 @@ use self::faults::Plan;
 use self::findings::Reading;
 use self::message::{SIZE_MAX, Shape};
 use self::nodes::Node;
-pub(crate) use self::options::VerifyArgs;
+pub use self::options::VerifyArgs;
 use self::report::{Layout, Report};
 use self::run::{Run, State};
-use super::{Context, with_client};
-use crate::config::Settings;
 
 /// Writes, reads and reports.
-pub(crate) fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
+pub fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
     args.check()?;
     let seed = args.seed.unwrap_or_else(any_seed);
     let plan = (!args.faults.is_empty()).then(|| Plan {

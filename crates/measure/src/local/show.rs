@@ -199,7 +199,7 @@ pub(super) fn ended(roster: &Roster, node: &LocalNode) -> Failure {
     ))
 }
 
-fn try_out(roster: &Roster, took: Duration) -> String {
+pub fn try_out(roster: &Roster, took: Duration) -> String {
     let mut servers = roster.nodes().map(|node| node.http.to_string());
     let first = servers.next().unwrap_or_default();
     let others: Vec<String> = servers.collect();
@@ -254,23 +254,4 @@ fn table(answer: &LocalAnswer) -> Table {
         ]);
     }
     table
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cli::printed::assert_works;
-
-    #[test]
-    fn what_is_to_be_tried_works() {
-        let dir = tempfile::tempdir().unwrap();
-        let dir = dir.path().join("my cluster");
-        let roster = Roster::open_or_make(&dir, Some(2), Some(9200), Vec::new()).unwrap();
-        let text = try_out(&roster, Duration::ZERO);
-        let (_, lines) = text.split_once("Try:\n").unwrap();
-        let parts = lines.split(['|', '&', '\n']).map(str::trim);
-        let typed: Vec<&str> = parts.filter(|part| part.starts_with("hark")).collect();
-        assert_eq!(typed.len(), 7, "{text}");
-        typed.into_iter().for_each(assert_works);
-    }
 }

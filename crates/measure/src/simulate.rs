@@ -12,11 +12,10 @@ use overlay::Peer;
 use overlay::spread::Timings;
 use overlay::swarm::{Options, Outcome as Spreading, Swarm};
 use serde::Serialize;
+use terminal::context::Settings;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::{Out, Table, note};
 use terminal::units::Span;
-
-use crate::config::Settings;
 
 /// A million simulated nodes take about 7 GB of memory. A real cluster has at most 65,536 nodes.
 const NODES_MAX: u32 = 1_000_000;
@@ -37,7 +36,7 @@ Each line is one message:
 /// Options of `hark simulate`.
 #[derive(Debug, Args)]
 #[command(after_help = COLUMNS)]
-pub(crate) struct SimulateArgs {
+pub struct SimulateArgs {
     /// Number of nodes, 2 to 1000000. A million take 7 GB of memory and up to two minutes for each
     /// message.
     #[arg(
@@ -132,7 +131,7 @@ struct Message {
 }
 
 /// Runs it, and tells.
-pub(crate) fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
+pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
     args.check()?;
     let seed = args.seed.unwrap_or_else(super::verify::any_seed);
     let mut swarm = Swarm::new(args.options(seed));

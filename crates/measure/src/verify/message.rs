@@ -12,7 +12,6 @@ use std::io::Write as _;
 
 use bytes::Bytes;
 use model::{PartitionIndex, Record};
-
 use terminal::time::timestamp;
 
 /// Smallest message: its fields fit in this.

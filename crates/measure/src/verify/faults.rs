@@ -11,16 +11,16 @@ use client::{Client, Request};
 use door_http::dto::TopicAnswer;
 use model::NodeId;
 use serde::Serialize;
+use terminal::context::SERVER_DEFAULT;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use tokio::time::{Instant, sleep};
 
 use super::outages::millis;
 use super::run::Run;
-use crate::commands::local::forming;
-use crate::commands::local::process::Signal;
-use crate::commands::local::roster::{LocalNode, Roster};
-use crate::config::SERVER_DEFAULT;
+use crate::local::forming;
+use crate::local::process::Signal;
+use crate::local::roster::{LocalNode, Roster};
 
 /// How long the cluster has to be whole again.
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);

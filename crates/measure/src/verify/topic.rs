@@ -6,8 +6,7 @@ use door_http::dto::{
     CommitAnswer, CreateTopicRequest, DeletedAnswer, ModeName, TopicAnswer, TopicConfig,
     UnsubscribeRequest,
 };
-use terminal::context::Context;
-use terminal::context::delete_command;
+use terminal::context::{Context, delete_command};
 use terminal::exit::Outcome;
 use terminal::output::note;
 

@@ -10,7 +10,7 @@ use terminal::units::{Size, Span};
 
 use super::faults::Fault;
 use super::message::{SIZE_MAX, SIZE_MIN};
-use crate::commands::local::{DIR_DEFAULT, DIR_VARIABLE};
+use crate::local::{DIR_DEFAULT, DIR_VARIABLE};
 
 const WRITERS_MAX: u32 = 1_000;
 const MEMBERS_MAX: u32 = 100;
@@ -19,7 +19,7 @@ const PARTITIONS_DEFAULT: u32 = 6;
 
 /// Options of `hark verify`.
 #[derive(Debug, Args)]
-pub(crate) struct VerifyArgs {
+pub struct VerifyArgs {
     /// Name of the topic to make; it must not exist [default: hark-verify-…].
     #[arg(long, env = "HARK_VERIFY_TOPIC", value_name = "TOPIC")]
     pub(super) topic: Option<TopicName>,

@@ -14,16 +14,15 @@ use client::Client;
 use door_http::dto::PublishLine;
 use door_http::record_answer;
 use model::TopicName;
-use node::{KEY_VARIABLE, read_keys, lock_directory, open_stopped};
-use pubsub::publish::publish_records;
+use node::{KEY_VARIABLE, ServeOptions, lock_directory, open_stopped, read_keys};
 use seglog::Store;
-use terminal::context::{Context, block_on, program};
+use terminal::context::{Context, Settings, block_on};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Out, note};
 use tokio::sync::mpsc;
 
 use self::present::Present;
-use crate::config::Settings;
+use crate::publish::publish_records;
 
 /// Messages that are handed over together.
 const CHUNK_RECORDS: usize = 1000;
@@ -35,7 +34,7 @@ type Records = mpsc::Receiver<Outcome<Vec<model::Record>>>;
 
 /// Options of `hark export`.
 #[derive(Debug, Args)]
-pub(crate) struct ExportArgs {
+pub struct ExportArgs {
     /// The topics [default: all].
     topics: Vec<TopicName>,
     /// Data directory of the stopped node [default: ./hark-data].
@@ -57,12 +56,12 @@ pub(crate) struct ExportArgs {
 }
 
 /// Runs the command.
-pub(crate) fn run(args: ExportArgs, settings: Settings) -> Outcome {
-    block_on(Box::pin(export(args, settings)))
+pub fn run(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> Outcome {
+    block_on(Box::pin(export(args, settings, serve)))
 }
 
-async fn export(args: ExportArgs, settings: Settings) -> Outcome {
-    let data = args.data.clone().or(settings.serve.data);
+async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> Outcome {
+    let data = args.data.clone().or(serve.data);
     let data = data.unwrap_or_else(|| PathBuf::from("hark-data"));
     if !data.join("hark.db").is_file() {
         let why = format!(
@@ -72,7 +71,7 @@ async fn export(args: ExportArgs, settings: Settings) -> Outcome {
         return Err(Failure::new(Exit::NotFound, why));
     }
     let keys = args.encryption_key_file.clone();
-    let keys = keys.or(settings.serve.encryption_key_file);
+    let keys = keys.or(serve.encryption_key_file);
     // No node uses the directory while this is held.
     let disk = lock_directory(&data)?;
     let keys = read_keys(keys, std::env::var(KEY_VARIABLE).ok())?;
@@ -98,12 +97,12 @@ async fn export(args: ExportArgs, settings: Settings) -> Outcome {
             std::thread::spawn(move || give(&*store, &topics, &mut present, &sender));
             if let Some(records) = if_any(records).await {
                 is_any = true;
+                let client = client.clone();
                 let context = Context {
-                    client: client.clone(),
-                    out: Out::new(settings.format)?,
-                    program: program(settings.server_to_repeat.as_ref()),
+                    client,
+                    ..settings.context()?
                 };
-                publish_records(name, context, records).await?;
+                Box::pin(publish_records(name, context, records)).await?;
             }
             continue;
         }

@@ -14,13 +14,15 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use model::NodeId;
+use terminal::context::Settings;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::Out;
 use terminal::units::Span;
 
-use crate::config::Settings;
 use process::Signal;
-use roster::{LocalNode, Roster};
+use roster::LocalNode;
+pub use roster::Roster;
+pub use show::try_out;
 
 /// How long a node has to end after it was asked to, before it is killed.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -33,7 +35,7 @@ pub(super) const DIR_VARIABLE: &str = "HARK_LOCAL_DIR";
 /// What to do with the local cluster.
 #[derive(Debug, Subcommand)]
 #[command(arg_required_else_help = true)]
-pub(crate) enum LocalCommand {
+pub enum LocalCommand {
     /// Start a cluster, or its stopped nodes.
     Up(UpArgs),
     /// Stop all nodes; their data stays.
@@ -52,7 +54,7 @@ pub(crate) enum LocalCommand {
 
 /// Where the local cluster is.
 #[derive(Debug, Args)]
-pub(crate) struct PlaceArgs {
+pub struct PlaceArgs {
     /// Directory of the local cluster.
     #[arg(
         long,
@@ -65,7 +67,7 @@ pub(crate) struct PlaceArgs {
 
 /// Options of `hark local up`.
 #[derive(Debug, Args)]
-pub(crate) struct UpArgs {
+pub struct UpArgs {
     #[command(flatten)]
     place: PlaceArgs,
     /// How many nodes [default: 3, or as many as there are].
@@ -91,7 +93,7 @@ pub(crate) struct UpArgs {
 
 /// Options of `hark local down`.
 #[derive(Debug, Args)]
-pub(crate) struct DownArgs {
+pub struct DownArgs {
     #[command(flatten)]
     place: PlaceArgs,
     /// Delete the data too; needs --yes.
@@ -104,7 +106,7 @@ pub(crate) struct DownArgs {
 
 /// One node of the local cluster.
 #[derive(Debug, Args)]
-pub(crate) struct NodeArgs {
+pub struct NodeArgs {
     /// Its id.
     #[arg(value_name = "NODE")]
     node: NodeId,
@@ -113,7 +115,7 @@ pub(crate) struct NodeArgs {
 }
 
 /// Runs the command.
-pub(crate) fn run(command: LocalCommand, settings: &Settings) -> Outcome {
+pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
     let mut out = Out::new(settings.format)?;
     match command {
         LocalCommand::Up(args) => up(args, &mut out),

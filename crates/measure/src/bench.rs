@@ -28,6 +28,7 @@ use std::time::Duration;
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use client::url::UrlText;
+use terminal::context::Settings;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Out, note};
 use terminal::stop::StopSignal;
@@ -37,11 +38,10 @@ use self::machine::Limits;
 use self::report::Report;
 pub(crate) use self::report::Times;
 use self::scratch::Scratch;
-use crate::config::Settings;
 
 /// Options of every measurement.
 #[derive(Debug, Args)]
-pub(crate) struct BenchArgs {
+pub struct BenchArgs {
     /// Directory on the disk to measure; the data is deleted at the end.
     #[arg(
         long,
@@ -110,7 +110,7 @@ struct Session {
 }
 
 /// Measures and reports.
-pub(crate) fn run(args: BenchArgs, settings: &Settings) -> Outcome {
+pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     if cfg!(debug_assertions) {
         note("warning: this is a debug build; its numbers mean nothing (use --release)");
     }

@@ -1,10 +1,9 @@
 //! Which nodes a local cluster has, and which processes run them.
 
-use std::fs;
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use model::NodeId;
 use node::is_data_directory;
@@ -28,7 +27,7 @@ const PEER_PORT_STEP: u16 = 876;
 
 /// The nodes of a local cluster, as its file has them.
 #[derive(Debug)]
-pub(crate) struct Roster {
+pub struct Roster {
     dir: PathBuf,
     /// The same directory as it was named on the command line.
     named: PathBuf,
@@ -77,7 +76,7 @@ impl Roster {
     }
 
     /// The cluster in this directory, or a new one. What is there already cannot be given another shape.
-    pub(super) fn open_or_make(
+    pub fn open_or_make(
         dir: &Path,
         nodes: Option<u16>,
         base_port: Option<u16>,
