@@ -29,7 +29,9 @@ const _: () = assert!(UNDER_WAY_MAX < PRODUCER_BATCHES_REMEMBERED);
 /// Who publishes, and to what.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchSettings {
+    /// The id that the cluster gave.
     pub producer: ProducerId,
+    /// The epoch of that id.
     pub epoch: ProducerEpoch,
     /// Of the topic; at least 1.
     pub partitions: u32,
@@ -40,8 +42,15 @@ pub struct BatchSettings {
 /// Why a line cannot be published.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub enum Unfit {
+    /// It exceeds the limit of the topic.
     #[error("{bytes} bytes are too many: the topic accepts at most {max} [message_too_large]")]
-    TooLarge { bytes: usize, max: usize },
+    TooLarge {
+        /// Its size.
+        bytes: usize,
+        /// The limit.
+        max: usize,
+    },
+    /// A batch cannot hold it.
     #[error("{0} [invalid_batch]")]
     Invalid(#[from] BatchError),
 }
@@ -87,7 +96,9 @@ struct Open {
 /// A batch to be sent, as often as it takes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealedBatch {
+    /// Where it goes.
     pub partition: PartitionIndex,
+    /// The encoded batch.
     pub bytes: Bytes,
     /// The lines of the input that are in it.
     pub lines: Arc<Ranges>,
@@ -96,6 +107,7 @@ pub struct SealedBatch {
 }
 
 impl Batcher {
+    /// With `fixed`, all records go to that partition.
     pub fn new(terms: BatchSettings, fixed: Option<PartitionIndex>) -> Self {
         Self {
             terms,

@@ -25,6 +25,7 @@ const EARLY_PAUSE: Duration = Duration::from_millis(50);
 /// How long to try again.
 #[derive(Debug, Clone, Copy)]
 pub struct Retry {
+    /// Counted from the first failed attempt.
     pub time: Duration,
     /// Whether a server that was never there is waited for as long, too.
     pub is_asked_for: bool,
@@ -82,6 +83,7 @@ struct UnderWay<'a> {
 /// A batch without an acknowledgement.
 #[derive(Debug)]
 pub struct Undelivered {
+    /// The last error.
     pub error: CallError,
     /// Whether it may be in the topic all the same.
     pub perhaps_there: bool,
@@ -132,6 +134,7 @@ impl<'a> Producer<'a> {
         self
     }
 
+    /// What its batches must be built with.
     pub const fn terms(&self) -> BatchSettings {
         self.terms
     }

@@ -29,6 +29,7 @@ pub struct LastArgs {
     json: bool,
 }
 
+/// Fetches the message and prints it.
 pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
     let topic = args.topic.as_str();
     let mut request = Request::get(&["topics", topic, "last"]);

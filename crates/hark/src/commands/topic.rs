@@ -376,10 +376,8 @@ fn confirm(args: &DeleteArgs, program: &str) -> Outcome {
 }
 
 async fn fetch(name: &TopicName, context: &Context) -> Outcome<TopicAnswer> {
-    context
-        .client
-        .call(&Request::get(&["admin", "topics", name.as_str()]))
-        .await
+    let request = Request::get(&["admin", "topics", name.as_str()]);
+    Ok(context.client.call(&request).await?)
 }
 
 fn millis(span: Span) -> u64 {

@@ -67,7 +67,7 @@ pub(super) fn for_writers(nodes: &[Node]) -> Outcome<Vec<Client>> {
     let urls = |first| from(nodes, first).into_iter().map(|node| node.url.as_str());
     let servers = |first| urls(first).collect::<Vec<_>>().join(",");
     let clients = (0..nodes.len()).map(|first| Client::new(&servers(first).into()));
-    clients.collect()
+    Ok(clients.collect::<Result<_, _>>()?)
 }
 
 /// All nodes, beginning with this one.
