@@ -45,7 +45,7 @@ pub(crate) enum Item {
 
 /// Where an item is read again.
 #[derive(Debug)]
-struct Place {
+struct Entry {
     partition: PartitionIndex,
     offset: Offset,
     is_batch: bool,
@@ -75,7 +75,7 @@ pub(crate) struct Paced {
     /// Text before the first item.
     begin: Vec<u8>,
     /// Of all items that the client has not taken whole.
-    places: VecDeque<Place>,
+    entries: VecDeque<Entry>,
     /// How much of the first it has taken.
     taken: record_text::Place,
     items: Kept<Items>,
@@ -111,7 +111,7 @@ impl Paced {
             topic,
             id,
             begin,
-            places: items.iter().map(|item| item.place(Bytes::new())).collect(),
+            entries: items.iter().map(|item| item.entry(Bytes::new())).collect(),
             taken: record_text::Place::default(),
             items: door.keep(Items::new(items), bytes),
             given: 0,
@@ -126,8 +126,8 @@ impl Paced {
         before: impl IntoIterator<Item = Bytes>,
         end: Vec<u8>,
     ) -> Self {
-        for (place, before) in self.places.iter_mut().zip(before) {
-            place.before = before;
+        for (entry, before) in self.entries.iter_mut().zip(before) {
+            entry.before = before;
         }
         Self { end, ..self }
     }
@@ -141,7 +141,7 @@ impl Paced {
     /// The next piece, until there is none.
     pub(crate) async fn next(&mut self) -> Option<Result<Bytes, Lost>> {
         let mut piece = std::mem::take(&mut self.begin);
-        while !self.places.is_empty() && piece.len() < PIECE_BYTES {
+        while !self.entries.is_empty() && piece.len() < PIECE_BYTES {
             if self.write(&mut piece) {
                 continue;
             }
@@ -153,7 +153,7 @@ impl Paced {
                 return Some(Err(lost));
             }
         }
-        if self.places.is_empty() {
+        if self.entries.is_empty() {
             piece.append(&mut self.end);
         }
         self.given += piece.len();
@@ -167,21 +167,21 @@ impl Paced {
     /// Writes what is in memory, up to a whole piece; false when there is nothing. It is copied: a piece that waits for
     /// its client must not keep all that was read with it.
     fn write(&mut self, piece: &mut Vec<u8>) -> bool {
-        let (places, taken) = (&mut self.places, &mut self.taken);
+        let (entries, taken) = (&mut self.entries, &mut self.taken);
         let write = |items: &mut Items| {
             let before = piece.len();
-            while let (Some(item), Some(place)) = (items.queue.front(), places.front_mut())
+            while let (Some(item), Some(entry)) = (items.queue.front(), entries.front_mut())
                 && piece.len() < PIECE_BYTES
             {
                 let text = items.text.take();
-                let text = text.unwrap_or_else(|| item.text(place));
+                let text = text.unwrap_or_else(|| item.text(entry));
                 if let Some(next) = text.write(*taken, piece, PIECE_BYTES) {
                     *taken = next;
                     items.text = Some(text);
                     break;
                 }
                 *taken = record_text::Place::default();
-                places.pop_front();
+                entries.pop_front();
                 items.queue.pop_front();
             }
             let is_first = !std::mem::replace(&mut items.is_begun, true);
@@ -197,17 +197,17 @@ impl Paced {
 
     /// Reads the next items again, which the node has forgotten.
     async fn read_again(&mut self) -> Result<(), Lost> {
-        let first = self.places.front().ok_or(Lost)?;
+        let first = self.entries.front().ok_or(Lost)?;
         let mut next = first.offset;
         let mut bytes = 0;
-        let follows = |place: &&Place| {
-            let is_next = place.partition == first.partition && place.offset >= next;
-            let has_room = bytes == 0 || bytes + place.bytes <= HTTP_ANSWER_SHARE_MIN;
-            next = place.offset.saturating_add(1);
-            bytes += place.bytes;
-            is_next && has_room
+        let follows = |entry: &&Entry| {
+            let is_next = entry.partition == first.partition && entry.offset >= next;
+            let fits = bytes == 0 || bytes + entry.bytes <= HTTP_ANSWER_SHARE_MIN;
+            next = entry.offset.saturating_add(1);
+            bytes += entry.bytes;
+            is_next && fits
         };
-        let count = self.places.iter().take_while(follows).count();
+        let count = self.entries.iter().take_while(follows).count();
         let position = (first.partition, first.offset);
         let poll = Poll {
             topic: self.topic.clone(),
@@ -216,12 +216,12 @@ impl Paced {
             max_records: count,
             wait: AGAIN_WAIT,
         };
-        let wanted = self.places.iter().take(count);
-        let bytes = cost(wanted.map(|place| place.bytes));
+        let wanted = self.entries.iter().take(count);
+        let bytes = cost(wanted.map(|entry| entry.bytes));
         let memory = self.door.answer_memory(bytes).await;
         let found = read_items(&self.door, poll, first.is_batch).await;
-        let found = found.map_err(|_| Lost)?.into_iter().zip(&self.places);
-        let is_same = |(item, place): &(Item, &Place)| item.is_at(place);
+        let found = found.map_err(|_| Lost)?.into_iter().zip(&self.entries);
+        let is_same = |(item, entry): &(Item, &Entry)| item.is_at(entry);
         let items: VecDeque<_> = found.take_while(is_same).map(|(item, _)| item).collect();
         if items.is_empty() {
             return Err(Lost);
@@ -291,12 +291,12 @@ impl Item {
         })
     }
 
-    fn place(&self, before: Bytes) -> Place {
+    fn entry(&self, before: Bytes) -> Entry {
         let (partition, offset, is_batch) = match self {
             Self::Record(record) => (record.partition, record.offset, false),
             Self::Batch(partition, batch) => (*partition, batch.header().base_offset, true),
         };
-        Place {
+        Entry {
             partition,
             offset,
             is_batch,
@@ -313,16 +313,16 @@ impl Item {
         }
     }
 
-    fn is_at(&self, place: &Place) -> bool {
-        let own = self.place(Bytes::new());
-        let key = |place: &Place| (place.partition, place.offset, place.is_batch, place.bytes);
-        key(&own) == key(place)
+    fn is_at(&self, entry: &Entry) -> bool {
+        let own = self.entry(Bytes::new());
+        let key = |entry: &Entry| (entry.partition, entry.offset, entry.is_batch, entry.bytes);
+        key(&own) == key(entry)
     }
 
-    fn text(&self, place: &mut Place) -> RecordText {
+    fn text(&self, entry: &mut Entry) -> RecordText {
         match self {
             Self::Batch(_, batch) => RecordText::of_bytes(batch.bytes().clone()),
-            Self::Record(record) => RecordText::new(&place.before, record, &mut place.kinds),
+            Self::Record(record) => RecordText::new(&entry.before, record, &mut entry.kinds),
         }
     }
 }

@@ -51,7 +51,7 @@ async fn a_cursor_goes_on_where_the_last_answer_ended(engine: Engine) {
     };
     assert!(node.broker.poll(idle).await.unwrap().records.is_empty());
 
-    // One partition alone: the cursor keeps the place in the other.
+    // One partition alone: the cursor keeps the position in the other.
     node.say_in(&name, 1, &["B"]).await.unwrap();
     let both = node.poll(&name, Start::Earliest).await.unwrap();
     let one = Poll {
@@ -216,7 +216,7 @@ async fn every_partition_has_its_turn(engine: Engine) {
     for partition in 0..4 {
         assert_eq!(at(&polled.cursor, partition), Some(10));
     }
-    // With less room than partitions they take turns.
+    // With fewer records than partitions they take turns.
     let mut seen = std::collections::BTreeSet::new();
     for _ in 0..40 {
         let one = Poll {
@@ -353,7 +353,7 @@ async fn compressed_batches_are_read_like_others() {
 /// An answer must not keep in memory what it does not hold.
 #[tokio::test]
 async fn a_few_records_of_much_come_without_the_rest() {
-    // It shares its own batches with whoever reads them.
+    // It shares its own batches with their readers.
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let large = "x".repeat(1_000);

@@ -49,7 +49,8 @@ async fn readers_get_what_another_copy_has() {
         assert_eq!(copies.stored(leader).len(), 8);
     }
     copies.damage(leader, 0);
-    let fetch = fetch(&copies.name, &[(copies.id.index.0, 0)]);
+    let mut fetch = fetch(&copies.name, &[(copies.id.index.0, 0)]);
+    (fetch.max_bytes, fetch.wait) = (broker::Share::new(1000), Duration::ZERO);
     let broker = &copies.nodes[usize::from(leader.0)].broker;
     let fetched = broker.fetch(fetch).await.unwrap();
     assert_eq!(fetched[0].batches.as_ref().unwrap().len(), SAID.len());

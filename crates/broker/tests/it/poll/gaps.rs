@@ -99,7 +99,7 @@ async fn damaged_records_are_told_once_and_passed_over() {
     assert_eq!(texts(&inside.records), ["e", "f"]);
 }
 
-/// A publisher's rubbish must not stop every reader of the partition for ever.
+/// A publisher's rubbish must not stop every reader of the partition permanently.
 #[tokio::test]
 async fn records_that_cannot_be_decoded_are_passed_over() {
     let node = Node::new(Engine::Log).await;

@@ -53,7 +53,7 @@ async fn small_polls_read_a_large_batch_once() {
     }
 }
 
-/// Readers in different places of one batch do not take it from each other.
+/// Readers at different offsets of one batch do not take it from each other.
 #[tokio::test]
 async fn several_readers_share_a_large_batch() {
     let store = MemoryStore::new();
