@@ -7,13 +7,13 @@
     reason = "these files are a part of the program, which is no library"
 )]
 
-#[path = "../../crates/node/src/finding/address.rs"]
+#[path = "../../crates/node/src/join/address.rs"]
 mod address;
 #[path = "../../crates/node/src/discovery/book.rs"]
 mod book;
 
 /// Where the book expects the address.
-mod finding {
+mod join {
     pub(crate) use crate::address::PeerAddress;
 }
 

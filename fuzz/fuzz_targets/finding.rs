@@ -7,9 +7,9 @@
     reason = "these files are a part of the program, which is no library"
 )]
 
-#[path = "../../crates/node/src/finding/address.rs"]
+#[path = "../../crates/node/src/join/address.rs"]
 mod address;
-#[path = "../../crates/node/src/finding/messages.rs"]
+#[path = "../../crates/node/src/join/messages.rs"]
 mod messages;
 
 use address::PeerAddress;
@@ -17,15 +17,8 @@ use catalog::{Addresses, Outcome, Registration};
 use control::NotJoined;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
-use messages::{Answer, Question, Stage, decode_join, decode_joined, encode_join, encode_joined};
+use messages::{Answer, Candidate, Question, Stage, decode_join, decode_joined, encode_join, encode_joined};
 use model::{BootId, ClusterId, NodeId, Site, StorageId, Timestamp};
-
-/// As in the program, where it stands beside a machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Candidate {
-    wanted: Option<NodeId>,
-    storage: StorageId,
-}
 
 begin_with!(|| {
     let who = Candidate {

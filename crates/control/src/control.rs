@@ -1,15 +1,18 @@
 //! What a node holds of the agreement: who it is, the engine once it is a member, the catalog.
 
+mod loaded;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use catalog::{Catalog, Claim, RaftId};
-use model::{BootId, Instant, StorageId};
+use model::{BootId, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+pub use self::loaded::{Loaded, Observer};
 use crate::engine::{self, Raft};
 use crate::identity::{Identity, Member};
 use crate::incoming::Incoming;
@@ -21,7 +24,7 @@ use crate::quiet::Roster;
 use crate::runtime::Scope;
 use crate::twin::Twins;
 use crate::writer::Writer;
-use crate::{Change, Key, OpenError, Saved, Seams, Store, StoreError, Timings};
+use crate::{Entropy, OpenError, Seams, Store, StoreError, Timings};
 use crate::{Status, steward};
 
 /// How long a node that closes waits for what is under way.
@@ -67,7 +70,7 @@ pub(crate) struct Inner {
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
     /// When this node last led a quorum, or heard a controller.
     led: Mutex<tokio::time::Instant>,
-    pub(crate) identity: Mutex<Identity>,
+    pub(crate) identity: Arc<Mutex<Identity>>,
     snapshot_after: Option<u64>,
     pub(crate) writer: Writer,
     pub(crate) log: LogStore,
@@ -89,39 +92,8 @@ pub(crate) struct Running {
 impl Control {
     /// Opens what the store holds. A member takes part in the agreement from here on.
     pub async fn open(options: ControlOptions, seams: Seams) -> Result<Self, OpenError> {
-        let scope = Scope::new(u64::from_be_bytes(draw(&seams)));
-        let saved = options.store.load().await?;
-        let store = Arc::downgrade(&options.store);
-        let writer = Writer::start(options.store, &scope);
-        let identity = read_identity(&saved, &seams, &writer).await?;
-        let views = Views::default();
-        let inner = Inner {
-            near: options.timings,
-            boot: BootId::from_bytes(draw(&seams)),
-            gate: Gate::default(),
-            engine: OnceLock::new(),
-            incoming: Mutex::default(),
-            twins: Twins::default(),
-            transfer_seen: Mutex::default(),
-            led: Mutex::new(tokio::time::Instant::now()),
-            snapshot_after: options.snapshot_after,
-            log: LogStore::new(&saved, writer.clone())?,
-            machine: Mutex::new(Some(Machine::new(&saved, views.clone(), writer.clone())?)),
-            life: tokio::sync::Mutex::default(),
-            identity: Mutex::new(identity),
-            store,
-            seams,
-            scope,
-            views,
-            writer,
-        };
-        let control = Self {
-            inner: Arc::new(inner),
-        };
-        if let Some(member) = control.identity().member {
-            control.start_engine(member).await?;
-        }
-        Ok(control)
+        let loaded = Self::load(options, &*seams.entropy).await?;
+        loaded.start(seams).await
     }
 
     /// Who this node is.
@@ -276,7 +248,7 @@ impl Inner {
 
     /// Random bytes from the seam.
     pub(crate) fn draw<const N: usize>(&self) -> [u8; N] {
-        draw(&self.seams)
+        draw(&*self.seams.entropy)
     }
 
     /// Waits until the catalog of this node holds everything up to `index`.
@@ -303,23 +275,8 @@ impl Drop for Inner {
     }
 }
 
-async fn read_identity(
-    saved: &Saved,
-    seams: &Seams,
-    writer: &Writer,
-) -> Result<Identity, StoreError> {
-    if let Some(bytes) = saved.values.get(&Key::Identity) {
-        let damaged = |_| StoreError::Damaged("the identity".to_owned());
-        return Identity::decode(bytes.clone()).map_err(damaged);
-    }
-    let identity = Identity::new(StorageId::from_bytes(draw(seams)));
-    let change = Change::Put(Key::Identity, identity.encode());
-    writer.write(vec![change]).await?;
-    Ok(identity)
-}
-
-fn draw<const N: usize>(seams: &Seams) -> [u8; N] {
+fn draw<const N: usize>(entropy: &dyn Entropy) -> [u8; N] {
     let mut bytes = [0; N];
-    seams.entropy.fill(&mut bytes);
+    entropy.fill(&mut bytes);
     bytes
 }

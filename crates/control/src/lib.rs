@@ -44,7 +44,7 @@ mod timings;
 mod twin;
 mod writer;
 
-pub use control::{Control, ControlOptions};
+pub use control::{Control, ControlOptions, Loaded, Observer};
 pub use error::{ControlError, OpenError, ProposeError};
 pub use identity::{Confirmed, Identity, Member};
 pub use join::{Joined, Newcomer, NotJoined};

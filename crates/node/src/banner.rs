@@ -1,13 +1,17 @@
-//! What a node says when it is there.
+//! What a node prints when it has started.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
+use control::Member;
 use model::NodeId;
 use serde::{Deserialize, Serialize};
+use terminal::exit::{Exit, Outcome};
+use terminal::output::{self, Format, Out};
 use terminal::text::CORNER_DIGITS_MIN;
 
-use super::NODE_NAME_DEFAULT;
+use crate::plan::{NODE_NAME_DEFAULT, NodePlan};
+use crate::ports::Own;
 
 /// Enough of a cluster's identity to tell two apart.
 const CLUSTER_DIGITS: usize = 8;
@@ -56,13 +60,50 @@ pub enum Entry {
 }
 
 impl Banner {
-    /// Whether other machines can reach it.
-    pub(crate) const fn is_open_to_others(&self) -> bool {
-        !self.address.ip().is_loopback()
+    /// The banner of a node whose start may not be registered yet: `entry` and `nodes` are only known afterwards.
+    pub(crate) fn new(plan: &NodePlan, own: &Own, member: Member) -> Self {
+        Self {
+            node: plan.name.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            address: own.http,
+            http: local_url(own.http),
+            data: std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone()),
+            store: plan.engine.name().to_owned(),
+            encrypted: plan.sealer.is_some(),
+            id: member.raft_id.node().0,
+            cluster: member.cluster.to_string(),
+            entry: Entry::Resumed,
+            nodes: 1,
+            peer: own.addresses.peer.clone(),
+            protected: plan.cluster.directory.is_some(),
+        }
+    }
+
+    /// Prints it to standard output.
+    pub(crate) fn show(&self, format: Format) -> Outcome {
+        let mut out = Out::new(format)?;
+        match out.format {
+            Format::Json => out.json(self)?,
+            Format::Table => out.line(&self.text())?,
+        }
+        if !self.address.ip().is_loopback() {
+            output::note(
+                "warning: other machines can reach this address, and there is no login: all of them \
+                 can read and write everything",
+            );
+        }
+        match out.flush() {
+            // Standard output may be a file on the full disk on which the node is to serve.
+            Err(failure) if failure.exit != Exit::Ok => {
+                tracing::warn!("{}", failure.message);
+                Ok(())
+            }
+            written => written,
+        }
     }
 
     /// For a person.
-    pub(crate) fn text(&self) -> String {
+    fn text(&self) -> String {
         let encrypted = if self.encrypted {
             "encrypted"
         } else {
@@ -83,7 +124,7 @@ impl Banner {
 Hark {version}{name}
   listens on  {everywhere}{http}
   data in     {data} ({store}, {encrypted})
-  node        {id} ({corner}) of cluster {cluster}, {entry}
+  node        {id} ({binary}) of cluster {cluster}, {entry}
   peers       {peer} ({protected})
 
 Try it from another terminal:
@@ -95,7 +136,7 @@ Try it from another terminal:
             data = self.data.display(),
             store = self.store,
             id = self.id,
-            corner = NodeId(self.id).corner(CORNER_DIGITS_MIN),
+            binary = NodeId(self.id).corner(CORNER_DIGITS_MIN),
             cluster = self.cluster.get(..CLUSTER_DIGITS).unwrap_or(&self.cluster),
             entry = self.entry_text(),
             peer = self.peer,
@@ -106,9 +147,7 @@ Try it from another terminal:
             },
         )
     }
-}
 
-impl Banner {
     fn entry_text(&self) -> String {
         let nodes = match self.nodes {
             0 | 1 => "alone".to_owned(),
@@ -124,7 +163,7 @@ impl Banner {
 }
 
 /// The URL under which a program on this machine reaches a listener.
-pub(super) fn local_url(address: SocketAddr) -> String {
+fn local_url(address: SocketAddr) -> String {
     let ip = match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
         IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),

@@ -1,4 +1,4 @@
-//! The discovery service, and a node's way to it.
+//! The discovery service, and its client.
 //!
 //! A node registers when it starts without a cluster, and again and again as a member. The service keeps the map in a
 //! file and pushes it to every registered node whenever it changes. It does not watch the nodes, and they do not need
@@ -6,7 +6,7 @@
 //!
 //! **A lost map founds no second cluster.** A service that starts with an empty map cannot know whether there was
 //! another one. The members of a cluster know, and register again within seconds. For so long the service says that its
-//! map is not settled, and nodes without a cluster wait.
+//! map may be incomplete, and nodes without a cluster wait.
 
 mod book;
 mod client;

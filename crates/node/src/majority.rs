@@ -1,6 +1,34 @@
-//! What a person is told while no majority of the voters answers.
+//! Whether a majority of the voters answers: without one, nothing can be agreed on.
 
+use std::collections::BTreeSet;
+
+use control::Status;
 use model::NodeId;
+
+/// The voters, as one node sees them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Majority {
+    /// Voters that do not answer.
+    pub silent: Vec<NodeId>,
+    /// Whether the others are a majority.
+    pub answers: bool,
+}
+
+impl Majority {
+    /// As `status` names the voters, of which those do not answer that `is_silent` says. Where no controller is heard
+    /// (`is_led`), a majority does not answer either, whatever is believed of each.
+    pub(crate) fn of(status: &Status, is_led: bool, is_silent: impl Fn(NodeId) -> bool) -> Self {
+        let voters: BTreeSet<NodeId> = status.voters.iter().map(|voter| voter.node()).collect();
+        let all = voters.len();
+        let silent: Vec<NodeId> = voters.into_iter().filter(|id| is_silent(*id)).collect();
+        // A controller knows it from the voters themselves.
+        let decides = status.controller.is_some() && status.controller == status.me;
+        Self {
+            answers: decides || all == 0 || (is_led && 2 * silent.len() < all),
+            silent,
+        }
+    }
+}
 
 /// Which voters are down, what still works without them, and what to do when they are lost.
 pub fn lost(silent: &[NodeId]) -> String {
@@ -14,14 +42,65 @@ pub fn lost(silent: &[NodeId]) -> String {
     };
     format!(
         "no majority of the voters answers: {down}. Nodes that run still serve readers. They take messages for \
-         partitions of which all in-sync copies are up, and for gossiped topics. If the others are lost for \
-         ever, see `hark node recover`. Topics and nodes cannot be changed until a majority answers"
+         partitions of which all in-sync copies are up, and for gossiped topics. If the others are lost \
+         permanently, see `hark node recover`. Topics and nodes cannot be changed until a majority answers"
     )
 }
 
 #[cfg(test)]
 mod tests {
+    use catalog::RaftId;
+    use control::Role;
+
     use super::*;
+
+    fn status(voters: &[u16], controller: Option<u16>) -> Status {
+        let id = |id: u16| RaftId::new(NodeId(id), 0);
+        Status {
+            me: Some(id(0)),
+            role: Role::Follower,
+            term: 1,
+            controller: controller.map(id),
+            voters: voters.iter().copied().map(id).collect(),
+            learners: BTreeSet::new(),
+            settled: true,
+            last: None,
+            committed: None,
+            applied: None,
+            snapshot: None,
+            purged: None,
+            quorum_heard: None,
+            revision: 0,
+            failure: None,
+        }
+    }
+
+    #[test]
+    fn more_than_half_must_answer() {
+        // Voters, the controller, who is silent; whether a majority answers.
+        let cases: [(&[u16], _, &[u16], _); 8] = [
+            (&[], None, &[], true),
+            (&[0], Some(0), &[], true),
+            (&[1], Some(1), &[1], false),
+            (&[0, 1, 2], Some(1), &[2], true),
+            (&[0, 1, 2], Some(1), &[1, 2], false),
+            (&[0, 1, 2], Some(0), &[1, 2], true),
+            (&[0, 1, 2, 3], None, &[1, 2], false),
+            (&[0, 1, 2, 3, 4], None, &[3, 4], true),
+        ];
+        for (voters, controller, silent, answers) in cases {
+            let status = status(voters, controller);
+            let seen = |is_led| Majority::of(&status, is_led, |id| silent.contains(&id.0));
+            assert_eq!(seen(true).answers, answers, "{voters:?} without {silent:?}");
+            assert_eq!(seen(true).silent.len(), silent.len());
+            let decides = voters.is_empty() || controller == Some(0);
+            assert_eq!(
+                seen(false).answers,
+                decides,
+                "{voters:?} without a controller"
+            );
+        }
+    }
 
     #[test]
     fn it_names_those_that_are_down() {

@@ -1,147 +1,285 @@
-//! A running node: its parts, in the order in which they need each other, and its end.
+//! The parts of a node. Each one is made from those before it, and they close in reverse order.
 
-mod arrival;
-mod certificate;
-mod guard;
-mod own_name;
-mod porch;
-mod ports;
-mod start;
-
-use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
-use ::broker::Broker;
-use control::Control;
-use door_http::{BrokerMapListener, HostName, Origin, ServerOptions};
-use memory::{Memory, Plan};
-use peer::Peers;
-use terminal::exit::{Outcome, While as _};
-use terminal::output;
+use broker::seams::SystemClock;
+use broker::{AllowAll, Broker};
+use control::{Control, Loaded, Seams};
+use door_http::{BrokerMapListener, ServerOptions};
+use futures_util::future::{BoxFuture, FutureExt as _, Shared};
+use memory::Memory;
+use model::NodeId;
+use peer::membership::Gossip;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{self, Format};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
-use self::arrival::Arrival;
-use self::guard::Guard;
-use super::banner::Banner;
+use crate::banner::{Banner, Entry};
+use crate::cluster::{NodeCluster, notices};
 use crate::files::Shares;
-pub(crate) use start::start;
+use crate::join::{Join, not_registered};
+use crate::membership::{self, Membership};
+use crate::plan::NodePlan;
+use crate::ports::Ports;
+use crate::senses::Senses;
+use crate::storage;
+use crate::transport::{Links, services};
 
 /// How long another node may take to become the controller instead of this one.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);
-/// How long calls of other nodes may take to end.
-const PEERS_PATIENCE: Duration = Duration::from_secs(2);
-
-/// After this time a person is told for what the node waits.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this time the node prints what it waits for.
 const TELL_AFTER: Duration = Duration::from_secs(2);
+/// Between two checks for failures that send no notification.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// A node that answers clients once it runs.
-#[derive(Debug)]
+/// Ready when this start is registered and gossip runs. The work stops when the last clone is dropped.
+type Registered = Shared<BoxFuture<'static, Outcome<Entry>>>;
+
+/// A node that is ready to answer clients.
 pub(crate) struct Node {
+    links: Links,
     control: Control,
-    peers: Peers,
-    guard: Guard,
+    registered: Registered,
     broker: Broker,
     listener: TcpListener,
-    on_broker_map: BrokerMapListener,
-    /// Names by which clients may call it.
-    hosts: Vec<HostName>,
-    origins: Vec<Origin>,
-    memory: Plan,
+    door: ServerOptions,
     banner: Banner,
-    arrival: Arrival,
-    /// What runs beside, and ends with the node.
-    chores: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 impl Node {
-    /// Serves until `stop`; then answers what was asked, and closes everything, the last part first. Once
-    /// the cluster has registered this start, the node is told of with `show`.
+    /// Returns when clients may be answered: once this start is registered or, on a node that was a member before, once it
+    /// has asked its peers.
+    pub(crate) async fn start(mut plan: NodePlan) -> Outcome<Self> {
+        // Ports first: a second node that was started by mistake fails before it touches anything.
+        let ports = Ports::bind(&plan).await?;
+        let disk = storage::lock(&plan.data)?;
+        let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
+
+        // Identity, outgoing connections, consensus.
+        let loaded = storage::load_control(&plan.data).await?;
+        let state = loaded.observer();
+        let id = state.member().map(|member| member.raft_id.node());
+        let security = plan.cluster.load_security(id)?;
+        let (gossip, inbox) = Gossip::new();
+        let links = Links::new(security.clone(), state, gossip);
+        let control = start_control(loaded, &links, clock).await?;
+        storage::record_start(&plan, &control).await?;
+
+        // The store recovers while the node joins its cluster.
+        let store = storage::recover(&plan, disk);
+        let join = Arc::new(Join::new(&plan.cluster, &own, &control, &links, clock)?);
+        let opened = services::serve(ports.peer, &join)?;
+        let membership = Membership {
+            inbox,
+            socket: ports.gossip,
+            keys: security.keys().cloned(),
+            own: own.clone(),
+            clock,
+        };
+        let registered = register(Arc::clone(&join), membership);
+        tasks.spawn(membership::watch_name(own.peer.clone()));
+        let readable = unless_refused(&registered, join.progress.may_be_read());
+        let waiting = ports
+            .http
+            .until(plan.origins.clone(), join.waits_for(), readable);
+        let (readable, http) = waiting.await?;
+        readable?;
+
+        // The broker.
+        let member = control.identity().member.ok_or_else(not_registered)?;
+        let cluster = Arc::new(NodeCluster {
+            me: member.raft_id.node(),
+            control: control.clone(),
+            links: links.clone(),
+            progress: join.progress.clone(),
+        });
+        let store = unless_refused(&registered, store).await?;
+        let store = store.while_doing("open the store")??;
+        let broker = storage::open_broker(&plan, store, cluster.clone(), clock).await?;
+        drop(opened.send(broker.clone()));
+
+        // The door, and what runs in the background.
+        let listener = http.listen()?;
+        tracing::info!(address = %own.http, data = %plan.data.display(), "started");
+        if let Some(discovery) = join.sources.discovery.clone() {
+            tasks.spawn(discovery.keep_registered(control.clone(), cluster.me));
+        }
+        tasks.spawn(notices::run(cluster));
+        tasks.spawn(membership::follow_roster(control.clone(), links.clone()));
+        tasks.spawn(async move { join.look_for_others().await });
+        Ok(Self {
+            banner: Banner::new(&plan, &own, member),
+            door: door_options(plan, &control, links.clone()),
+            links,
+            control,
+            registered,
+            broker,
+            listener,
+            tasks,
+        })
+    }
+
+    /// Serves until `stop`, then answers the open requests and closes everything.
     ///
     /// # Errors
-    /// When the node must not go on: another process has taken its place, it was removed from the
-    /// cluster, or the control database fails.
+    /// When the node must not continue: another process has taken its place, it was removed from the cluster, or the
+    /// control database fails.
     pub(crate) async fn run_until(
-        self,
+        mut self,
         stop: impl Future<Output = ()>,
-        show: impl FnOnce(&Banner) -> Outcome,
+        format: Format,
     ) -> Outcome {
-        let options = ServerOptions {
-            node: self.banner.node.clone(),
-            on_broker_map: Some(self.on_broker_map),
-            hosts: self.hosts,
-            origins: self.origins,
-            connections_max: Shares::now().clients.min(self.memory.connections),
-            memory: Memory::new(self.memory),
-            ..ServerOptions::default()
-        };
-        let (ended, why) = tokio::sync::oneshot::channel();
-        let arrival = arrive(self.arrival, &self.broker, &self.control, self.banner, show);
-        let leaving = self.broker.clone();
+        let (broker, control, links) = (&self.broker, &self.control, &self.links);
+        let announced = announce(self.registered, broker, control, self.banner, format);
+        let mut outcome = Ok(());
         let until = async {
-            let failure = tokio::select! {
+            tokio::select! {
                 // The door stays open until others lead what this node has led.
-                () = stop => return leaving.leave().await,
-                failure = self.guard.alarm() => failure,
-                Err(failure) = arrival => failure,
-            };
-            drop(ended.send(failure));
+                () = stop => broker.leave().await,
+                failure = fatal_failure(control, links) => outcome = Err(failure),
+                Err(failure) = announced => outcome = Err(failure),
+            }
         };
-        let client = self.broker.client(std::sync::Arc::new(::broker::AllowAll));
-        let served = door_http::serve(self.listener, client, options, until).await;
-        close(
-            self.control,
-            self.peers,
-            &self.guard,
-            &self.broker,
-            self.chores,
-        )
-        .await;
-        match why.await {
-            Ok(failure) => Err(failure),
-            Err(_) => served.while_doing("serve HTTP"),
-        }
+        let client = broker.client(Arc::new(AllowAll));
+        let served = door_http::serve(self.listener, client, self.door, until).await;
+        control.hand_over(HAND_OVER_TIMEOUT).await;
+        broker.close().await;
+        links.close().await;
+        control.close().await;
+        self.tasks.shutdown().await;
+        outcome?;
+        served.while_doing("serve HTTP")
     }
 }
 
-/// Waits until this start is registered, and tells a person of the node then, or for what it waits.
-async fn arrive(
-    mut arrival: Arrival,
+async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Outcome<Control> {
+    let seams = Seams {
+        network: Arc::new(links.clone()),
+        liveness: Arc::new(links.clone()),
+        clock: Arc::new(Senses(clock)),
+        entropy: Arc::new(Senses(clock)),
+    };
+    let control = loaded.start(seams).await;
+    control.map_err(|error| Failure::failed(error.to_string()))
+}
+
+/// Joins in a task of its own: without a majority that takes longer than opening the door.
+fn register(join: Arc<Join>, membership: Membership) -> Registered {
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        let entry = join.run().await?;
+        membership.start(&join.control, &join.links).await?;
+        Ok(entry)
+    });
+    let ended = async move {
+        let ended = task.join_next().await.ok_or_else(not_registered)?;
+        ended.while_doing("join the cluster")?
+    };
+    ended.boxed().shared()
+}
+
+/// Waits for a step of the start, unless the cluster refuses this node first.
+async fn unless_refused<T>(registered: &Registered, step: impl Future<Output = T>) -> Outcome<T> {
+    tokio::select! {
+        Err(failure) = registered.clone() => Err(failure),
+        done = step => Ok(done),
+    }
+}
+
+fn door_options(plan: NodePlan, control: &Control, links: Links) -> ServerOptions {
+    let (catalogs, memory) = (control.watch(), plan.broker.memory);
+    // A map from the discovery service says where nodes may be.
+    let on_broker_map = BrokerMapListener::new(move |map| {
+        for broker in map.brokers {
+            if let (Some(id), Ok(address)) = (broker.id, broker.peer.parse()) {
+                links.book().hear(NodeId(id), address, &catalogs.borrow());
+            }
+        }
+    });
+    ServerOptions {
+        node: plan.name,
+        on_broker_map: Some(on_broker_map),
+        hosts: plan.hosts,
+        origins: plan.origins,
+        connections_max: Shares::now().clients.min(memory.connections),
+        memory: Memory::new(memory),
+        ..ServerOptions::default()
+    }
+}
+
+/// Prints the banner once this start is registered, and before that what the node waits for.
+async fn announce(
+    registered: Registered,
     broker: &Broker,
     control: &Control,
     mut banner: Banner,
-    show: impl FnOnce(&Banner) -> Outcome,
+    format: Format,
 ) -> Outcome {
-    banner.entry = match tokio::time::timeout(TELL_AFTER, arrival.end()).await {
-        Ok(entry) => entry?,
-        Err(_) => {
-            if let Some(waits_for) = broker.monitor().status().waits_for {
-                let http = &banner.http;
-                output::note(&format!(
-                    "waiting for {waits_for}; until then {http} only reads, and accepts messages for gossiped topics"
-                ));
-            }
-            arrival.end().await?
-        }
-    };
+    if timeout(TELL_AFTER, registered.clone()).await.is_err()
+        && let Some(waits_for) = broker.monitor().status().waits_for
+    {
+        let http = &banner.http;
+        output::note(&format!(
+            "waiting for {waits_for}; until then {http} only reads, and accepts messages for gossiped topics"
+        ));
+    }
+    banner.entry = registered.await?;
     banner.nodes = control.view().nodes().count();
-    show(&banner)
+    banner.show(format)
 }
 
-/// Closes the parts behind the door.
-async fn close(
-    control: Control,
-    peers: Peers,
-    guard: &Guard,
-    broker: &Broker,
-    mut chores: JoinSet<()>,
-) {
-    control.hand_over(HAND_OVER_PATIENCE).await;
-    broker.close().await;
-    if let Some(gossip) = guard.gossip() {
-        gossip.close().await;
+/// Returns when this process must end. The catalog decides that, or a member that refuses its calls; gossip does not.
+async fn fatal_failure(control: &Control, links: &Links) -> Failure {
+    let mut catalogs = control.watch();
+    let failure = loop {
+        if let Some(why) = control.status().failure {
+            break Failure::failed(why);
+        }
+        if let Err(refusal) = control.view().admit(&control.claim()) {
+            break Failure::new(Exit::Refused, refusal.to_string());
+        }
+        if let Some(why) = links.final_rejection() {
+            break Failure::new(Exit::Refused, why);
+        }
+        tokio::select! {
+            _ = catalogs.changed() => {}
+            () = sleep(CHECK_EVERY) => {}
+        }
+    };
+    tracing::error!(%failure, "this node must stop");
+    failure
+}
+
+#[cfg(test)]
+mod tests {
+    use test_support::eventually;
+
+    use super::*;
+    use crate::ServeOptions;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_parts_of_a_node_do_not_keep_each_other_alive() {
+        let data = tempfile::tempdir().unwrap();
+        let options = ServeOptions {
+            data: Some(data.path().to_owned()),
+            http: "127.0.0.1:0".parse().ok(),
+            peer_address: "127.0.0.1:0".parse().ok(),
+            ..ServeOptions::default()
+        };
+        let plan = crate::plan::plan(options, None).unwrap();
+        let node = Node::start(plan).await.unwrap();
+        assert_eq!(node.registered.clone().await, Ok(Entry::Founded));
+        let (links, catalogs) = (node.links.clone(), node.control.watch());
+        node.run_until(async {}, Format::Json).await.unwrap();
+        let deadline = Duration::from_secs(10);
+        eventually("the links are unused", deadline, || links.is_last());
+        // Control holds the sender.
+        eventually("control is gone", deadline, || {
+            catalogs.has_changed().is_err()
+        });
     }
-    peers.close(PEERS_PATIENCE).await;
-    control.close().await;
-    chores.shutdown().await;
 }

@@ -1,25 +1,18 @@
-//! `hark serve`: a node's life from start to signal.
+//! `hark serve`: the process around a node, from its options to the signal that stops it.
 
-mod advice;
-mod options;
-mod plan;
-
+use std::path::Path;
 use std::time::Duration;
 
 use model::limits::DISK_READS_MAX;
-use terminal::exit::{Exit, Outcome, While as _};
-use terminal::output::{self, Format, Out};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::Format;
 use terminal::stop::StopSignal;
+use terminal::text::quoted;
 
-use crate::NodePlan;
-use crate::logging;
-pub use options::{ServeOptions, http_address};
-pub(crate) use plan::plan;
-pub use plan::read_keys;
+use crate::node::Node;
+use crate::plan::{NodePlan, plan};
+use crate::{KEY_VARIABLE, ServeOptions, files, logging, storage};
 
-/// The key itself may come from the environment, never from the command line, which every user of
-/// the machine can read.
-pub const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
 /// Threads for work that blocks. Reads from a slow disk may take their share for long; what remains
 /// is for the control database and for checks, without which nothing can be published.
 const BLOCKING_THREADS_MAX: usize = DISK_READS_MAX + 16;
@@ -27,14 +20,14 @@ const BLOCKING_THREADS_MAX: usize = DISK_READS_MAX + 16;
 const BLOCKING_THREADS_KEPT: Duration = Duration::from_secs(1);
 
 /// Runs a node until it is told to stop.
-pub fn run(options: ServeOptions, format: Format) -> Outcome {
+pub fn serve(options: ServeOptions, format: Format) -> Outcome {
     let level = options.log_level.as_deref().unwrap_or("info").to_owned();
     let key_text = std::env::var(KEY_VARIABLE).ok();
     let key_file = options.encryption_key_file.clone();
     let plan = plan(options, key_text)?;
     let data = plan.data.clone();
-    crate::make_directory(&plan)?;
-    crate::files::check(crate::files::raise_limit())?;
+    storage::make_directory(&data)?;
+    files::check(files::raise_limit())?;
     let _last_lines = logging::start(&plan.data, &plan.name, &level)?;
     memory::watch(plan.broker.memory.limit);
     if let Some(shortage) = plan.broker.memory.shortage() {
@@ -44,22 +37,20 @@ pub fn run(options: ServeOptions, format: Format) -> Outcome {
     let outcome = runtime.block_on(live(plan, format));
     // A recovery that was interrupted goes on in its thread; it is as safe to end as by a crash.
     runtime.shutdown_background();
-    outcome.map_err(|failure| advice::with_export(failure, &data, key_file.as_deref()))
+    outcome.map_err(|failure| with_export(failure, &data, key_file.as_deref()))
 }
 
-/// From the first file to the last.
 async fn live(plan: NodePlan, format: Format) -> Outcome {
-    // Listened for from the start: a recovery may be long.
+    // Signals count from the beginning: a recovery may take long.
     let mut stop = StopSignal::new()?;
     let node = tokio::select! {
-        node = crate::start(plan) => node?,
+        node = Node::start(plan) => node?,
         signal = stop.next() => {
             tracing::info!(signal, "stopped before the start was done");
             return Ok(());
         }
     };
-    let show = |banner: &crate::Banner| show_banner(&mut Out::new(format)?, banner);
-    let stopped = node.run_until(stop.received(), show).await;
+    let stopped = node.run_until(stop.received(), format).await;
     tracing::info!("stopped");
     stopped
 }
@@ -78,24 +69,71 @@ fn node_runtime() -> Outcome<tokio::runtime::Runtime> {
         .while_doing("start the runtime")
 }
 
-/// Tells where the node is and what to type next.
-fn show_banner(out: &mut Out, banner: &crate::Banner) -> Outcome {
-    match out.format {
-        Format::Json => out.json(banner)?,
-        Format::Table => out.line(&banner.text())?,
+/// Words of refusals after which somebody may empty the directory.
+const ABOUT_DIRECTORIES: [&str; 5] = [
+    "old copy",
+    "running already",
+    "was removed",
+    "given up",
+    "empty",
+];
+
+/// Names the command that gets out the messages first, if the directory has any.
+pub(super) fn with_export(failure: Failure, data: &Path, key_file: Option<&Path>) -> Failure {
+    let is_about_it = ABOUT_DIRECTORIES
+        .iter()
+        .any(|words| failure.message.contains(words));
+    if failure.exit != Exit::Refused || !is_about_it || !data.join("hark.db").is_file() {
+        return failure;
     }
-    if banner.is_open_to_others() {
-        output::note(
-            "warning: other machines can reach this address, and there is no login: all of them \
-             can read and write everything",
+    let keys = key_file.map(|file| format!(" --encryption-key-file {}", named(file)));
+    let command = format!(
+        "hark export --data {}{}",
+        named(data),
+        keys.unwrap_or_default()
+    );
+    Failure {
+        message: format!(
+            "`{command}` prints the messages in this data directory, which may be nowhere else; {}",
+            failure.message
+        ),
+        ..failure
+    }
+}
+
+/// A path as a shell reads it, from any directory.
+fn named(path: &Path) -> String {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    quoted(&path.to_string_lossy())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_comes_first_and_works_in_a_shell() {
+        let parent = tempfile::tempdir().unwrap();
+        let data = parent.path().join("it's mine");
+        std::fs::create_dir(&data).unwrap();
+        let refused = |message: &str| Failure::new(Exit::Refused, message);
+        let copy = refused("the data directory is an old copy; empty it");
+        assert_eq!(
+            with_export(copy.clone(), &data, None),
+            copy,
+            "nothing is there"
         );
-    }
-    match out.flush() {
-        // Standard output may be a file on the full disk on which the node is to serve.
-        Err(failure) if failure.exit != Exit::Ok => {
-            tracing::warn!("{}", failure.message);
-            Ok(())
-        }
-        written => written,
+        std::fs::write(data.join("hark.db"), "").unwrap();
+        let advised = with_export(copy, &data, Some(Path::new("/keys"))).message;
+        let parent = parent.path().display();
+        let command =
+            format!("`hark export --data '{parent}/it'\\''s mine' --encryption-key-file /keys`");
+        let first = advised.find(&command);
+        assert!(
+            first.is_some() && first < advised.find("empty it"),
+            "{advised}"
+        );
+        let other = refused("another process uses it");
+        assert_eq!(with_export(other.clone(), &data, None), other);
     }
 }

@@ -25,7 +25,7 @@ use model::{BootId, Incarnation, NodeId};
 use tokio::sync::watch;
 
 pub use fixed::Fixed;
-pub use gossip::{Clock, Exchange, Gossip, GossipCounters, GossipOptions};
+pub use gossip::{Clock, Exchange, Gossip, GossipCounters, GossipInbox, GossipOptions};
 pub use identity::MemberId;
 pub use profile::Profile;
 pub use swim::{Input, Listed, Output, Swim, SwimCounters};

@@ -5,7 +5,7 @@ use door_http::dto::{BrokerEntry, BrokerMap};
 use model::limits::PEERS_SOUGHT_MAX;
 use reqwest::Url;
 
-use crate::finding::PeerAddress;
+use crate::join::PeerAddress;
 
 /// Longest address or URL.
 const TEXT_BYTES_MAX: usize = 300;
@@ -103,7 +103,7 @@ fn check(broker: &BrokerEntry) -> Result<(), RegistryError> {
     ))
 }
 
-/// Whether it is `http://HOST:PORT` and no more.
+/// Whether it is `http://HOST:PORT` and nothing else.
 fn is_plain_address(url: &Url) -> bool {
     let is_bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
     let has_login = !url.username().is_empty() || url.password().is_some();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_map_takes_no_more() {
+    fn a_full_map_refuses_new_brokers() {
         let mut book = Book::default();
         for n in 0..PEERS_SOUGHT_MAX {
             assert_eq!(book.register(broker(None, &format!("n{n}:1"))), Ok(true));

@@ -4,7 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::seams::{Entropy as _, OsEntropy};
+use catalog::Addresses;
 use client::url::{ServerUrl, UrlText};
+use control::Control;
 use door_http::dto::{BrokerEntry, BrokerMap};
 use model::NodeId;
 use model::limits::BROKER_MAP_BYTES_MAX;
@@ -41,7 +44,7 @@ pub(crate) struct Client {
 
 impl Client {
     /// A node with these addresses, and the service at `url`.
-    pub(crate) fn new(url: &UrlText, peer: String, http: String) -> Outcome<Self> {
+    pub(crate) fn new(url: &UrlText, own: &Addresses) -> Outcome<Self> {
         let wrong = |why: &str| Failure::config(format!("discovery '{url}': {why}"));
         let text = match url.exposed() {
             text if text.contains("://") => text.to_owned(),
@@ -60,14 +63,29 @@ impl Client {
             .while_doing("start the HTTP client")?;
         let me = BrokerEntry {
             id: None,
-            peer,
-            http,
+            peer: own.peer.clone(),
+            http: format!("http://{}", own.http),
         };
         Ok(Self {
             http: client,
             url: parsed.into(),
             me,
         })
+    }
+
+    /// Registers a member periodically: the service may lose its map, and new nodes must find the cluster.
+    pub(crate) async fn keep_registered(self, control: Control, id: NodeId) {
+        let mut is_away = false;
+        loop {
+            let registered = self.register(Some(id)).await;
+            if let (Err(why), false) = (&registered, is_away) {
+                tracing::warn!(discovery = %self, why, "not registered; the node runs on without");
+            }
+            is_away = registered.is_err();
+            // Jitter, so that nodes that started together do not register together.
+            let mean = super::pause(control.view().nodes().count());
+            tokio::time::sleep(mean.mul_f64(2.0 * chance())).await;
+        }
     }
 
     /// Registers the node, with its id once it has one; the map as it is then. Errors are for a person.
@@ -97,6 +115,13 @@ impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the discovery service {}", self.url)
     }
+}
+
+/// From 0 to 1.
+fn chance() -> f64 {
+    let mut bytes = [0; 4];
+    OsEntropy.fill(&mut bytes);
+    f64::from(u32::from_ne_bytes(bytes)) / f64::from(u32::MAX)
 }
 
 async fn body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Nodes that are told at once.
 const NODES_AT_ONCE: usize = 32;
-/// Pauses before a node that did not take the map is tried again. Whoever is away for longer
+/// Pauses before a node that did not take the map is tried again. A node that is away for longer
 /// registers anew when it starts, and does not depend on it.
 const PAUSES: [Duration; 4] = [
     Duration::ZERO,
@@ -19,7 +19,7 @@ const PAUSES: [Duration; 4] = [
     Duration::from_secs(20),
 ];
 
-/// Pushes each new map, for ever. A newer one ends the attempts to push the one before.
+/// Pushes each new map. A newer one ends the attempts to push the one before.
 pub(crate) async fn push(mut changes: watch::Receiver<BrokerMap>, http: reqwest::Client) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {

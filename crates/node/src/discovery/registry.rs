@@ -18,7 +18,7 @@ use crate::hand_written;
 
 /// How long members of a cluster have to register with a service that starts with an empty map: it may have lost the
 /// one it had. They come sooner, see [`pause`](super::pause).
-const SETTLES_IN: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The map of brokers in a file.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct FileRegistry {
     book: Mutex<Book>,
     map: watch::Sender<BrokerMap>,
     /// When an empty map means that there is no cluster.
-    settled_at: Instant,
+    complete_at: Instant,
 }
 
 impl FileRegistry {
@@ -40,30 +40,30 @@ impl FileRegistry {
         made.map_err(|error| wrong(format!("cannot be written: {error}")))?;
         let (map, _) = watch::channel(book.map().clone());
         let wait = match book.map().brokers.is_empty() {
-            true => SETTLES_IN,
+            true => GRACE_PERIOD,
             false => Duration::ZERO,
         };
         Ok(Self {
-            settled_at: Instant::now() + wait,
+            complete_at: Instant::now() + wait,
             path: Arc::new(path),
             book: Mutex::new(book),
             map,
         })
     }
 
-    /// The map, and a bell for its changes.
+    /// Notifies of changes of the map.
     pub(crate) fn changes(&self) -> watch::Receiver<BrokerMap> {
         self.map.subscribe()
     }
 
-    /// The map with how long it is not to be taken for all there is.
+    /// Adds for how long the map may still be incomplete.
     fn dated(&self, map: BrokerMap) -> BrokerMap {
-        let left = self.settled_at.saturating_duration_since(Instant::now());
+        let left = self.complete_at.saturating_duration_since(Instant::now());
         let knows_a_member = map.brokers.iter().any(|broker| broker.id.is_some());
-        let is_settled = left.is_zero() || knows_a_member;
+        let is_complete = left.is_zero() || knows_a_member;
         let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
         BrokerMap {
-            settles_in_ms: (!is_settled).then_some(left_ms),
+            settles_in_ms: (!is_complete).then_some(left_ms),
             ..map
         }
     }
@@ -153,23 +153,23 @@ mod tests {
     async fn an_empty_map_is_not_the_truth_at_once() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("brokers.json");
-        let is_settled = async |registry: &FileRegistry, broker| {
+        let is_complete = async |registry: &FileRegistry, broker| {
             let map = registry.register(broker).await.unwrap();
             map.settles_in_ms.is_none()
         };
         let registry = FileRegistry::open(path.clone()).unwrap();
-        assert!(!is_settled(&registry, broker("a:1")).await);
+        assert!(!is_complete(&registry, broker("a:1")).await);
         let member = BrokerEntry {
             id: Some(3),
             ..broker("b:1")
         };
-        assert!(is_settled(&registry, member).await, "there is a cluster");
+        assert!(is_complete(&registry, member).await, "there is a cluster");
         let again = FileRegistry::open(path).unwrap();
-        assert!(is_settled(&again, broker("a:1")).await, "nothing was lost");
+        assert!(is_complete(&again, broker("a:1")).await, "nothing was lost");
         let new = FileRegistry::open(directory.path().join("new.json")).unwrap();
-        assert!(!is_settled(&new, broker("a:1")).await);
-        tokio::time::advance(SETTLES_IN).await;
-        assert!(is_settled(&new, broker("a:1")).await, "nobody came");
+        assert!(!is_complete(&new, broker("a:1")).await);
+        tokio::time::advance(GRACE_PERIOD).await;
+        assert!(is_complete(&new, broker("a:1")).await, "nobody came");
     }
 
     #[tokio::test]

@@ -58,7 +58,16 @@ pub struct Gossip {
     roster: watch::Sender<Vec<Registered>>,
     view: watch::Receiver<Arc<MemberView>>,
     counters: Arc<Mutex<GossipCounters>>,
+    started: watch::Sender<bool>,
     task: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// The other ends of the channels of a [`Gossip`] that does not run yet.
+#[derive(Debug)]
+pub struct GossipInbox {
+    incoming: mpsc::Receiver<Request>,
+    rosters: watch::Receiver<Vec<Registered>>,
+    publish: watch::Sender<Arc<MemberView>>,
 }
 
 /// What the rest of the node asks of the running membership.
@@ -80,36 +89,70 @@ impl Gossip {
         clock: Arc<dyn Clock>,
         exchange: Arc<dyn Exchange>,
     ) -> Self {
+        let (gossip, inbox) = Self::new();
+        gossip.run(inbox, options, socket, clock, exchange);
+        gossip
+    }
+
+    /// A membership that has seen nobody, for parts that exist before the node is registered. See [`Self::run`].
+    #[must_use]
+    pub fn new() -> (Self, GossipInbox) {
         let (requests, incoming) = mpsc::channel(MEMBERSHIP_REQUESTS_MAX);
         let (roster, rosters) = watch::channel(Vec::new());
         let (publish, view) = watch::channel(Arc::default());
-        let counters = Arc::default();
-        let resolver = resolve::run(rosters, requests.clone(), resolve::look_up);
-        let shared = run::Shared {
+        let gossip = Self {
+            requests,
+            roster,
+            view,
+            counters: Arc::default(),
+            started: watch::Sender::new(false),
+            task: Mutex::default(),
+        };
+        let inbox = GossipInbox {
+            incoming,
+            rosters,
             publish,
-            counters: Arc::clone(&counters),
+        };
+        (gossip, inbox)
+    }
+
+    /// Starts a membership that [`Self::new`] has made.
+    pub fn run(
+        &self,
+        inbox: GossipInbox,
+        options: GossipOptions,
+        socket: UdpSocket,
+        clock: Arc<dyn Clock>,
+        exchange: Arc<dyn Exchange>,
+    ) {
+        let resolver = resolve::run(inbox.rosters, self.requests.clone(), resolve::look_up);
+        let shared = run::Shared {
+            publish: inbox.publish,
+            counters: Arc::clone(&self.counters),
             clock,
             exchange,
         };
-        let run = run::run(options, socket, shared, incoming);
+        let run = run::run(options, socket, shared, inbox.incoming);
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = run => {}
                 () = resolver => {}
             }
         });
-        Self {
-            requests,
-            roster,
-            view,
-            counters,
-            task: Mutex::new(Some(task)),
-        }
+        *self.task.lock() = Some(task);
+        self.started.send_replace(true);
+    }
+
+    /// Whether it was started.
+    #[must_use]
+    pub fn is_started(&self) -> bool {
+        *self.started.borrow()
     }
 
     /// Answers another node's call of the service `MemberSync`. `None`: it was no such call, or the
     /// membership has ended.
     pub async fn answer(&self, body: Bytes) -> Option<Bytes> {
+        self.started.subscribe().wait_for(|it| *it).await.ok()?;
         let (answer, answered) = oneshot::channel();
         self.requests
             .send(Request::Asked(body, answer))
@@ -156,9 +199,11 @@ impl Membership for Gossip {
         });
     }
 
-    /// A report that finds the queue full is lost; the next call on that link makes another.
+    /// A report that comes before the start or finds the queue full is lost; the next call on that link makes another.
     fn report_link(&self, node: NodeId, works: bool) {
-        let _ = self.requests.try_send(Request::Link { node, works });
+        if self.is_started() {
+            let _ = self.requests.try_send(Request::Link { node, works });
+        }
     }
 }
 

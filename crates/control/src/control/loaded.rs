@@ -1,0 +1,144 @@
+//! Control between reading its store and taking part in the consensus.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock, Weak};
+
+use catalog::{Catalog, Claim};
+use model::{BootId, StorageId};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::{
+    Control, ControlOptions, Gate, Inner, LogStore, Machine, Scope, Twins, Views, Writer, draw,
+};
+use crate::{
+    Change, Entropy, Identity, Key, Member, OpenError, Saved, Seams, Store, StoreError, Timings,
+};
+
+/// What the store holds. It calls nobody before [`Self::start`].
+pub struct Loaded {
+    observer: Observer,
+    timings: Timings,
+    snapshot_after: Option<u64>,
+    log: LogStore,
+    machine: Machine,
+    store: Weak<dyn Store>,
+    scope: Scope,
+    views: Views,
+    writer: Writer,
+}
+
+/// The current identity and catalog of a node. It does not keep control alive.
+#[derive(Debug, Clone)]
+pub struct Observer {
+    identity: Arc<Mutex<Identity>>,
+    boot: BootId,
+    catalog: watch::Receiver<Arc<Catalog>>,
+}
+
+impl Control {
+    /// The first half of [`Self::open`], for a network that needs the identity and the catalog before it can call.
+    pub async fn load(options: ControlOptions, entropy: &dyn Entropy) -> Result<Loaded, OpenError> {
+        let scope = Scope::new(u64::from_be_bytes(draw(entropy)));
+        let saved = options.store.load().await?;
+        let store = Arc::downgrade(&options.store);
+        let writer = Writer::start(options.store, &scope);
+        let identity = read_identity(&saved, entropy, &writer).await?;
+        let views = Views::default();
+        Ok(Loaded {
+            observer: Observer {
+                identity: Arc::new(Mutex::new(identity)),
+                boot: BootId::from_bytes(draw(entropy)),
+                catalog: views.catalog.subscribe(),
+            },
+            timings: options.timings,
+            snapshot_after: options.snapshot_after,
+            log: LogStore::new(&saved, writer.clone())?,
+            machine: Machine::new(&saved, views.clone(), writer.clone())?,
+            store,
+            scope,
+            views,
+            writer,
+        })
+    }
+}
+
+impl Loaded {
+    /// Stays current after the start.
+    #[must_use]
+    pub fn observer(&self) -> Observer {
+        self.observer.clone()
+    }
+
+    /// A member takes part in the consensus from here on.
+    pub async fn start(self, seams: Seams) -> Result<Control, OpenError> {
+        let inner = Inner {
+            near: self.timings,
+            boot: self.observer.boot,
+            gate: Gate::default(),
+            engine: OnceLock::new(),
+            incoming: Mutex::default(),
+            twins: Twins::default(),
+            transfer_seen: Mutex::default(),
+            led: Mutex::new(tokio::time::Instant::now()),
+            snapshot_after: self.snapshot_after,
+            log: self.log,
+            machine: Mutex::new(Some(self.machine)),
+            life: tokio::sync::Mutex::default(),
+            identity: self.observer.identity,
+            store: self.store,
+            seams,
+            scope: self.scope,
+            views: self.views,
+            writer: self.writer,
+        };
+        let control = Control {
+            inner: Arc::new(inner),
+        };
+        if let Some(member) = control.identity().member {
+            control.start_engine(member).await?;
+        }
+        Ok(control)
+    }
+}
+
+impl fmt::Debug for Loaded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Loaded").finish_non_exhaustive()
+    }
+}
+
+impl Observer {
+    /// Its cluster and its id there, once it has them.
+    #[must_use]
+    pub fn member(&self) -> Option<Member> {
+        self.identity.lock().member
+    }
+
+    /// See [`Control::claim`].
+    #[must_use]
+    pub fn claim(&self) -> Claim {
+        self.identity.lock().claim(self.boot)
+    }
+
+    /// See [`Control::view`].
+    #[must_use]
+    pub fn view(&self) -> Arc<Catalog> {
+        self.catalog.borrow().clone()
+    }
+}
+
+async fn read_identity(
+    saved: &Saved,
+    entropy: &dyn Entropy,
+    writer: &Writer,
+) -> Result<Identity, StoreError> {
+    if let Some(bytes) = saved.values.get(&Key::Identity) {
+        let damaged = |_| StoreError::Damaged("the identity".to_owned());
+        return Identity::decode(bytes.clone()).map_err(damaged);
+    }
+    let identity = Identity::new(StorageId::from_bytes(draw(entropy)));
+    let change = Change::Put(Key::Identity, identity.encode());
+    writer.write(vec![change]).await?;
+    Ok(identity)
+}

@@ -1,0 +1,400 @@
+//! How a node comes to its cluster: it founds one, joins one, or registers again with the one it was in.
+
+mod address;
+mod ask;
+mod checks;
+pub(crate) mod messages;
+mod progress;
+mod search;
+mod seeking;
+mod sources;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::seams::SystemClock;
+use catalog::{Catalog, Node, Refusal};
+use control::{Control, ControlError, Introduction};
+use model::ClusterId;
+use peer::Target;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output;
+
+pub(crate) use self::address::{PEER_PORT_DEFAULT, PeerAddress};
+use self::ask::{Applicant, Unanswered, ask};
+use self::checks::{Duplicate, check_wanted, missed_recovery};
+use self::messages::{Answer, Candidate, Question, Stage};
+use self::progress::Heard;
+pub(crate) use self::progress::Progress;
+pub(crate) use self::search::Seeker;
+use self::search::{Found, Search};
+use self::seeking::Rules;
+use self::sources::Sources;
+use crate::banner::Entry;
+use crate::discovery;
+use crate::plan::ClusterPlan;
+use crate::ports::Own;
+use crate::transport::Links;
+
+/// A member that starts again tells others where it is this often, until the cluster has registered it.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
+/// How often a running node looks for those that are down.
+const LOOK_EVERY: Duration = Duration::from_secs(3);
+/// Longest wait for who it was that has just answered.
+const WHO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Registers this start of a node with its cluster.
+#[derive(Debug)]
+pub(crate) struct Join {
+    pub control: Control,
+    pub links: Links,
+    /// None on a node that was a member when it started.
+    pub seeker: Option<Arc<Seeker>>,
+    pub progress: Progress,
+    pub sources: Sources,
+    introduction: Introduction,
+    /// Where others reach this node.
+    address: PeerAddress,
+}
+
+impl Join {
+    pub(crate) fn new(
+        plan: &ClusterPlan,
+        own: &Own,
+        control: &Control,
+        links: &Links,
+        clock: SystemClock,
+    ) -> Outcome<Self> {
+        let discovery = |url| discovery::Client::new(url, &own.addresses);
+        let sources = Sources {
+            list: plan.peers.clone(),
+            discovery: plan.discovery.as_ref().map(discovery).transpose()?,
+        };
+        let rules = Rules {
+            bootstrap: plan.bootstrap,
+            may_stand_alone: sources.may_stand_alone(),
+        };
+        let mut join = Self {
+            control: control.clone(),
+            links: links.clone(),
+            seeker: None,
+            progress: Progress::default(),
+            sources,
+            introduction: Introduction {
+                id: plan.wanted,
+                site: plan.site,
+                addresses: own.addresses.clone(),
+                rack: plan.rack.clone(),
+            },
+            address: own.peer.clone(),
+        };
+        if control.identity().member.is_none() {
+            let seeker = Seeker::new(join.question(), rules, Arc::new(clock));
+            join.seeker = Some(Arc::new(seeker));
+        }
+        Ok(join)
+    }
+
+    /// Returns when this start is registered and the local catalog holds it, however long that takes.
+    ///
+    /// # Errors
+    /// When the cluster does not want this node, with what to do about it.
+    pub(crate) async fn run(&self) -> Outcome<Entry> {
+        let entry = match &self.seeker {
+            Some(seeker) => self.search(Arc::clone(seeker)).await?,
+            None => self.resume().await?,
+        };
+        self.wait_for_catalog().await?;
+        self.progress.set_registered();
+        Ok(entry)
+    }
+
+    /// Says what the node waits for, to clients that come before it has a cluster.
+    pub(crate) fn waits_for(&self) -> impl Fn() -> String + Clone + use<> {
+        let seeker = self.seeker.clone();
+        move || match &seeker {
+            Some(seeker) => seeker.waits_for(),
+            None => "its cluster".to_owned(),
+        }
+    }
+
+    /// A data directory keeps its id; asking for another one is a mistake.
+    fn check_id(&self) -> Outcome {
+        let mine = self.control.identity().node();
+        match (mine, self.introduction.id) {
+            (Some(registered), Some(wanted)) if registered != wanted => {
+                Err(refused(&Refusal::OtherId { registered }))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn resume(&self) -> Outcome<Entry> {
+        self.check_id()?;
+        let mut told = String::new();
+        if self.control.view().nodes().count() <= 1 {
+            self.wait_for_duplicates(&mut told).await?;
+        }
+        let mut telling = std::pin::pin!(self.announce());
+        loop {
+            let registered = tokio::select! {
+                registered = self.control.register(&self.introduction) => registered,
+                failure = &mut telling => return Err(failure),
+            };
+            match registered {
+                Ok(_) => return Ok(Entry::Resumed),
+                Err(ControlError::Unavailable(why)) => self.tell(&why, &mut told),
+                Err(error) => return Err(failed(&error)),
+            }
+        }
+    }
+
+    /// A single voter would register itself at once, so it first asks whether a duplicate of it runs.
+    async fn wait_for_duplicates(&self, told: &mut String) -> Outcome {
+        let mut known = self.ask_around(BTreeSet::new()).await?;
+        while self.progress.has_duplicate() {
+            self.tell("both would agree with themselves", told);
+            tokio::time::sleep(ANNOUNCE_EVERY).await;
+            known = self.ask_around(known).await?;
+        }
+        Ok(())
+    }
+
+    async fn search(&self, seeker: Arc<Seeker>) -> Outcome<Entry> {
+        let registration = self.control.registration(&self.introduction).await;
+        let applicant = Applicant {
+            peers: self.links.peers().clone(),
+            registration: registration.map_err(|error| failed(&error))?,
+        };
+        let search = Search::new(seeker, Arc::new(applicant), self.sources.clone());
+        match search.run().await? {
+            Found::Founder => self.found().await,
+            Found::Joined(taken) => {
+                let joined = self.control.joined(&taken).await;
+                joined.map(|()| Entry::Joined).map_err(|it| failed(&it))
+            }
+        }
+    }
+
+    fn question(&self) -> Question {
+        let identity = self.control.identity();
+        Question {
+            who: Candidate {
+                wanted: identity.node().or(self.introduction.id),
+                storage: identity.storage,
+            },
+            address: self.address.clone(),
+        }
+    }
+
+    async fn found(&self) -> Outcome<Entry> {
+        let mut told = String::new();
+        let mut founded = self.control.found(&self.introduction).await;
+        while let Err(ControlError::Unavailable(why)) = founded {
+            self.tell(&why, &mut told);
+            founded = self.control.register(&self.introduction).await;
+        }
+        founded.map_err(|error| failed(&error))?;
+        if let Some(member) = self.control.identity().member {
+            tracing::info!(cluster = %member.cluster, "founded a cluster");
+        }
+        Ok(Entry::Founded)
+    }
+
+    /// Says for what this start waits, if that is news.
+    fn tell(&self, why: &str, told: &mut String) {
+        let me = self.control.identity().node();
+        let voters = self.control.status().voters;
+        let waits_for = me.and_then(|me| self.progress.waits_for(me, &voters));
+        let waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
+        tracing::warn!(waits_for, why, "not registered yet");
+        if *told != waits_for {
+            output::note(&format!("waiting for {waits_for}"));
+            *told = waits_for;
+        }
+    }
+
+    /// Waits until the catalog that is here knows this start. When that takes long, the others are asked
+    /// meanwhile: a node that was removed just after it joined gets no catalog updates, not even that one.
+    ///
+    /// # Errors
+    /// When the cluster does not want this node any more.
+    async fn wait_for_catalog(&self) -> Outcome {
+        let (mine, boot) = (self.control.identity().node(), self.control.boot());
+        let mut views = self.control.watch();
+        let seen = views.wait_for(|catalog| {
+            let node = mine.and_then(|id| catalog.node(id));
+            node.is_some_and(|node| node.boot == boot)
+        });
+        let asking = async {
+            tokio::time::sleep(ANNOUNCE_EVERY).await;
+            self.announce().await
+        };
+        tokio::select! {
+            // It fails only when control ends, which the next call reports.
+            _ = seen => Ok(()),
+            failure = asking => Err(failure),
+        }
+    }
+
+    /// Tells the others where this node is, and learns where they are. Ends only when this node is not
+    /// wanted.
+    async fn announce(&self) -> Failure {
+        let mut told = BTreeSet::new();
+        loop {
+            told = match self.ask_around(told).await {
+                Ok(told) => told,
+                Err(failure) => return failure,
+            };
+            tokio::time::sleep(ANNOUNCE_EVERY).await;
+        }
+    }
+
+    /// Asks everybody once; where else there may be nodes, as they say.
+    async fn ask_around(&self, told: BTreeSet<PeerAddress>) -> Outcome<BTreeSet<PeerAddress>> {
+        let told_of = self.told_of().await;
+        let answers = self.ask_at(told_of.iter().cloned().chain(told)).await;
+        if let Some(member) = self.control.identity().member {
+            let each = answers.iter();
+            let each = each.map(|(answer, address)| (answer, told_of.contains(address)));
+            check_wanted(member.cluster, each)?;
+            self.note_answers(member.cluster, &answers).await?;
+        }
+        let heard = answers.into_iter();
+        Ok(heard
+            .flat_map(|(answer, address)| self.hear(answer, address))
+            .collect())
+    }
+
+    /// Asks at these addresses, and wherever else there may be nodes.
+    async fn ask_at(
+        &self,
+        more: impl Iterator<Item = PeerAddress>,
+    ) -> Vec<(Result<Answer, Unanswered>, PeerAddress)> {
+        let question = self.question();
+        let mut addresses = self.links.book().everywhere(&self.control.view());
+        addresses.extend(more);
+        addresses.remove(&self.address);
+        let asks = addresses.into_iter().map(|address| {
+            let answer = ask(self.links.peers(), &address, &question);
+            async move { (answer.await, address) }
+        });
+        futures_util::future::join_all(asks).await
+    }
+
+    /// Tells nodes that are down where this one is, for as long as it runs. They may have started again at
+    /// other addresses, know only the old one of this node, and wait for its vote.
+    pub(crate) async fn look_for_others(&self) {
+        let mut catalogs = self.control.watch();
+        let is_any_down = |catalog: &Arc<Catalog>| catalog.nodes().any(|node| node.fenced);
+        while catalogs.wait_for(is_any_down).await.is_ok() {
+            let told_of = self.told_of().await;
+            for (answer, address) in self.ask_at(told_of.into_iter()).await {
+                self.hear(answer, address);
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Notes who is there; nobody has refused this node. So clients may read what it holds, if it was a
+    /// member by its own catalog, and no process answers that has the same data directory.
+    ///
+    /// # Errors
+    /// When such a process is the registered one.
+    async fn note_answers(
+        &self,
+        mine: ClusterId,
+        answers: &[(Result<Answer, Unanswered>, PeerAddress)],
+    ) -> Outcome {
+        let (identity, catalog) = (self.control.identity(), self.control.view());
+        let known = identity.node().and_then(|id| catalog.node(id));
+        let known = known.filter(|known| known.storage == identity.storage);
+        let missed = answers
+            .iter()
+            .find_map(|(answer, _)| missed_recovery(answer));
+        let mut heard = Heard {
+            missed_recovery: missed.map(str::to_owned),
+            ..Heard::default()
+        };
+        for (answer, address) in answers {
+            let Some(Answer { who, .. }) = member_of(mine, answer) else {
+                continue;
+            };
+            heard.members.extend(who.wanted);
+            if who.storage != identity.storage {
+                continue;
+            }
+            match self.duplicate_at(address, known.map(Arc::as_ref)).await {
+                Duplicate::Myself => {}
+                Duplicate::Waiting => heard.duplicate = Some(address.clone()),
+                Duplicate::Registered(id) => {
+                    let there = address.to_string();
+                    return Err(refused(&Refusal::AlreadyRunning(id, there)));
+                }
+            }
+        }
+        let may_be_read =
+            identity.confirmed.is_some() && known.is_some() && heard.duplicate.is_none();
+        self.progress.set_heard(heard);
+        if may_be_read {
+            self.progress.set_member();
+        }
+        Ok(())
+    }
+
+    /// Who has the same data directory there.
+    async fn duplicate_at(&self, address: &PeerAddress, known: Option<&Node>) -> Duplicate {
+        let there = Target::anybody(address.to_string());
+        match self.links.peers().who(&there, WHO_TIMEOUT).await {
+            Ok(claim) => Duplicate::of(&claim, self.control.boot(), known),
+            // It has just answered; until it says more it may be anybody.
+            Err(_) => Duplicate::Waiting,
+        }
+    }
+
+    /// The peers that a person or the discovery service names.
+    async fn told_of(&self) -> BTreeSet<PeerAddress> {
+        let entries = self.sources.look().await;
+        let listed = entries.into_iter().filter_map(|entry| entry.addresses.ok());
+        listed.flatten().collect()
+    }
+
+    /// Where else there may be nodes, as one of the same cluster says.
+    fn hear(&self, answer: Result<Answer, Unanswered>, address: PeerAddress) -> Vec<PeerAddress> {
+        let mine = self.control.identity().member;
+        let Ok(Answer { who, stage, known }) = answer else {
+            return Vec::new();
+        };
+        if mine.is_none_or(|mine| stage != Stage::Member(mine.cluster)) {
+            return Vec::new();
+        }
+        if let Some(id) = who.wanted {
+            self.links.book().hear(id, address, &self.control.view());
+        }
+        known
+    }
+}
+
+/// The answer of a member of this cluster.
+fn member_of(mine: ClusterId, answer: &Result<Answer, Unanswered>) -> Option<&Answer> {
+    let answer = answer.as_ref().ok();
+    answer.filter(|answer| answer.stage == Stage::Member(mine))
+}
+
+/// For what needs a registration and finds none.
+pub(crate) fn not_registered() -> Failure {
+    Failure::failed("the node is not registered")
+}
+
+fn failed(error: &ControlError) -> Failure {
+    match error {
+        ControlError::Refused(refusal) => refused(refusal),
+        ControlError::Abandoned(_) => Failure::new(Exit::Refused, error.to_string()),
+        error => Failure::failed(error.to_string()),
+    }
+}
+
+fn refused(refusal: &Refusal) -> Failure {
+    Failure::new(Exit::Refused, refusal.to_string())
+}

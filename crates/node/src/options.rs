@@ -1,0 +1,243 @@
+//! The options of a node, from the command line, the environment and the settings file.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use client::url::UrlText;
+use door_http::{HostName, Origin};
+use model::{NodeId, Site};
+use serde::{Deserialize, Deserializer};
+use terminal::mode::ModeArg;
+use terminal::units::{Size, Span};
+
+use crate::Engine;
+use crate::join::PeerAddress;
+
+/// Over the options for what clients make.
+const TOPICS: &str = "Topics and groups";
+/// Over the options that concern other nodes.
+const CLUSTER: &str = "Cluster";
+
+/// Options of `hark serve` and keys of the table `[serve]`.
+#[derive(Debug, Clone, Default, Args, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+pub struct ServeOptions {
+    /// Directory for records, control data and log files; made when missing
+    /// [default: ./hark-data].
+    #[arg(long, env = "HARK_DATA", value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Address for clients (HTTP); port 0 chooses a free port [default: 127.0.0.1:7070].
+    #[arg(long, env = "HARK_HTTP", value_name = "ADDR", value_parser = http_address)]
+    pub http: Option<SocketAddr>,
+    /// Host name that clients may use for this node besides names without a dot, IP addresses and
+    /// --advertise; `*.example.com` allows all names below, `*` every name. Can be repeated.
+    #[arg(
+        long,
+        env = "HARK_ALLOW_HOST",
+        value_name = "NAME",
+        value_delimiter = ','
+    )]
+    pub allow_host: Vec<HostName>,
+    /// Site whose web pages may use the node, as in https://app.example; can be repeated.
+    #[arg(
+        long,
+        env = "HARK_ALLOW_ORIGIN",
+        value_name = "ORIGIN",
+        value_delimiter = ','
+    )]
+    pub allow_origin: Vec<Origin>,
+    /// Storage engine, chosen at the first start of a data directory [default: log].
+    #[arg(long, env = "HARK_STORE", value_name = "ENGINE")]
+    pub store: Option<Engine>,
+    /// Name of this node, used for its log file [default: its --id, or node].
+    #[arg(long, env = "HARK_NODE_NAME", value_name = "NAME")]
+    #[serde(deserialize_with = "name")]
+    pub node_name: Option<String>,
+    /// Encrypt records with the keys in this file (not readable for other users, one key per line
+    /// as `ID:64 hexadecimal digits`). HARK_STORAGE_KEY can hold the same text instead.
+    #[arg(long, env = "HARK_ENCRYPTION_KEY_FILE", value_name = "FILE")]
+    pub encryption_key_file: Option<PathBuf>,
+    /// Refuse messages for topics that do not exist, instead of making them.
+    #[arg(help_heading = TOPICS, long, env = "HARK_NO_AUTO_CREATE_TOPICS", value_parser = BoolishValueParser::new())]
+    pub no_auto_create_topics: bool,
+    /// Partitions of a new topic, unless set [default: 1].
+    #[arg(help_heading = TOPICS, long, env = "HARK_DEFAULT_PARTITIONS", value_name = "N")]
+    pub default_partitions: Option<u32>,
+    /// Mode of a new topic, unless set: `leader` or `gossip` [default: leader].
+    #[arg(help_heading = TOPICS, long, env = "HARK_DEFAULT_MODE", value_name = "MODE")]
+    pub default_mode: Option<ModeArg>,
+    /// Copies of each partition of a new topic, unless set; at most one on each node [default: 3].
+    #[arg(help_heading = TOPICS, long, env = "HARK_DEFAULT_REPLICATION_FACTOR", value_name = "N")]
+    pub default_replication_factor: Option<u16>,
+    /// How long records are kept, unless the topic sets it [default: for ever].
+    #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION", value_name = "DURATION")]
+    pub retention: Option<Span>,
+    /// How many bytes each partition keeps, unless the topic sets it [default: all].
+    #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION_BYTES", value_name = "SIZE")]
+    pub retention_bytes: Option<Size>,
+    /// Size of a segment file, unless the topic sets it [default: 256MiB].
+    #[arg(help_heading = TOPICS, long, env = "HARK_SEGMENT_BYTES", value_name = "SIZE")]
+    pub segment_bytes: Option<Size>,
+    /// Maximum batch size, unless the topic sets it [default: 1MiB, and 64KiB for keys and
+    /// headers].
+    #[arg(help_heading = TOPICS, long, env = "HARK_MAX_MESSAGE_BYTES", value_name = "SIZE")]
+    pub max_message_bytes: Option<Size>,
+    /// How often old records are deleted [default: 30s].
+    #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION_INTERVAL", value_name = "DURATION")]
+    pub retention_interval: Option<Span>,
+    /// How long the commits of a group without members are kept [default: 7d].
+    #[arg(help_heading = TOPICS, long, env = "HARK_COMMIT_RETENTION", value_name = "DURATION")]
+    pub commit_retention: Option<Span>,
+    /// How long a new group waits for more members [default: 200ms].
+    #[arg(help_heading = TOPICS, long, env = "HARK_REBALANCE_DELAY", value_name = "DURATION")]
+    pub rebalance_delay: Option<Span>,
+    /// Id of this node: decimal (3), binary (011, 0b11), or its name in the peers file
+    /// [default: the one in its certificate, or the lowest that is free].
+    #[arg(help_heading = CLUSTER, long, env = "HARK_ID", value_name = "ID")]
+    #[serde(deserialize_with = "id")]
+    pub id: Option<String>,
+    /// Let the cluster choose an id that begins with these binary digits, as in 01xx.
+    #[arg(help_heading = CLUSTER, long, env = "HARK_SITE", value_name = "PREFIX")]
+    #[serde(deserialize_with = "parsed")]
+    pub site: Option<Site>,
+    /// Other nodes of the cluster; a name stands for all its addresses [default port: 7946].
+    #[arg(help_heading = CLUSTER, long,
+        env = "HARK_PEERS",
+        value_name = "HOST:PORT,…",
+        value_delimiter = ','
+    )]
+    pub peers: Vec<PeerAddress>,
+    /// File that names all nodes: {"A": ["host", port], …}.
+    #[arg(help_heading = CLUSTER, long, env = "HARK_PEERS_FILE", value_name = "FILE")]
+    pub peers_file: Option<PathBuf>,
+    /// Discovery service that knows the other nodes (see `hark discovery`).
+    #[arg(help_heading = CLUSTER, long, env = "HARK_DISCOVERY", value_name = "URL", hide_env_values = true)]
+    pub discovery: Option<UrlText>,
+    /// Found a cluster if no peer has one, without waiting for silent peers.
+    #[arg(help_heading = CLUSTER, long, env = "HARK_BOOTSTRAP", value_parser = BoolishValueParser::new())]
+    pub bootstrap: bool,
+    /// Address for other nodes, TCP and UDP; port 0 chooses a free port [default: 127.0.0.1:7946,
+    /// or a free port if that is taken].
+    #[arg(help_heading = CLUSTER, long, env = "HARK_PEER_ADDRESS", value_name = "ADDR", value_parser = peer_address)]
+    pub peer_address: Option<SocketAddr>,
+    /// Host name or address at which other nodes and clients reach this node [default: the address
+    /// it listens on].
+    #[arg(help_heading = CLUSTER, long, env = "HARK_ADVERTISE", value_name = "HOST")]
+    pub advertise: Option<String>,
+    /// What fails together with this node, such as a rack; copies are spread over different ones.
+    #[arg(help_heading = CLUSTER, long, env = "HARK_RACK", value_name = "NAME")]
+    #[serde(deserialize_with = "name")]
+    pub rack: Option<String>,
+    /// Directory with the certificate and the key of the cluster (see `hark init`).
+    #[arg(help_heading = CLUSTER, long, env = "HARK_CLUSTER_DIR", value_name = "DIR")]
+    pub cluster_dir: Option<PathBuf>,
+    /// Log level: error, warn, info, debug or trace, or by module as in `info,broker=debug`
+    /// [default: info].
+    #[arg(long, env = "HARK_LOG_LEVEL", value_name = "FILTER")]
+    pub log_level: Option<String>,
+}
+
+impl ServeOptions {
+    /// These options; where they say nothing, those.
+    pub fn over(self, below: Self) -> Self {
+        Self {
+            data: self.data.or(below.data),
+            http: self.http.or(below.http),
+            allow_host: if self.allow_host.is_empty() {
+                below.allow_host
+            } else {
+                self.allow_host
+            },
+            allow_origin: if self.allow_origin.is_empty() {
+                below.allow_origin
+            } else {
+                self.allow_origin
+            },
+            store: self.store.or(below.store),
+            node_name: self.node_name.or(below.node_name),
+            encryption_key_file: self.encryption_key_file.or(below.encryption_key_file),
+            no_auto_create_topics: self.no_auto_create_topics || below.no_auto_create_topics,
+            default_partitions: self.default_partitions.or(below.default_partitions),
+            default_mode: self.default_mode.or(below.default_mode),
+            default_replication_factor: self
+                .default_replication_factor
+                .or(below.default_replication_factor),
+            retention: self.retention.or(below.retention),
+            retention_bytes: self.retention_bytes.or(below.retention_bytes),
+            segment_bytes: self.segment_bytes.or(below.segment_bytes),
+            max_message_bytes: self.max_message_bytes.or(below.max_message_bytes),
+            retention_interval: self.retention_interval.or(below.retention_interval),
+            commit_retention: self.commit_retention.or(below.commit_retention),
+            rebalance_delay: self.rebalance_delay.or(below.rebalance_delay),
+            id: self.id.or(below.id),
+            site: self.site.or(below.site),
+            peers: if self.peers.is_empty() {
+                below.peers
+            } else {
+                self.peers
+            },
+            peers_file: self.peers_file.or(below.peers_file),
+            discovery: self.discovery.or(below.discovery),
+            bootstrap: self.bootstrap || below.bootstrap,
+            peer_address: self.peer_address.or(below.peer_address),
+            advertise: self.advertise.or(below.advertise),
+            rack: self.rack.or(below.rack),
+            cluster_dir: self.cluster_dir.or(below.cluster_dir),
+            log_level: self.log_level.or(below.log_level),
+        }
+    }
+}
+
+/// An address to serve clients on.
+pub fn http_address(text: &str) -> Result<SocketAddr, String> {
+    address(text, "127.0.0.1:7070", "0.0.0.0:7070")
+}
+
+fn peer_address(text: &str) -> Result<SocketAddr, String> {
+    address(text, "10.0.0.3:7946", "0.0.0.0:7946")
+}
+
+fn address(text: &str, one: &str, every: &str) -> Result<SocketAddr, String> {
+    let told = || format!("write IP:PORT, as in {one}, or {every} for every address");
+    text.parse().map_err(|_| told())
+}
+
+/// In a file a name that is a number needs no quotes.
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "write a text, or a whole number")]
+enum Name {
+    Number(u64),
+    Text(String),
+}
+
+fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let name = Option::<Name>::deserialize(deserializer)?;
+    Ok(name.map(|name| match name {
+        Name::Number(number) => number.to_string(),
+        Name::Text(text) => text,
+    }))
+}
+
+/// A number in a file is decimal, also where the same digits as a text would be binary.
+fn id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let name = Option::<Name>::deserialize(deserializer)?;
+    Ok(name.map(|name| match name {
+        Name::Number(number) => match u16::try_from(number) {
+            Ok(id) => NodeId(id).argument().to_string(),
+            Err(_) => number.to_string(),
+        },
+        Name::Text(text) => text,
+    }))
+}
+
+/// A value as people write it, from a text.
+fn parsed<'de, D: Deserializer<'de>, T>(deserializer: D) -> Result<Option<T>, D::Error>
+where
+    T: std::str::FromStr<Err: std::fmt::Display>,
+{
+    let text = name(deserializer)?;
+    text.map(|text| text.parse().map_err(serde::de::Error::custom))
+        .transpose()
+}

@@ -1,0 +1,181 @@
+//! From options to a plan: defaults are filled in, and what makes no sense is refused.
+
+mod cluster;
+mod peers_file;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::BrokerOptions;
+use door_http::{HostName, Origin};
+use memory::Plan;
+use model::Mode;
+use model::limits::COMMIT_RETENTION_DEFAULT;
+use seglog::Sealer;
+use terminal::exit::{Failure, Outcome};
+use terminal::mode::ModeArg;
+use terminal::units::Span;
+use zeroize::Zeroizing;
+
+pub(crate) use self::cluster::ClusterPlan;
+use crate::{Engine, ServeOptions};
+
+/// Copies of each partition, as far as there are nodes.
+const COPIES_DEFAULT: u16 = 3;
+/// How long the copies of a partition must be steady before its home leads it again.
+const HOME_PATIENCE: Duration = Duration::from_secs(10);
+/// The key itself may come from the environment, never from the command line, which every user of
+/// the machine can read.
+pub const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
+/// The name of a node that was given none.
+pub(crate) const NODE_NAME_DEFAULT: &str = "node";
+
+/// Everything that is decided before anything is opened.
+#[derive(Debug)]
+pub(crate) struct NodePlan {
+    /// Where all its files are.
+    pub data: PathBuf,
+    /// Where the HTTP door is.
+    pub http: SocketAddr,
+    /// Names by which clients may call it.
+    pub hosts: Vec<HostName>,
+    /// Other sites whose pages may use it.
+    pub origins: Vec<Origin>,
+    /// What keeps the records.
+    pub engine: Engine,
+    /// Its name.
+    pub name: String,
+    /// What encrypts records at rest; none when they lie in clear.
+    pub sealer: Option<Arc<Sealer>>,
+    /// Who it is among other nodes, and how it finds them.
+    pub cluster: ClusterPlan,
+    /// How the broker behaves.
+    pub broker: BrokerOptions,
+}
+
+/// Fills in the defaults and refuses what makes no sense.
+pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
+    let topic_defaults = topic_defaults(&options)?;
+    let cluster = cluster::plan(&options)?;
+    // The mark of a decimal number is no part of a name.
+    let id = options.id.map(|id| match id.strip_prefix("0d") {
+        Some(digits) => digits.to_owned(),
+        None => id,
+    });
+    let name = options.node_name.or(id);
+    let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
+    check_name(&name)?;
+    let sealer = read_keys(options.encryption_key_file, key_text)?;
+    let partitions = options.default_partitions.unwrap_or(1);
+    check_partitions(partitions)?;
+    let copies = options.default_replication_factor.unwrap_or(COPIES_DEFAULT);
+    check_copies(copies)?;
+    let advertised = cluster.advertise.as_ref().and_then(|it| it.parse().ok());
+    Ok(NodePlan {
+        data: options.data.unwrap_or_else(|| PathBuf::from("hark-data")),
+        http: options
+            .http
+            .unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7070))),
+        hosts: options.allow_host.into_iter().chain(advertised).collect(),
+        origins: options.allow_origin,
+        engine: options.store.unwrap_or_default(),
+        name,
+        sealer,
+        cluster,
+        broker: BrokerOptions {
+            auto_create_topics: !options.no_auto_create_topics,
+            default_partitions: partitions,
+            default_copies: copies,
+            default_mode: options.default_mode.map_or(Mode::Leader, ModeArg::mode),
+            home_patience: HOME_PATIENCE,
+            commit_retention: options
+                .commit_retention
+                .map_or(COMMIT_RETENTION_DEFAULT, |s| s.0),
+            retention_interval: at_least(options.retention_interval, "retention-interval", 30_000)?,
+            initial_rebalance_delay: options
+                .rebalance_delay
+                .map_or(Duration::from_millis(200), |span| span.0),
+            topic_defaults,
+            memory: Plan::now(),
+        },
+    })
+}
+
+/// Reads the keys, if there are any: before the node writes anything, so that a mistake leaves nothing
+/// behind.
+pub fn read_keys(file: Option<PathBuf>, text: Option<String>) -> Outcome<Option<Arc<Sealer>>> {
+    let keys = match (file, text.map(Zeroizing::new)) {
+        (None, None) => return Ok(None),
+        (Some(file), None) => Sealer::from_file(&file),
+        (None, Some(text)) => Sealer::from_text(&text),
+        (Some(_), Some(_)) => {
+            return Err(Failure::config(format!(
+                "both encryption-key-file and {KEY_VARIABLE} are set; keep one"
+            )));
+        }
+    };
+    let keys = keys.map_err(|error| Failure::config(error.to_string()))?;
+    Ok(Some(Arc::new(keys)))
+}
+
+fn topic_defaults(options: &ServeOptions) -> Outcome<broker::TopicSettings> {
+    let defaults = broker::TopicSettings {
+        retention: options.retention.map(|span| span.0),
+        retention_bytes: options.retention_bytes.map(|size| size.0),
+        segment_bytes: options.segment_bytes.map(|size| size.0),
+        // A size past the address space is past every limit too.
+        max_message_bytes: options
+            .max_message_bytes
+            .map(|size| usize::try_from(size.0).unwrap_or(usize::MAX)),
+    };
+    match defaults.check() {
+        Ok(()) => Ok(defaults),
+        Err(error) => Err(Failure::config(format!("defaults for topics: {error}"))),
+    }
+}
+
+/// The name becomes part of a file name.
+fn check_name(name: &str) -> Outcome {
+    let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
+    let fits = (1..=64).contains(&name.len()) && name.bytes().all(allowed);
+    if fits && !name.starts_with('.') {
+        return Ok(());
+    }
+    Err(Failure::config(format!(
+        "node-name '{name}': 1 to 64 letters, digits, '.', '_' or '-', not beginning with '.'"
+    )))
+}
+
+fn check_partitions(partitions: u32) -> Outcome {
+    let most = model::limits::PARTITIONS_PER_TOPIC_MAX;
+    if (1..=most).contains(&partitions) {
+        return Ok(());
+    }
+    Err(Failure::config(format!(
+        "default-partitions {partitions}: a topic has 1 to {most}"
+    )))
+}
+
+fn check_copies(copies: u16) -> Outcome {
+    let most = model::limits::REPLICAS_MAX;
+    if (1..=most).contains(&usize::from(copies)) {
+        return Ok(());
+    }
+    Err(Failure::config(format!(
+        "default-replication-factor {copies}: a partition has 1 to {most} copies"
+    )))
+}
+
+/// A period of less than 100 ms would keep the node busy with nothing else.
+fn at_least(span: Option<Span>, key: &str, default_ms: u64) -> Outcome<Duration> {
+    let period = span.map_or_else(|| Duration::from_millis(default_ms), |span| span.0);
+    if period.as_millis() >= 100 {
+        return Ok(period);
+    }
+    Err(Failure::config(format!(
+        "{key} {}: must be 100ms or more",
+        Span(period)
+    )))
+}

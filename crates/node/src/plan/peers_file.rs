@@ -1,0 +1,278 @@
+//! The peers file: one map for all nodes, `{"A": ["host", port], …}`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+
+use model::NodeId;
+use model::limits::{ADDRESS_BYTES_MAX, NODES_MAX};
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use terminal::exit::{Failure, Outcome};
+
+use crate::hand_written;
+use crate::join::PeerAddress;
+
+/// Longest name of a node in the file.
+const NAME_BYTES_MAX: usize = 64;
+/// Longest text of a node's address, with the spaces and escapes that JSON allows.
+const ENTRY_BYTES_MAX: usize = 8 * ADDRESS_BYTES_MAX;
+
+/// Where every node of the cluster is, by name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PeersFile {
+    nodes: BTreeMap<String, PeerAddress>,
+}
+
+impl PeersFile {
+    /// Reads a file.
+    pub(crate) fn read(path: &Path) -> Outcome<Self> {
+        hand_written::read_json(path)
+            .map_err(|why| Failure::config(format!("peers file {}: {why}", path.display())))
+    }
+
+    /// The addresses, in the order of the names.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &PeerAddress> {
+        self.nodes.values()
+    }
+
+    /// The node of this name: its id and its address. Where every name in the file is itself an id,
+    /// that is the id; otherwise the id is the position of the name among the sorted names, from 0.
+    pub(crate) fn node(&self, name: &str) -> Option<(NodeId, &PeerAddress)> {
+        let address = self.nodes.get(name)?;
+        let id = match name.parse() {
+            Ok(id) if self.names_are_ids() => id,
+            _ => {
+                let position = self
+                    .nodes
+                    .keys()
+                    .take_while(|known| known.as_str() < name)
+                    .count();
+                NodeId(u16::try_from(position).ok()?)
+            }
+        };
+        Some((id, address))
+    }
+
+    /// The names, for a message.
+    pub(crate) fn names(&self) -> String {
+        let names: Vec<&str> = self.nodes.keys().map(String::as_str).collect();
+        names.join(", ")
+    }
+
+    /// Ids may be written in two ways: `011` and `3` would be one node twice.
+    fn names_are_ids(&self) -> bool {
+        self.nodes.keys().all(|name| name.parse::<NodeId>().is_ok())
+    }
+
+    fn twice(&self) -> Option<NodeId> {
+        if !self.names_are_ids() {
+            return None;
+        }
+        let mut ids: Vec<NodeId> = self.nodes.keys().filter_map(|n| n.parse().ok()).collect();
+        ids.sort_unstable();
+        let pair = ids.windows(2).find(|pair| pair.first() == pair.last())?;
+        pair.first().copied()
+    }
+}
+
+impl<'de> Deserialize<'de> for PeersFile {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(FileVisitor)
+    }
+}
+
+struct FileVisitor;
+
+impl<'de> Visitor<'de> for FileVisitor {
+    type Value = PeersFile;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map of names to addresses, as in {\"A\": [\"host\", 7946]}")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<PeersFile, A::Error> {
+        let mut nodes = BTreeMap::new();
+        while let Some(name) = map.next_key::<String>()? {
+            if nodes.len() == NODES_MAX {
+                return Err(A::Error::custom(format!(
+                    "it names more than {NODES_MAX} nodes"
+                )));
+            }
+            check_name(&name).map_err(A::Error::custom)?;
+            let Entry(address) = map.next_value()?;
+            if nodes.insert(name.clone(), address).is_some() {
+                return Err(A::Error::custom(format!("'{name}' is listed twice")));
+            }
+        }
+        let file = PeersFile { nodes };
+        match file.twice() {
+            Some(id) => Err(A::Error::custom(format!("node {id} is listed twice"))),
+            None if file.nodes.is_empty() => Err(A::Error::custom("it names no node")),
+            None => Ok(file),
+        }
+    }
+}
+
+/// `["host", port]`, or `"host:port"`.
+struct Entry(PeerAddress);
+
+impl<'de> Deserialize<'de> for Entry {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let written = Box::<RawValue>::deserialize(deserializer)?;
+        if written.get().len() > ENTRY_BYTES_MAX {
+            let why = format!("an address has at most {ENTRY_BYTES_MAX} bytes");
+            return Err(D::Error::custom(why));
+        }
+        let written: Value = serde_json::from_str(written.get()).map_err(D::Error::custom)?;
+        address(&written)
+            .map(Self)
+            .ok_or_else(|| D::Error::custom(format!("{written}: write [\"host\", 7946]")))
+    }
+}
+
+/// People and spreadsheets also write the port as a text, or with a fraction.
+fn address(written: &Value) -> Option<PeerAddress> {
+    let (host, port) = match written {
+        Value::String(text) => return text.parse().ok().filter(|it: &PeerAddress| it.port() > 0),
+        Value::Array(parts) => match parts.as_slice() {
+            [Value::String(host), port] => (host.trim(), port),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let port = match port {
+        Value::String(text) => text.trim().parse().ok()?,
+        port => port.as_f64().filter(|port| port.fract() == 0.0)?,
+    };
+    // Numbers outside the range stay at its ends, which are no port of a peer's.
+    let port = Some(port as u32).and_then(|port| u16::try_from(port).ok());
+    PeerAddress::new(host, port.filter(|port| *port > 0)?)
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(allowed) {
+        return Ok(());
+    }
+    Err(format!(
+        "'{name}' is not a valid name: use 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-'"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    fn file(text: &str) -> PeersFile {
+        door_http::read_json(text.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_name_is_a_position_unless_all_names_are_ids() {
+        let by_name = r#"{"B": ["b", 2], "A": ["a", 1], "C10": ["c", 3], "7": ["d", 4]}"#;
+        let by_id = r#"{"011": ["b", 2], "000": ["a", 1], "5": ["c", 3]}"#;
+        let cases = [
+            (by_name, "7", Some((0, "d:4"))),
+            (by_name, "A", Some((1, "a:1"))),
+            (by_name, "B", Some((2, "b:2"))),
+            (by_name, "C10", Some((3, "c:3"))),
+            (by_name, "D", None),
+            (by_id, "011", Some((3, "b:2"))),
+            (by_id, "5", Some((5, "c:3"))),
+            (by_id, "3", None),
+        ];
+        for (text, name, expected) in cases {
+            let file = file(text);
+            let found = file
+                .node(name)
+                .map(|(id, address)| (id.0, address.to_string()));
+            let expected = expected.map(|(id, address)| (id, address.to_owned()));
+            assert_eq!(found, expected, "{name} in {text}");
+        }
+        assert_eq!(file(by_name).names(), "7, A, B, C10");
+        let addresses: Vec<String> = file(by_id).addresses().map(ToString::to_string).collect();
+        assert_eq!(addresses, ["a:1", "b:2", "c:3"]);
+    }
+
+    #[test]
+    fn addresses_are_read_as_people_write_them() {
+        let text = r#"{"A": ["a", "1"], "B": ["b", 2.0], "C": "c:3", "D": "d", "E": ["::1", 5]}"#;
+        let file = file(text);
+        let addresses: Vec<String> = file.addresses().map(ToString::to_string).collect();
+        assert_eq!(addresses, ["a:1", "b:2", "c:3", "d:7946", "[::1]:5"]);
+    }
+
+    #[test]
+    fn a_wrong_file_is_refused_with_the_place() {
+        let wrong = [
+            "[]",
+            "{}",
+            r#"{"A": "a:0"}"#,
+            r#"{"A": ["a"]}"#,
+            r#"{"A": ["a", 1, 2]}"#,
+            "{\"A\": [\"a\", 1],\n \"B\": [\"b\", \"x\"]}",
+            "{\"A\": [\"a\", 1], // the first\n \"B\": [\"b\", 2]}",
+            r#"{"A": ["a", 0]}"#,
+            r#"{"A": ["a", 65536]}"#,
+            r#"{"A": ["a b", 1]}"#,
+            r#"{"A/": ["a", 1]}"#,
+            r#"{"A": ["a", 1], "A": ["b", 2]}"#,
+            r#"{"011": ["a", 1], "3": ["b", 2]}"#,
+            r#"{"A": ["a", 1]"#,
+        ];
+        let said: Vec<String> = wrong
+            .iter()
+            .map(|text| {
+                let error = door_http::read_json::<PeersFile>(text.as_bytes()).unwrap_err();
+                format!("{error}\n")
+            })
+            .collect();
+        expect![[r#"
+            invalid type: list, expected an object of names to addresses, as in {"A": ["host", 7946]} at line 1 column 0
+            it names no node at line 1 column 2
+            "a:0": write ["host", 7946] at line 1 column 12
+            ["a"]: write ["host", 7946] at line 1 column 12
+            ["a",1,2]: write ["host", 7946] at line 1 column 18
+            ["b","x"]: write ["host", 7946] at line 2 column 17
+            JSON has no comments: remove the one at line 1 column 17
+            ["a",0]: write ["host", 7946] at line 1 column 15
+            ["a",65536]: write ["host", 7946] at line 1 column 19
+            ["a b",1]: write ["host", 7946] at line 1 column 17
+            'A/' is not a valid name: use 1 to 64 letters, digits, '.', '_' or '-' at line 1 column 5
+            'A' is listed twice at line 1 column 30
+            node 3 is listed twice at line 1 column 32
+            EOF while parsing an object at line 1 column 14
+        "#]].assert_eq(&said.concat());
+    }
+
+    #[test]
+    fn a_file_has_a_limited_number_of_nodes_and_short_addresses() {
+        let read = |nodes: usize, address: &str| {
+            let entries = (0..nodes).map(|node| format!(r#""n{node}": {address}"#));
+            let text = format!("{{{}}}", entries.collect::<Vec<_>>().join(","));
+            door_http::read_json::<PeersFile>(text.as_bytes())
+        };
+        assert!(read(NODES_MAX, r#""a:1""#).is_ok());
+        let refusal = read(NODES_MAX + 1, r#""a:1""#).unwrap_err();
+        assert!(refusal.contains("more than 4096 nodes"), "{refusal}");
+        let list = format!("[{}0]", "0,".repeat(ENTRY_BYTES_MAX));
+        let refusal = read(1, &list).unwrap_err();
+        assert!(refusal.contains("an address has at most"), "{refusal}");
+    }
+
+    #[test]
+    fn the_message_names_the_file() {
+        let failure = PeersFile::read(Path::new("/nowhere/peers.json")).unwrap_err();
+        assert!(
+            failure
+                .message
+                .starts_with("peers file /nowhere/peers.json: ")
+        );
+        assert_eq!(failure.exit, terminal::exit::Exit::Config);
+    }
+}
