@@ -1,26 +1,17 @@
-//! Nodes as real processes, for the end-to-end tests in the package of `hark`.
-//!
-//! [`Node`] is one running `hark serve`, [`Cluster`] several that know each other; [`hark`] is the
-//! command line beside them, and [`Net`] a network that can be cut.
+//! What the end-to-end tests of `hark` add to the [`harness`]: temporary directories, reserved ports, limits, a
+//! network that can be cut, and subscribers.
 
-mod binary;
 mod cluster;
-mod member;
 mod memory;
 mod net;
-mod node;
 mod port;
-mod process;
 mod subscriber;
 mod text;
 
-pub use binary::{command, hark};
-pub use cluster::{Cluster, View};
-pub use member::Member;
+pub use cluster::{Cluster, command, node, single};
+pub use harness::{Node, Process, Signal};
 pub use memory::MemoryGroup;
 pub use net::Net;
-pub use node::Node;
 pub use port::free_port;
-pub use process::Process;
 pub use subscriber::{Seen, by_group, by_sse};
 pub use text::{Line, dependency_sources};

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result, ensure};
+use harness::Node;
 
 /// The port of HTTP in every namespace.
 const HTTP_PORT: u16 = 7070;
@@ -80,22 +81,20 @@ impl Net {
         format!("{}h", self.name)
     }
 
-    /// Where a node runs.
-    #[must_use]
-    pub fn namespace(&self, n: u8) -> String {
+    fn namespace(&self, n: u8) -> String {
         format!("{}n{n}", self.name)
     }
 
-    /// Where it serves HTTP; the test reaches it there whatever is cut.
-    #[must_use]
-    pub fn http(&self, n: u8) -> SocketAddr {
-        SocketAddr::new(self.ip(n), HTTP_PORT)
-    }
-
-    /// Where other nodes reach it.
-    #[must_use]
-    pub fn peer(&self, n: u8) -> SocketAddr {
-        SocketAddr::new(self.ip(n), PEER_PORT)
+    /// Moves a node that does not run into namespace `n`. The test reaches it there whatever is cut.
+    pub fn attach(&self, n: u8, node: &mut Node) {
+        node.program.wrapper = vec![
+            "ip".into(),
+            "netns".into(),
+            "exec".into(),
+            self.namespace(n),
+        ];
+        node.http = SocketAddr::new(self.ip(n), HTTP_PORT);
+        node.peer = SocketAddr::new(self.ip(n), PEER_PORT);
     }
 
     const fn ip(&self, n: u8) -> IpAddr {
@@ -111,7 +110,7 @@ impl Net {
     }
 
     /// From now on it does again.
-    pub fn mend(&self, from: u8, to: u8) -> Result<()> {
+    pub fn heal(&self, from: u8, to: u8) -> Result<()> {
         let (space, to) = (self.namespace(from), self.ip(to));
         ip(&format!("-n {space} neigh del {to} dev eth0"))
     }

@@ -3,7 +3,6 @@
 //! Every run first measures what disk and memory can do, and prints each result beside that. Data
 //! goes into a fresh directory that is removed at the end.
 
-mod child;
 mod cluster;
 mod connection;
 mod consume;
@@ -15,6 +14,7 @@ mod idle;
 mod latency;
 mod local;
 mod machine;
+mod nodes;
 mod partitions;
 mod produce;
 mod report;

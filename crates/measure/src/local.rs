@@ -5,27 +5,29 @@
 //! that was started here; a number alone may belong to somebody else by now.
 
 pub(super) mod forming;
-pub(super) mod process;
 pub(super) mod roster;
 mod show;
+mod variables;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use harness::Signal;
 use model::NodeId;
 use terminal::context::Settings;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::Out;
 use terminal::units::Span;
 
-use process::Signal;
 use roster::LocalNode;
 pub use roster::Roster;
 pub use show::try_out;
 
 /// How long a node has to end after it was asked to, before it is killed.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// What to do when a port of a node is in use.
+const OTHER_PORTS: &str = "start another cluster with --dir and --base-port";
 
 /// Where the local cluster is, unless a person says otherwise.
 pub(super) const DIR_DEFAULT: &str = "hark-local";
@@ -41,7 +43,7 @@ pub enum LocalCommand {
     /// Stop all nodes; their data stays.
     Down(DownArgs),
     /// Show the nodes and their cluster.
-    Status(PlaceArgs),
+    Status(DirArgs),
     /// Kill a node, like a crash (SIGKILL).
     Kill(NodeArgs),
     /// Stop a node (SIGTERM).
@@ -54,7 +56,7 @@ pub enum LocalCommand {
 
 /// Where the local cluster is.
 #[derive(Debug, Args)]
-pub struct PlaceArgs {
+pub struct DirArgs {
     /// Directory of the local cluster.
     #[arg(
         long,
@@ -69,7 +71,7 @@ pub struct PlaceArgs {
 #[derive(Debug, Args)]
 pub struct UpArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    cluster: DirArgs,
     /// How many nodes [default: 3, or as many as there are].
     #[arg(long, env = "HARK_LOCAL_NODES", value_name = "N")]
     nodes: Option<u16>,
@@ -95,7 +97,7 @@ pub struct UpArgs {
 #[derive(Debug, Args)]
 pub struct DownArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    cluster: DirArgs,
     /// Delete the data too; needs --yes.
     #[arg(long, env = "HARK_LOCAL_WIPE")]
     wipe: bool,
@@ -111,7 +113,7 @@ pub struct NodeArgs {
     #[arg(value_name = "NODE")]
     node: NodeId,
     #[command(flatten)]
-    place: PlaceArgs,
+    cluster: DirArgs,
 }
 
 /// Runs the command.
@@ -120,12 +122,12 @@ pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
     match command {
         LocalCommand::Up(args) => up(args, &mut out),
         LocalCommand::Down(args) => down(&args, &mut out),
-        LocalCommand::Status(place) => show::status(&Roster::open(&place.dir)?, &mut out),
-        LocalCommand::Kill(args) => end(&args, Signal::Kill, &mut out),
-        LocalCommand::Stop(args) => end(&args, Signal::Terminate, &mut out),
+        LocalCommand::Status(cluster) => show::status(&Roster::open(&cluster.dir)?, &mut out),
+        LocalCommand::Kill(args) => end(&args, Signal::KILL, &mut out),
+        LocalCommand::Stop(args) => end(&args, Signal::TERM, &mut out),
         LocalCommand::Start(args) => start_one(&args, &mut out),
         LocalCommand::Logs(args) => {
-            let roster = Roster::open(&args.place.dir)?;
+            let roster = Roster::open(&args.cluster.dir)?;
             show::logs(&roster, roster.node(args.node)?, &mut out)
         }
     }?;
@@ -134,7 +136,8 @@ pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
 
 /// Starts what does not run, and waits until the cluster bears the loss of a node.
 fn up(args: UpArgs, out: &mut Out) -> Outcome {
-    let mut roster = Roster::open_or_make(&args.place.dir, args.nodes, args.base_port, args.serve)?;
+    let mut roster =
+        Roster::open_or_make(&args.cluster.dir, args.nodes, args.base_port, args.serve)?;
     let idle: Vec<NodeId> = roster
         .nodes()
         .filter(|node| !node.is_running())
@@ -145,7 +148,7 @@ fn up(args: UpArgs, out: &mut Out) -> Outcome {
             Exit::Refused,
             format!(
                 "the cluster in {} runs already; look with `{}`, or stop it with `{}`",
-                args.place.dir.display(),
+                args.cluster.dir.display(),
                 roster.command("status"),
                 roster.command("down")
             ),
@@ -153,7 +156,7 @@ fn up(args: UpArgs, out: &mut Out) -> Outcome {
     }
     for id in &idle {
         let node = roster.node(*id)?;
-        node.check_ports("start another cluster with --dir and --base-port")?;
+        node.check_ports(OTHER_PORTS)?;
     }
     for id in idle {
         roster.start(id)?;
@@ -165,22 +168,22 @@ fn up(args: UpArgs, out: &mut Out) -> Outcome {
 fn down(args: &DownArgs, out: &mut Out) -> Outcome {
     if args.wipe && !args.yes {
         return Err(Failure::usage(
-            "--wipe removes all records of the local cluster for ever; repeat it with --yes",
+            "--wipe removes all records of the local cluster permanently; repeat it with --yes",
         ));
     }
-    let mut roster = Roster::open(&args.place.dir)?;
+    let mut roster = Roster::open(&args.cluster.dir)?;
     let running: Vec<NodeId> = roster
         .nodes()
         .filter(|node| node.is_running())
         .map(LocalNode::id)
         .collect();
     for id in &running {
-        roster.node(*id)?.signal(Signal::Terminate)?;
+        roster.node(*id)?.signal(Signal::TERM)?;
     }
     for id in &running {
         let node = roster.node(*id)?;
         if !node.ended_within(PATIENCE) {
-            node.signal(Signal::Kill)?;
+            node.signal(Signal::KILL)?;
             node.ended_within(PATIENCE);
         }
         roster.forget_process(*id)?;
@@ -192,7 +195,7 @@ fn down(args: &DownArgs, out: &mut Out) -> Outcome {
 }
 
 fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
-    let mut roster = Roster::open(&args.place.dir)?;
+    let mut roster = Roster::open(&args.cluster.dir)?;
     let node = roster.node(args.node)?;
     if !node.is_running() {
         return Err(Failure::new(
@@ -209,20 +212,23 @@ fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
     }
     roster.forget_process(args.node)?;
     let how = match signal {
-        Signal::Kill => "killed",
+        Signal::KILL => "killed",
         _ => "stopped",
     };
     show::ended_by(how, &[args.node], false, out)
 }
 
 fn start_one(args: &NodeArgs, out: &mut Out) -> Outcome {
-    let mut roster = Roster::open(&args.place.dir)?;
+    let mut roster = Roster::open(&args.cluster.dir)?;
     if roster.node(args.node)?.is_running() {
         return Err(Failure::new(
             Exit::Refused,
             format!("node {} is already running", args.node),
         ));
     }
+    // Another program on its port would answer in its cluster.
+    let free = roster.node(args.node)?.check_ports(OTHER_PORTS);
+    free.map_err(|failure| Failure::failed(failure.message))?;
     roster.start(args.node)?;
     show::answers(&roster, args.node, PATIENCE, out)
 }

@@ -19,7 +19,7 @@ mod waiting;
 use std::process::Output;
 use std::time::Duration;
 
-use e2e::{Member, command};
+use e2e::{Node, command};
 use serde_json::Value;
 
 /// For everything that is waited for: it is noticed at once when it is there, and a machine that
@@ -42,7 +42,7 @@ fn hark_done(servers: &str, arguments: &[&str]) -> String {
 }
 
 /// Makes a topic, tried until the cluster can.
-async fn make_topic(member: &Member, name: &str, partitions: u32) {
+async fn make_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}");
     crate::until("a topic is made", DEADLINE, async || {
         member.post(&target, None).await.is_ok() || has_topic(member, name).await
@@ -51,17 +51,17 @@ async fn make_topic(member: &Member, name: &str, partitions: u32) {
 }
 
 /// Makes a topic whose partitions have one copy each.
-async fn make_single_topic(member: &Member, name: &str, partitions: u32) {
+async fn make_single_topic(member: &Node, name: &str, partitions: u32) {
     let target = format!("/admin/topics?name={name}&partitions={partitions}&rf=1");
     member.post(&target, None).await.unwrap();
 }
 
-async fn has_topic(member: &Member, name: &str) -> bool {
+async fn has_topic(member: &Node, name: &str) -> bool {
     member.get(&format!("/admin/topics/{name}")).await.is_ok()
 }
 
 /// The node that leads each partition, by number.
-async fn leaders(member: &Member, topic: &str) -> Vec<usize> {
+async fn leaders(member: &Node, topic: &str) -> Vec<usize> {
     let replicas = member.get(&format!("/replicas/{topic}")).await.unwrap();
     let leader = |partition: &Value| {
         let leader = partition["leader"].as_u64();

@@ -17,24 +17,24 @@ const SLOW_CLIENTS: u64 = 10_000;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_slow_clients() {
     allow_open_files(SLOW_CLIENTS + 1_000);
-    let node = Node::start(&[]).await.unwrap();
+    let (_dir, node) = e2e::single(&[], None).await.unwrap();
     let mut slow = Vec::new();
     for _ in 0..SLOW_CLIENTS {
-        let mut stream = TcpStream::connect(node.address()).await.unwrap();
+        let mut stream = TcpStream::connect(node.http).await.unwrap();
         stream
             .write_all(b"GET /status HTTP/1.1\r\nhost:")
             .await
             .unwrap();
         slow.push(stream);
     }
-    assert!(publishes(&node).await, "{}", node.said());
+    assert!(publishes(&node).await, "{}", node.printed());
     for mut stream in slow {
         let mut answer = Vec::new();
         // An answer (408) or a cut: what matters is that it ends.
         let ended = tokio::time::timeout(DEADLINE, stream.read_to_end(&mut answer)).await;
         assert!(ended.is_ok(), "the node still waits for a request's head");
     }
-    assert!(publishes(&node).await, "{}", node.said());
+    assert!(publishes(&node).await, "{}", node.printed());
 }
 
 /// A node that may have few files open turns clients away before its store is short of them: who is connected writes to
@@ -42,7 +42,7 @@ async fn ten_thousand_slow_clients() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_leave_the_store_its_files() {
     const FILES: u32 = 96;
-    let mut node = Node::start_within(&format!("ulimit -n {FILES}"))
+    let (_dir, mut node) = e2e::single(&[], Some(&format!("ulimit -n {FILES}")))
         .await
         .unwrap();
     // Goes on using its first connection.
@@ -50,7 +50,7 @@ async fn clients_leave_the_store_its_files() {
     assert!(publishes_to(&client, &node, "first").await);
     let mut held = Vec::new();
     for _ in 0..3 * FILES {
-        held.push(TcpStream::connect(node.address()).await.unwrap());
+        held.push(TcpStream::connect(node.http).await.unwrap());
     }
     let mut answer = String::new();
     let last = held.last_mut().unwrap().read_to_string(&mut answer);
@@ -74,8 +74,12 @@ async fn clients_leave_the_store_its_files() {
         publishes(&node).await
     })
     .await;
-    assert!(node.is_running());
-    assert!(!node.said().contains("file descriptor"), "{}", node.said());
+    assert!(node.exit_status().is_none());
+    assert!(
+        !node.printed().contains("file descriptor"),
+        "{}",
+        node.printed()
+    );
 }
 
 async fn reads(client: &reqwest::Client, node: &Node, topic: &str) -> bool {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use e2e::{Cluster, Member};
+use e2e::{Cluster, Node};
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{FileSystem, fill_disk, on_small_disk};
@@ -55,10 +55,9 @@ fn tell(file_system: FileSystem, store: &str, test: &str) {
 
 /// The node lives, starts again on the full disk however it ended, and takes records once a topic is deleted.
 async fn alone(root: &Path, file_system: FileSystem, store: &str) {
-    let mut node = Member::new(&root.join("data")).unwrap();
+    let mut node = e2e::node(&root.join("data")).unwrap();
     node.options(["--store", store]);
-    node.start().unwrap();
-    node.ready().await.unwrap();
+    node.up().await.unwrap();
     for _ in 0..KEPT {
         say(&node, "kept", "x").await.unwrap();
     }
@@ -70,16 +69,14 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
         refused.is_err_and(|error| error.to_string().contains("disk_full"))
     })
     .await;
-    node.kill().unwrap();
-    node.start().unwrap();
-    node.ready().await.unwrap();
+    node.kill();
+    node.up().await.unwrap();
     // Where each change needs new blocks, another program can take the last ones.
     if matches!(file_system, FileSystem::Ext4 | FileSystem::Xfs) {
         for _ in 0..3 {
             node.stop().await.unwrap();
             fill_disk(&root.join("other"));
-            node.start().unwrap();
-            node.ready().await.unwrap();
+            node.up().await.unwrap();
         }
     }
     assert_eq!(count(&node, "kept").await, KEPT);
@@ -91,17 +88,16 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     .await;
     assert_eq!(count(&node, "kept").await, KEPT + 1);
     node.stop().await.unwrap();
-    std::fs::remove_dir_all(node.data()).unwrap();
+    std::fs::remove_dir_all(&node.data).unwrap();
     std::fs::remove_file(root.join("other")).unwrap();
 }
 
 /// What a cluster agrees on reaches the node whose disk is full, too, and does not end it.
 async fn in_a_cluster(root: &Path) {
     let cluster = Cluster::form(2).await.unwrap();
-    let mut third = Member::new(&root.join("third")).unwrap();
+    let mut third = e2e::node(&root.join("third")).unwrap();
     third.options(["--peers".to_owned(), cluster.peers()]);
-    third.start().unwrap();
-    third.ready().await.unwrap();
+    third.up().await.unwrap();
     fill_disk(&root.join("other"));
     for number in 0..50 {
         let topic = json!({"name": format!("t{number}"), "partitions": 1});
@@ -116,12 +112,12 @@ async fn in_a_cluster(root: &Path) {
     third.stop().await.unwrap();
 }
 
-async fn say(node: &Member, topic: &str, message: &str) -> anyhow::Result<Value> {
+async fn say(node: &Node, topic: &str, message: &str) -> anyhow::Result<Value> {
     let record = json!({"topic": topic, "message": message});
-    node.post("/publish", Some(record)).await
+    Ok(node.post("/publish", Some(record)).await?)
 }
 
-async fn count(node: &Member, topic: &str) -> usize {
+async fn count(node: &Node, topic: &str) -> usize {
     let target = format!("/poll?topic={topic}&from=earliest&max=1000");
     let polled = node.get(&target).await.unwrap();
     polled["records"].as_array().unwrap().len()

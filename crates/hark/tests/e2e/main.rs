@@ -5,10 +5,7 @@
     clippy::indexing_slicing,
     reason = "a test that cannot go on fails here"
 )]
-#![expect(
-    clippy::print_stderr,
-    reason = "figures, for whoever asks the test runner to show them"
-)]
+#![expect(clippy::print_stderr, reason = "figures, shown with --nocapture")]
 
 mod cluster;
 mod connections;

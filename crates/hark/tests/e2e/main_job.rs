@@ -32,7 +32,7 @@ async fn a_real_text_survives_a_kill_in_sqlite() {
 
 async fn main_job(options: &[&str]) {
     let lines = dependency_sources(50_000).unwrap();
-    let mut node = Node::start(options).await.unwrap();
+    let (_dir, mut node) = e2e::single(options, None).await.unwrap();
     create_topic(&node);
 
     let (group, events) = (Seen::default(), Seen::default());
@@ -62,9 +62,9 @@ async fn main_job(options: &[&str]) {
             published(&node).await > before
         })
         .await;
-        node.kill().unwrap();
+        node.kill();
         allow.send(lines.len() * kill / (KILLS + 1) + 1000).unwrap();
-        node.restart().await.unwrap();
+        node.up().await.unwrap();
     }
     allow.send(lines.len()).unwrap();
     drop(allow);

@@ -32,7 +32,7 @@ async fn all_that_takes_memory_at_once() {
         || format!("ulimit -v {}", 2 * LIMIT / 1024),
         MemoryGroup::join,
     );
-    let mut node = Node::start_within(&limit).await.unwrap();
+    let (_dir, mut node) = e2e::single(&[], Some(&limit)).await.unwrap();
     prepare(&node).await;
     let mut slow = Vec::new();
     for _ in 0..CLIENTS {
@@ -71,7 +71,7 @@ async fn all_that_takes_memory_at_once() {
     let (receipts, disk) = tokio::join!(publish_quietly(&node), write_beside());
     eprintln!("receipt p99 {receipts:?}, disk beside it {disk:?}");
     slow.iter().for_each(tokio::task::JoinHandle::abort);
-    assert!(node.is_running(), "{}", node.said());
+    assert!(node.exit_status().is_none(), "{}", node.printed());
     assert!(
         receipts < RECEIPT_WITHIN + 2 * disk,
         "{receipts:?}, and the disk {disk:?}"
@@ -136,8 +136,8 @@ fn put_varint(out: &mut Vec<u8>, value: i64) {
 async fn connect(node: &Node, head: &str) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
-    let stream = socket.connect(node.address()).await;
-    let mut stream = stream.unwrap_or_else(|error| panic!("{error}: {}", node.said()));
+    let stream = socket.connect(node.http).await;
+    let mut stream = stream.unwrap_or_else(|error| panic!("{error}: {}", node.printed()));
     stream.write_all(head.as_bytes()).await.unwrap();
     stream
 }

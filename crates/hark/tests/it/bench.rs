@@ -7,7 +7,7 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::reading::{signal, until};
-use crate::support::{Bound, hark, nobody, run};
+use crate::support::{Process, hark, nobody, run};
 
 /// The names of the results of one small run, and their values.
 fn measured(args: &[&str]) -> Vec<(String, f64)> {
@@ -174,7 +174,7 @@ fn a_measurement_that_is_ended_leaves_no_nodes_and_no_data() {
             let directory = tempfile::tempdir().unwrap();
             let mut command = hark(&["bench"]);
             command.args(args).arg("--dir").arg(directory.path());
-            let bench = Bound(command.stderr(Stdio::null()).spawn().unwrap());
+            let bench = Process(command.stderr(Stdio::null()).spawn().unwrap());
             until("it measures", || {
                 holds(directory.path(), file) && processes_with(directory.path()) == processes
             });

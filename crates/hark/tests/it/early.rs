@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::Stdio;
 
-use crate::support::{Bound, Node, node, run};
+use crate::support::{Node, Process, node, run};
 
 #[test]
 fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
@@ -15,7 +15,7 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
     ] {
         let mut sub = node.hark(&["sub", topic, "-n", "2", "--timeout", "20s"]);
         sub.args(args).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut sub = Bound(sub.spawn().unwrap());
+        let mut sub = Process(sub.spawn().unwrap());
         let mut said = BufReader::new(sub.0.stderr.take().unwrap());
         let mut line = String::new();
         said.read_line(&mut line).unwrap();

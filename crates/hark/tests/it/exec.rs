@@ -8,7 +8,7 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::reading::{signal, until};
-use crate::support::{Answer, Bound, Node, node, run, run_with_input};
+use crate::support::{Answer, Node, Process, node, run, run_with_input};
 
 fn publish(node: &Node, options: &[&str], lines: &str) {
     let args = [&["pub", "jobs"], options].concat();
@@ -122,7 +122,7 @@ fn a_command_may_wait_for_its_topic() {
         let args = ["sub", topic.as_str(), "-n", "1", "--exec", "cat"];
         let mut sub = node.hark(&[&args, group].concat());
         let sub = sub.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut sub = Bound(sub.current_dir(directory.path()).spawn().unwrap());
+        let mut sub = Process(sub.current_dir(directory.path()).spawn().unwrap());
         let mut told = BufReader::new(sub.0.stderr.take().unwrap());
         let mut line = String::new();
         told.read_line(&mut line).unwrap();
@@ -186,7 +186,7 @@ fn a_signal_lets_the_command_finish_and_begins_no_other() {
     ];
     let mut sub = node.hark(&args);
     let sub = sub.current_dir(directory.path()).stderr(Stdio::piped());
-    let mut sub = Bound(sub.spawn().unwrap());
+    let mut sub = Process(sub.spawn().unwrap());
     until("the command runs", || {
         directory.path().join("begun").exists()
     });

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,20 +10,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use test_support::eventually;
 
-use crate::support::{Bound, Node, hark, run};
+use crate::support::{Node, Process, hark, run};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Addresses on which nobody listens, neither over TCP nor over UDP.
 pub(crate) fn free(count: usize) -> Vec<SocketAddr> {
-    let sockets: Vec<_> = std::iter::repeat_with(|| TcpListener::bind("127.0.0.1:0").unwrap())
-        .filter(|tcp| UdpSocket::bind(tcp.local_addr().unwrap()).is_ok())
-        .take(count)
-        .collect();
-    sockets
-        .iter()
-        .map(|tcp| tcp.local_addr().unwrap())
-        .collect()
+    harness::free_addresses(count).unwrap()
 }
 
 /// Starts nodes at once, each with its options: none is there before all are.
@@ -253,7 +246,7 @@ fn a_node_says_for_whom_it_waits_and_founds_when_told_to() {
         .arg(directory.path().join("waits"))
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    let mut child = Bound(command.spawn().unwrap());
+    let mut child = Process(command.spawn().unwrap());
     let mut said = String::new();
     let mut stderr = BufReader::new(child.0.stderr.take().unwrap());
     stderr.read_line(&mut said).unwrap();
@@ -305,10 +298,10 @@ fn a_discovery_service_brings_nodes_together_and_forgets_nothing() {
     assert_eq!(get(&url, "/brokers"), before);
 }
 
-pub(crate) fn discovery(map: &Path, listen: &str) -> (Bound, String) {
+pub(crate) fn discovery(map: &Path, listen: &str) -> (Process, String) {
     let mut command = hark(&["--output", "json", "discovery", "--listen", listen]);
     command.arg("--file").arg(map).stdout(Stdio::piped());
-    let mut child = Bound(command.spawn().unwrap());
+    let mut child = Process(command.spawn().unwrap());
     let mut line = String::new();
     let mut stdout = BufReader::new(child.0.stdout.take().unwrap());
     stdout.read_line(&mut line).unwrap();

@@ -18,7 +18,7 @@ use peer::membership::{
 use test_support::eventually;
 
 use crate::forming::{discovery, free};
-use crate::support::{Bound, Node, hark, run};
+use crate::support::{Node, Process, hark, run};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -108,10 +108,10 @@ fn gossip_of_a_later_start_stops_no_node() {
 }
 
 /// Starts a node that does not get far; what it says on standard error first.
-fn first_words(data: &Path, options: &[&str]) -> (Bound, String) {
+fn first_words(data: &Path, options: &[&str]) -> (Process, String) {
     let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--log-level", "error"]);
     command.args(options).arg("--data").arg(data);
-    let mut child = Bound(
+    let mut child = Process(
         command
             .stdout(Stdio::null())
             .stderr(Stdio::piped())

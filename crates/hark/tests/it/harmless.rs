@@ -8,7 +8,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Bound, hark, nobody, run};
+use crate::support::{Process, hark, nobody, run};
 
 const PASSWORD: &str = "PassWord1";
 /// How long a node may take to say that it waits for others.
@@ -136,7 +136,7 @@ fn no_log_shows_the_password_of_the_discovery_service() {
     ]);
     command.args(["--discovery", &url, "--log-level", "debug", "--data"]);
     let errors = fs::File::create(directory.path().join("errors")).unwrap();
-    let _node = Bound(command.arg(&data).stderr(errors).spawn().unwrap());
+    let _node = Process(command.arg(&data).stderr(errors).spawn().unwrap());
     let log = data.join("logs/node.log");
     let is_told = |file: &Path| {
         let text = fs::read_to_string(file).unwrap_or_default();

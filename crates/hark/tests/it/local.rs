@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use test_support::eventually;
 
-use crate::support::{Answer, hark, run};
+use crate::support::{Answer, Node, hark, run};
 
 /// Another controller is there within three seconds; a machine that does something else has longer.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -94,7 +94,17 @@ fn a_node_that_ends_at_its_start_says_why() {
     assert_eq!(up.code, Some(0), "{up:?}");
     let stopped = local.run(&["stop", "0"]);
     assert_eq!(stopped.code, Some(0), "{stopped:?}");
-    let _taken = TcpListener::bind(("127.0.0.1", base)).unwrap();
+    // Another node on its port does not pass for it.
+    let other = Node::start_at(
+        &format!("127.0.0.1:{base}"),
+        &directory.path().join("other"),
+        &[],
+    );
+    let start = local.run(&["start", "0"]);
+    assert_eq!(start.code, Some(1), "{start:?}");
+    assert!(start.stderr.contains("is in use"), "{start:?}");
+    drop(other);
+    let _taken = UdpSocket::bind(("127.0.0.1", base + PEER_PORTS_ABOVE)).unwrap();
     let start = local.run(&["start", "0"]);
     assert_eq!(start.code, Some(1), "{start:?}");
     assert!(start.stderr.contains("is in use"), "{start:?}");

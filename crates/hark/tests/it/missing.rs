@@ -71,7 +71,8 @@ fn a_node_that_waits_for_its_peers_says_for_whom() {
     let mut serve = hark(&["serve", "--http", &http, "--peers", &other, "--data"]);
     serve.arg(directory.path().join("data"));
     serve.args(["--peer-address", "127.0.0.1:0"]);
-    let process = crate::support::Bound(serve.stderr(std::process::Stdio::null()).spawn().unwrap());
+    let process =
+        crate::support::Process(serve.stderr(std::process::Stdio::null()).spawn().unwrap());
     let mut status = hark(&["status", "--server", &http]);
     eventually("it says for whom it waits", PATIENCE, || {
         let answer = run(&mut status);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::eventually;
 
-use crate::support::{Bound, Node, hark, nobody, node, run};
+use crate::support::{Node, Process, hark, nobody, node, run};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -109,7 +109,7 @@ fn a_signal_ends_a_start_that_is_not_done() {
         .arg("--data")
         .arg(data.path())
         .stderr(std::process::Stdio::null());
-    let mut child = Bound(command.spawn().unwrap());
+    let mut child = Process(command.spawn().unwrap());
     eventually("it starts", PATIENCE, || {
         data.path().join("control.db").exists()
     });

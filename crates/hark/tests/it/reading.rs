@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Bound, Node, hark, nobody, node, run};
+use crate::support::{Node, Process, hark, nobody, node, run};
 
 /// What ends by itself must do so within this time, on a busy machine too.
 const SOON: Duration = Duration::from_secs(8);
@@ -34,7 +34,7 @@ pub(crate) fn signal(child: &Child, name: &str) {
 
 /// The code with which it ends soon, and what it has complained of.
 fn end(child: Child) -> (Option<i32>, String) {
-    let mut child = Bound(child);
+    let mut child = Process(child);
     let started = Instant::now();
     while child.0.try_wait().unwrap().is_none() {
         assert!(started.elapsed() < SOON, "it still runs");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::support::{Bound, Node, run};
+use crate::support::{Node, Process, run};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const HALF: usize = 1000;
@@ -42,12 +42,12 @@ fn leader_and_other<'a>(nodes: &'a [Node], topic: &str) -> (&'a Node, &'a Node) 
     (leader, other)
 }
 
-fn start(node: &Node, args: &[&str]) -> (Bound, BufReader<ChildStdout>) {
+fn start(node: &Node, args: &[&str]) -> (Process, BufReader<ChildStdout>) {
     let mut command = node.hark(args);
     let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child: Child = piped.spawn().unwrap();
     let stdout = BufReader::new(child.stdout.take().unwrap());
-    (Bound(child), stdout)
+    (Process(child), stdout)
 }
 
 fn until_acknowledged(acks: &Path, lines: usize) {

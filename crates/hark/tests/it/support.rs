@@ -1,12 +1,14 @@
 //! Running the binary.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Write as _, read_to_string};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::process::{ChildStdout, Command, Output, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+pub(crate) use harness::Process;
+use harness::Program;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -15,12 +17,7 @@ const START_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A command of the binary that sees none of the settings of the person who runs the tests.
 pub(crate) fn hark(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hark"));
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("HARK_") {
-            command.env_remove(name);
-        }
-    }
+    let mut command = Program::at(env!("CARGO_BIN_EXE_hark")).command();
     command
         .env("COLUMNS", "100")
         .args(args)
@@ -66,22 +63,10 @@ fn answer(output: Output) -> Answer {
     }
 }
 
-/// A process that does not outlive its test.
-#[derive(Debug)]
-pub(crate) struct Bound(pub(crate) Child);
-
-impl Drop for Bound {
-    fn drop(&mut self) {
-        // It may have ended already.
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
-/// A running node.
+/// A running node whose banner and pipes a test reads.
 #[derive(Debug)]
 pub(crate) struct Node {
-    process: Child,
+    process: Process,
     stdout: BufReader<ChildStdout>,
     pub(crate) banner: Value,
     pub(crate) url: String,
@@ -101,12 +86,9 @@ impl Node {
     }
 
     pub(crate) fn spawn(mut command: Command) -> Self {
-        let mut process = command
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut stdout = BufReader::new(process.stdout.take().unwrap());
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut process = Process(command.spawn().unwrap());
+        let mut stdout = BufReader::new(process.0.stdout.take().unwrap());
         let (tell, told) = mpsc::channel();
         thread::spawn(move || {
             let mut line = String::new();
@@ -115,18 +97,10 @@ impl Node {
             let _ = tell.send((stdout, line));
         });
         let Ok((stdout, line)) = told.recv_timeout(START_PATIENCE) else {
-            process.kill().unwrap();
             panic!("the node says nothing");
         };
         if line.is_empty() {
-            let mut said = String::new();
-            process
-                .stderr
-                .take()
-                .unwrap()
-                .read_to_string(&mut said)
-                .unwrap();
-            process.wait().unwrap();
+            let said = read_to_string(process.0.stderr.take().unwrap()).unwrap();
             panic!("the node did not start: {said}");
         }
         let banner: Value = serde_json::from_str(&line).unwrap();
@@ -160,35 +134,19 @@ impl Node {
 
     /// Sends it a signal by name.
     pub(crate) fn signal(&self, name: &str) {
-        let pid = self.process.id().to_string();
-        let status = Command::new("kill")
-            .args(["-s", name, &pid])
-            .status()
-            .unwrap();
-        assert!(status.success());
+        crate::reading::signal(&self.process.0, name);
     }
 
     /// Waits for its end; the code and what else it printed.
     pub(crate) fn wait(mut self) -> (Option<i32>, String) {
-        let mut rest = String::new();
-        self.stdout.read_to_string(&mut rest).unwrap();
-        (self.process.wait().unwrap().code(), rest)
+        let rest = read_to_string(self.stdout).unwrap();
+        (self.process.0.wait().unwrap().code(), rest)
     }
 
     /// Waits for its end by itself; the code and what it said on standard error.
     pub(crate) fn complaint(mut self) -> (Option<i32>, String) {
-        let mut said = String::new();
-        let mut stderr = self.process.stderr.take().unwrap();
-        stderr.read_to_string(&mut said).unwrap();
-        (self.process.wait().unwrap().code(), said)
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // It may have ended already.
-        drop(self.process.kill());
-        drop(self.process.wait());
+        let said = read_to_string(self.process.0.stderr.take().unwrap()).unwrap();
+        (self.process.0.wait().unwrap().code(), said)
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use test_support::eventually;
 
 use crate::local::{Local, free_base};
-use crate::support::{Bound, Node, hark, nobody, node, run};
+use crate::support::{Node, Process, hark, nobody, node, run};
 
 /// A node is started again within a moment; a machine that does something else has longer.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -113,7 +113,7 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
     assert_eq!(running(), 3);
 
     let child = command(&kill).stderr(Stdio::null()).spawn().unwrap();
-    let mut child = Bound(child);
+    let mut child = Process(child);
     eventually("a node is killed", DEADLINE, || running() == 2);
     let pid = child.0.id().to_string();
     let told = Command::new("kill").args(["-s", "INT", &pid]).status();

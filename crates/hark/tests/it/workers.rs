@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::reading::{signal, until};
-use crate::support::{Bound, Node, node, run, run_with_input};
+use crate::support::{Node, Process, node, run, run_with_input};
 
 /// A member of the group, whose session is short so that others soon take over.
 const SUB: [&str; 6] = [
@@ -27,7 +27,7 @@ type Handled = Arc<Mutex<Vec<(&'static str, String)>>>;
 
 /// `hark sub` and a program behind it that handles one line after the other.
 struct Worker {
-    sub: Bound,
+    sub: Process,
     program: JoinHandle<()>,
     is_killed: Arc<Mutex<bool>>,
 }
@@ -50,7 +50,7 @@ impl Worker {
             }
         });
         Self {
-            sub: Bound(sub),
+            sub: Process(sub),
             program,
             is_killed,
         }
@@ -140,7 +140,7 @@ fn a_slow_worker_gets_every_message_once() {
 }
 
 /// `hark sub` and a shell script that reads from it.
-fn pipeline(node: &Node, script: &str, options: &[&str]) -> (Bound, Child) {
+fn pipeline(node: &Node, script: &str, options: &[&str]) -> (Process, Child) {
     let (from, to) = std::io::pipe().unwrap();
     let mut sub = node.hark(&[&SUB, options].concat());
     let sub = sub.stdout(to).stderr(Stdio::piped()).spawn().unwrap();
@@ -149,7 +149,7 @@ fn pipeline(node: &Node, script: &str, options: &[&str]) -> (Bound, Child) {
         .args(["-c", script])
         .stdin(from)
         .stdout(Stdio::piped());
-    (Bound(sub), worker.spawn().unwrap())
+    (Process(sub), worker.spawn().unwrap())
 }
 
 fn committed(node: &Node) -> Option<u64> {

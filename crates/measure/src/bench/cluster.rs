@@ -1,19 +1,20 @@
 //! Clusters of processes of this machine: how fast they form, decide and notice, and what they cost
 //! when nothing happens.
 
-mod nodes;
 mod usage;
 
 use std::time::Instant;
 
 use clap::Args;
+use door_http::dto::ClusterAnswer;
+use harness::Cluster;
 use terminal::exit::{Outcome, While as _};
 use terminal::units::Span;
 use tokio::task::JoinSet;
 
-pub(super) use self::nodes::Nodes;
 use self::usage::Usage;
 use super::connection::{Connection, request};
+use super::nodes;
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
@@ -72,34 +73,35 @@ pub(super) async fn run(session: &mut Session, args: &ClusterArgs) -> Outcome {
             form(session, &scratch, *count).await?;
         }
         let scratch = Scratch::new(&session.dir)?;
-        let mut nodes = form(session, &scratch, *count).await?;
-        idle(session, args, &nodes).await?;
-        topics(session, args, &nodes).await?;
+        let mut cluster = form(session, &scratch, *count).await?;
+        idle(session, args, &cluster).await?;
+        topics(session, args, &cluster).await?;
         if *count >= NODES_TO_KILL_ONE {
-            deaths(session, args, &mut nodes).await?;
+            deaths(session, args, &mut cluster).await?;
         }
     }
     Ok(())
 }
 
 /// From the first process to a topic in a cluster where everyone sees everyone.
-async fn form(session: &mut Session, scratch: &Scratch, count: u16) -> Outcome<Nodes> {
+async fn form(session: &mut Session, scratch: &Scratch, count: u16) -> Outcome<Cluster> {
     let started = Instant::now();
-    let nodes = Nodes::start(scratch.path(), count)?;
-    nodes.agree().await?;
-    nodes.any().make_topic("first", 1).await?;
+    let mut cluster = nodes::cluster(scratch.path(), count)?;
+    cluster.start()?;
+    cluster.agreed().await?;
+    nodes::create_topic(cluster.any()?, "first", 1).await?;
     let name = format!("{count} nodes: from their start to a topic");
     session.report.millis(&name, millis(started), "");
-    Ok(nodes)
+    Ok(cluster)
 }
 
 /// What the nodes cost while nothing happens.
-async fn idle(session: &mut Session, args: &ClusterArgs, nodes: &Nodes) -> Outcome {
-    nodes.settle().await?;
-    let before = Usage::of(nodes)?;
+async fn idle(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> Outcome {
+    cluster.formed().await?;
+    let before = Usage::of(cluster)?;
     tokio::time::sleep(args.idle.0).await;
-    let used = Usage::of(nodes)?.since(&before);
-    let (count, seconds) = (nodes.count() as f64, args.idle.0.as_secs_f64());
+    let used = Usage::of(cluster)?.since(&before);
+    let (count, seconds) = (cluster.nodes.len() as f64, args.idle.0.as_secs_f64());
     let name = format!("{count} nodes idle: processor time of each in a second");
     let each = used.processor.as_secs_f64() * 1000.0 / count / seconds;
     session
@@ -115,9 +117,9 @@ async fn idle(session: &mut Session, args: &ClusterArgs, nodes: &Nodes) -> Outco
 }
 
 /// Makes topics of one partition, on a node that must ask the controller where there is another one.
-async fn topics(session: &mut Session, args: &ClusterArgs, nodes: &Nodes) -> Outcome {
-    let count = nodes.count();
-    let asked = nodes.follower().await?.address;
+async fn topics(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> Outcome {
+    let count = cluster.nodes.len();
+    let asked = cluster.nth(cluster.agreed().await? + 1)?.http;
     let started = Instant::now();
     make_topics(vec![asked], "one", args.topics).await?;
     let name = format!("{count} nodes: {} topics, one after the other", args.topics);
@@ -125,8 +127,8 @@ async fn topics(session: &mut Session, args: &ClusterArgs, nodes: &Nodes) -> Out
     session.report.millis(&name, millis(started), beside);
 
     let everyone: Vec<_> = (0..AT_ONCE)
-        .map(|n| nodes.nth(n as usize).address)
-        .collect();
+        .map(|n| Ok(cluster.nth(n as usize)?.http))
+        .collect::<Outcome<_>>()?;
     let started = Instant::now();
     make_topics(everyone, "many", args.topics).await?;
     let name = format!("{count} nodes: {} topics, {AT_ONCE} at a time", args.topics);
@@ -166,27 +168,35 @@ pub(super) async fn make_topics(
 }
 
 /// Kills a node that is not the controller, then the controller, again and again.
-async fn deaths(session: &mut Session, args: &ClusterArgs, nodes: &mut Nodes) -> Outcome {
-    let count = nodes.count();
+async fn deaths(session: &mut Session, args: &ClusterArgs, cluster: &mut Cluster) -> Outcome {
+    let count = cluster.nodes.len();
     let (mut noticed, mut elected, mut decided) = (Times::new(), Times::new(), Times::new());
     for round in 0..args.rounds {
-        let controller = nodes.agree().await?;
+        let controller = cluster.agreed().await?;
         let victim = (controller + 1) % count;
         let killed = Instant::now();
-        nodes.kill(victim)?;
-        nodes.see_down(victim).await?;
+        cluster.node(victim).kill();
+        let is_down = |view: &ClusterAnswer| {
+            let mut those = view.nodes.iter().filter(|it| usize::from(it.id) == victim);
+            those.all(|node| node.liveness == "down")
+        };
+        cluster.all_see("the death of a node", is_down).await?;
         noticed.note(killed.elapsed());
-        nodes.start_again(victim).await?;
+        cluster.node(victim).up().await?;
+        cluster.agreed().await?;
 
-        let controller = nodes.agree().await?;
+        let controller = cluster.agreed().await?;
         let killed = Instant::now();
-        nodes.kill(controller)?;
-        nodes.have_another(controller).await?;
+        cluster.node(controller).kill();
+        let is_other = |id| usize::from(id) != controller;
+        let has_other = |view: &ClusterAnswer| view.controller.is_some_and(is_other);
+        cluster.all_see("another controller", has_other).await?;
         elected.note(killed.elapsed());
         let topic = format!("after-{round}");
-        nodes.any().make_topic(&topic, 1).await?;
+        nodes::create_topic(cluster.any()?, &topic, 1).await?;
         decided.note(killed.elapsed());
-        nodes.start_again(controller).await?;
+        cluster.node(controller).up().await?;
+        cluster.agreed().await?;
     }
     let rows = [
         ("a killed node is seen down by all", &noticed),

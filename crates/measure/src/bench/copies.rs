@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use door_http::dto::{ReplicaAnswer, ReplicasAnswer};
+use harness::Node;
 use terminal::exit::{Failure, Outcome, While as _};
 use tokio::time::sleep;
 
-use super::child::Node;
 use super::connection::{Connection, request};
 
 /// How long the copies may take.
@@ -27,7 +27,7 @@ pub(super) struct Led {
 pub(super) async fn whole(node: &Node, topic: &str, nodes: usize) -> Outcome<Vec<Led>> {
     let started = Instant::now();
     let copies = nodes.min(COPIES_MAX);
-    let mut connection = Connection::open(node.address).await?;
+    let mut connection = Connection::open(node.http).await?;
     let ask = request("GET", &format!("/replicas/{topic}"), "", b"");
     while started.elapsed() < PATIENCE {
         let answer = connection.exchange(&ask).await?;

@@ -3,11 +3,12 @@
 use std::time::Instant;
 
 use clap::{Args, ValueEnum};
+use harness::Signal;
 use terminal::exit::{Failure, Outcome};
 
-use super::cluster::Nodes;
 use super::connection::{Connection, request};
 use super::copies::{Led, PATIENCE, whole};
+use super::nodes;
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, count_bar};
@@ -60,10 +61,9 @@ enum By {
 /// then to another node. In every second round that leader is the controller too, if it leads any partition.
 pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
-    let mut nodes = Nodes::start(scratch.path(), args.nodes)?;
-    nodes.agree().await?;
-    nodes.settle().await?;
-    nodes.any().make_topic(TOPIC, args.nodes.into()).await?;
+    let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
+    cluster.up().await?;
+    nodes::create_topic(cluster.any()?, TOPIC, args.nodes.into()).await?;
     let mut waits = Waits {
         all: Times::new(),
         of_controller: Times::new(),
@@ -71,8 +71,8 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     };
     let bar = count_bar("failover", u64::from(args.rounds));
     for round in 0..args.rounds {
-        let controller = nodes.agree().await?;
-        let partitions = whole(nodes.any(), TOPIC, nodes.count()).await?;
+        let controller = cluster.agreed().await?;
+        let partitions = whole(cluster.any()?, TOPIC, cluster.nodes.len()).await?;
         let wanted = |led: &&Led| (led.leader == controller) == (round % 2 == 0);
         let Some(Led { partition, leader }) = partitions
             .iter()
@@ -82,14 +82,14 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
         else {
             return Err(Failure::failed("the topic has no partitions"));
         };
-        let other = nodes.nth(leader + 1).address;
+        let other = cluster.nth(leader + 1)?.http;
         let mut connection = Connection::open(other).await?;
         publish(&mut connection, partition).await?;
         let gone = Instant::now();
         match args.by {
-            By::Kill => nodes.kill(leader)?,
-            By::Pause => nodes.pause(leader)?,
-            By::Stop => nodes.begin_stop(leader)?,
+            By::Kill => cluster.node(leader).kill(),
+            By::Pause => cluster.node(leader).signal(Signal::STOP)?,
+            By::Stop => cluster.node(leader).signal(Signal::TERM)?,
         }
         while publish(&mut connection, partition).await.is_err() {
             waits.refused += 1;
@@ -103,8 +103,9 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
         if leader == controller {
             waits.of_controller.note(waited);
         }
-        nodes.kill(leader)?;
-        nodes.start_again(leader).await?;
+        cluster.node(leader).kill();
+        cluster.node(leader).up().await?;
+        cluster.agreed().await?;
         bar.inc(1);
     }
     bar.finish_and_clear();

@@ -3,13 +3,15 @@
 use std::time::Instant;
 
 use clap::Args;
+use harness::Cluster;
 use terminal::exit::Outcome;
 use terminal::units::Size;
 
-use super::cluster::{Nodes, make_topics};
+use super::cluster::make_topics;
 use super::connection::{Connection, request};
 use super::copies::whole;
 use super::http::{Flood, publish};
+use super::nodes;
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, count_bar, some_bytes};
@@ -54,8 +56,10 @@ pub(super) struct GrowArgs {
 /// published to the first node.
 pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
-    let mut nodes = Nodes::found(scratch.path(), args.nodes).await?;
-    let first = nodes.any().address;
+    let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
+    cluster.node(0).options(["--bootstrap"]);
+    cluster.node(0).up().await?;
+    let first = cluster.any()?.http;
     make_topics(vec![first; CONNECTIONS], TOPICS, args.topics).await?;
     for topic in 0..args.topics {
         let flood = Flood {
@@ -71,9 +75,9 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
         refused: 0,
     };
     let started = Instant::now();
-    nodes.start_others()?;
+    cluster.start()?;
     tokio::select! {
-        grown = all_whole(&nodes, args.topics) => grown?,
+        grown = all_whole(&cluster, args.topics) => grown?,
         stopped = writes.go_on(first, args.topics) => stopped?,
     }
     let (count, topics) = (args.nodes, args.topics);
@@ -90,11 +94,11 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     Ok(())
 }
 
-async fn all_whole(nodes: &Nodes, topics: u32) -> Outcome {
-    nodes.agree().await?;
+async fn all_whole(cluster: &Cluster, topics: u32) -> Outcome {
+    cluster.agreed().await?;
     let bar = count_bar("topics", u64::from(topics));
     for topic in 0..topics {
-        whole(nodes.any(), &name(topic), nodes.count()).await?;
+        whole(cluster.any()?, &name(topic), cluster.nodes.len()).await?;
         bar.inc(1);
     }
     bar.finish_and_clear();

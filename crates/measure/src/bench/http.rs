@@ -12,9 +12,9 @@ use terminal::exit::{Failure, Outcome, While as _};
 use terminal::units::Size;
 use tokio::task::JoinSet;
 
-use super::child::Node;
 use super::connection::{Connection, request};
 use super::local::RECORD_BYTES;
+use super::nodes;
 use super::produce::{Load, produce};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, byte_bar, local, some_bytes};
@@ -76,9 +76,9 @@ pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
     let rate = match &session.server {
         Some(server) => publish(address_of(server).await?, flood).await?,
         None => {
-            let node = Node::start(&scratch.path().join("node")).await?;
-            node.make_topic(flood.topic, args.partitions).await?;
-            publish(node.address, flood).await?
+            let node = nodes::single(scratch.path()).await?;
+            nodes::create_topic(&node, flood.topic, args.partitions).await?;
+            publish(node.http, flood).await?
         }
     };
     let beside = format!(

@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use harness::Node;
 use terminal::exit::{Failure, Outcome, While as _};
 use tokio::sync::{mpsc, watch};
 
-use super::child::Node;
 use super::connection::{Connection, request};
+use super::nodes;
 use super::report::Times;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, count_bar};
@@ -45,18 +46,18 @@ pub(super) struct IdleArgs {
 pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
     check_files(args.count)?;
     let scratch = Scratch::new(&session.dir)?;
-    let node = Node::start(&scratch.path().join("node")).await?;
-    node.make_topic("idle", 1).await?;
+    let node = nodes::single(scratch.path()).await?;
+    nodes::create_topic(&node, "idle", 1).await?;
     // One poll and one publish, so that what is made on first use is there before it is counted.
-    let mut publisher = Connection::open(node.address).await?;
+    let mut publisher = Connection::open(node.http).await?;
     wake(&mut publisher).await?;
-    let before = node.resident_bytes()?;
+    let before = nodes::resident_bytes(&node)?;
 
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
     let (round, rounds) = watch::channel(());
-    let pollers = connect_all(node.address, args, &arrived, &rounds).await?;
+    let pollers = connect_all(node.http, args, &arrived, &rounds).await?;
     wait_until_all_wait(&node, args.count).await?;
-    let after = node.resident_bytes()?;
+    let after = nodes::resident_bytes(&node)?;
     let each = after.saturating_sub(before) as f64 / f64::from(args.count.max(1));
     let name = format!("{} idle long polls, memory of the node each", args.count);
     let beside = format!("{} before", terminal::units::Size(before));

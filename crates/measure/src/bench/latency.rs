@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use harness::Cluster;
 use node::Engine;
 use terminal::exit::Outcome;
 use terminal::mode::ModeArg;
@@ -22,9 +23,9 @@ use self::delivery::Reader;
 use self::disk::DiskProbe;
 use self::neighbour::Neighbour;
 use self::publisher::{Publisher, lateness};
-use super::cluster::Nodes;
 use super::copies::whole;
 use super::machine::SmallWrites;
+use super::nodes;
 use super::report::{Report, Times};
 use super::scratch::Scratch;
 use super::{Session, at_least_one};
@@ -95,13 +96,13 @@ pub(super) struct LatencyArgs {
 /// Measures.
 pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
-    let nodes = start(scratch.path(), args).await?;
-    let address = make_topic(&nodes, TOPIC, args.mode).await?;
+    let cluster = start(scratch.path(), args).await?;
+    let address = make_topic(&cluster, TOPIC, args.mode).await?;
     let mut publisher = Publisher::connect(address, TOPIC, args.every()).await?;
     let writes = SmallWrites::new(&session.dir)?;
     let mut neighbour = None;
     if args.beside.0 > 0 {
-        let address = make_topic(&nodes, OTHER_TOPIC, args.mode).await?;
+        let address = make_topic(&cluster, OTHER_TOPIC, args.mode).await?;
         neighbour = Some(Neighbour::start(address, OTHER_TOPIC, args.beside.0).await?);
     }
     publisher
@@ -144,25 +145,28 @@ impl LatencyArgs {
 }
 
 /// Starts the cluster, or the one node.
-async fn start(dir: &Path, args: &LatencyArgs) -> Outcome<Nodes> {
+async fn start(dir: &Path, args: &LatencyArgs) -> Outcome<Cluster> {
     let store = format!("--store={}", args.store.name());
-    let nodes = Nodes::start_with(dir, args.nodes, &[store])?;
-    nodes.agree().await?;
-    nodes.settle().await?;
-    Ok(nodes)
+    let mut cluster = nodes::cluster(dir, args.nodes)?;
+    for node in &mut cluster.nodes {
+        node.options([&store]);
+    }
+    cluster.up().await?;
+    Ok(cluster)
 }
 
 /// Makes a topic; where to publish to it. That is its leader, if it has one.
-async fn make_topic(nodes: &Nodes, name: &str, mode: ModeArg) -> Outcome<SocketAddr> {
-    let node = nodes.any();
+async fn make_topic(cluster: &Cluster, name: &str, mode: ModeArg) -> Outcome<SocketAddr> {
+    let node = cluster.any()?;
     if mode == ModeArg::Gossip {
-        node.make_gossiped(name).await?;
-        return Ok(node.address);
+        let target = format!("/admin/topics?name={name}&mode=gossip");
+        node.post(&target, None).await?;
+        return Ok(node.http);
     }
-    node.make_topic(name, 1).await?;
-    let partitions = whole(node, name, nodes.count()).await?;
+    nodes::create_topic(node, name, 1).await?;
+    let partitions = whole(node, name, cluster.nodes.len()).await?;
     let leader = partitions.first().map_or(0, |partition| partition.leader);
-    Ok(nodes.nth(leader).address)
+    Ok(cluster.nth(leader)?.http)
 }
 
 /// What the other client did meanwhile, and whether that was the load that was asked for.

@@ -1,16 +1,16 @@
 //! Starting on a large log.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use door_http::dto::PollAnswer;
+use harness::Node;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::units::Size;
 
-use super::child::Node;
 use super::connection::{Connection, request};
 use super::http::{Flood, publish};
+use super::nodes;
 use super::scratch::Scratch;
 use super::{Session, at_least_one, some_bytes};
 
@@ -59,32 +59,31 @@ pub(super) async fn run(session: &mut Session, args: &StartArgs) -> Outcome {
         bytes: bytes.0,
         connections: CONNECTIONS,
     };
-    let node = Node::start(scratch.path()).await?;
-    node.make_topic(TOPIC, args.partitions).await?;
-    publish(node.address, flood(&args.bytes)).await?;
-    node.stop()?;
+    let mut node = nodes::single(scratch.path()).await?;
+    nodes::create_topic(&node, TOPIC, args.partitions).await?;
+    publish(node.http, flood(&args.bytes)).await?;
+    node.stop().await?;
 
-    let (node, millis) = start(scratch.path()).await?;
+    let millis = start(&mut node).await?;
     let name = format!("start on {} after a clean end", args.bytes);
     session.report.millis(&name, millis, "");
     tokio::time::sleep(IDLE).await;
-    session
-        .report
-        .bytes("an idle node's memory", node.resident_bytes()? as f64, "");
+    let memory = nodes::resident_bytes(&node)? as f64;
+    session.report.bytes("an idle node's memory", memory, "");
 
-    publish(node.address, flood(&args.unsettled)).await?;
-    node.kill()?;
-    let (_node, millis) = start(scratch.path()).await?;
+    publish(node.http, flood(&args.unsettled)).await?;
+    node.kill();
+    let millis = start(&mut node).await?;
     let name = format!("start on {} after a kill", args.bytes);
     session.report.millis(&name, millis, "");
     Ok(())
 }
 
 /// Starts a node; how many milliseconds it took until it had handed out a record.
-async fn start(data: &Path) -> Outcome<(Node, f64)> {
+async fn start(node: &mut Node) -> Outcome<f64> {
     let started = Instant::now();
-    let node = Node::start(data).await?;
-    let mut connection = Connection::open(node.address).await?;
+    node.up().await?;
+    let mut connection = Connection::open(node.http).await?;
     let target = format!("/poll?topic={TOPIC}&from=earliest&max=1&timeout_ms=0");
     let answer = connection
         .exchange(&request("GET", &target, "", b""))
@@ -94,6 +93,6 @@ async fn start(data: &Path) -> Outcome<(Node, f64)> {
         serde_json::from_slice(&answer).while_doing("read the poll's answer")?;
     match answer.records.is_empty() {
         true => Err(Failure::failed("the node started without its records")),
-        false => Ok((node, millis)),
+        false => Ok(millis),
     }
 }

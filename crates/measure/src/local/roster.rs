@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use harness::{Detached, Node, Program, Signal};
 use model::NodeId;
 use node::is_data_directory;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::text::{counted, quoted};
 
 use super::DIR_DEFAULT;
-use super::process::{Process, Signal};
+use super::variables::variables_of_all_nodes;
 
 /// The file in the cluster's directory.
 const FILE: &str = "local.json";
@@ -54,7 +55,7 @@ pub(crate) struct LocalNode {
     /// Its data directory, within that of the cluster.
     pub(super) data: PathBuf,
     /// Who runs it.
-    process: Option<Process>,
+    process: Option<Detached>,
     /// It was removed from the cluster, and only its data is still here.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     removed: bool,
@@ -133,7 +134,13 @@ impl Roster {
     /// Starts one node, and remembers its process.
     pub(crate) fn start(&mut self, id: NodeId) -> Outcome {
         let node = self.node(id)?;
-        let process = Process::start(&self.arguments(node), &self.says(node))?;
+        let mut program = Program::current()?;
+        program.variables = variables_of_all_nodes();
+        let peers: Vec<String> = self.nodes().map(|node| node.peer.to_string()).collect();
+        let mut serve = Node::new(program, &self.data(node), node.http, node.peer)?;
+        serve.join(node.id.into(), &peers.join(","));
+        serve.options(&self.content.serve);
+        let process = Detached::start(&mut serve.command(), &self.says(node))?;
         self.set_process(id, Some(process))
     }
 
@@ -191,7 +198,7 @@ impl Roster {
             .while_doing(format_args!("write {}", path.display()))
     }
 
-    fn set_process(&mut self, id: NodeId, process: Option<Process>) -> Outcome {
+    fn set_process(&mut self, id: NodeId, process: Option<Detached>) -> Outcome {
         let unknown = self.unknown(id);
         let node = self.content.nodes.iter_mut().find(|node| node.id() == id);
         node.ok_or(unknown)?.process = process;
@@ -229,23 +236,6 @@ impl Roster {
         }
         Ok(())
     }
-
-    fn arguments(&self, node: &LocalNode) -> Vec<String> {
-        let peers: Vec<String> = self.nodes().map(|node| node.peer.to_string()).collect();
-        let mut arguments: Vec<String> = [
-            ("--data", self.data(node).display().to_string()),
-            ("--id", format!("0d{}", node.id)),
-            ("--http", node.http.to_string()),
-            ("--peer-address", node.peer.to_string()),
-            ("--peers", peers.join(",")),
-        ]
-        .into_iter()
-        .flat_map(|(name, value)| [name.to_owned(), value])
-        .collect();
-        arguments.insert(0, "serve".to_owned());
-        arguments.extend(self.content.serve.iter().cloned());
-        arguments
-    }
 }
 
 impl LocalNode {
@@ -277,7 +267,7 @@ impl LocalNode {
 
     /// Whether its process is there.
     pub(crate) fn is_running(&self) -> bool {
-        self.process.as_ref().is_some_and(Process::is_running)
+        self.process.as_ref().is_some_and(Detached::is_running)
     }
 
     /// Tells its process.

@@ -9,6 +9,7 @@ use clap::ValueEnum;
 use client::url::UrlText;
 use client::{Client, Request};
 use door_http::dto::TopicAnswer;
+use harness::Signal;
 use model::NodeId;
 use serde::Serialize;
 use terminal::context::SERVER_DEFAULT;
@@ -19,7 +20,6 @@ use tokio::time::{Instant, sleep};
 use super::outages::millis;
 use super::run::Run;
 use crate::local::forming;
-use crate::local::process::Signal;
 use crate::local::roster::{LocalNode, Roster};
 
 /// How long the cluster has to be whole again.
@@ -153,15 +153,15 @@ impl Plan {
         let target = roster.node(node)?;
         match fault {
             Fault::Kill => {
-                target.signal(Signal::Kill)?;
+                target.signal(Signal::KILL)?;
                 sleep(away).await;
             }
             Fault::Pause => {
-                target.signal(Signal::Pause)?;
+                target.signal(Signal::STOP)?;
                 sleep(away).await;
             }
             Fault::Restart => {
-                target.signal(Signal::Terminate)?;
+                target.signal(Signal::TERM)?;
                 until_ended(target).await?;
             }
         }
@@ -255,11 +255,11 @@ impl Unavailable<'_> {
         let mut roster = Roster::open(&self.plan.dir)?;
         let node = roster.node(self.node)?;
         if self.fault == Fault::Pause {
-            return node.signal(Signal::Continue);
+            return node.signal(Signal::CONT);
         }
         // It has ended already, unless the run was interrupted just now.
         if !node.ended_within(END_WITHIN) {
-            node.signal(Signal::Kill)?;
+            node.signal(Signal::KILL)?;
             node.ended_within(END_WITHIN);
         }
         roster.start(self.node)

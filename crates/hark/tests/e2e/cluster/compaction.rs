@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use e2e::{Cluster, Line, Member, dependency_sources};
+use e2e::{Cluster, Line, Node, dependency_sources};
 use serde_json::Value;
 
 use super::{DEADLINE, hark_done};
@@ -17,7 +17,7 @@ async fn a_node_that_was_away_gets_the_newest_of_each_key() {
     let lines = dependency_sources(LINES).unwrap();
     let mut cluster = Cluster::new(3).unwrap();
     let peers = cluster.peers();
-    for (id, member) in cluster.members.iter_mut().enumerate() {
+    for (id, member) in cluster.nodes.iter_mut().enumerate() {
         let id = id.to_string();
         member.options([
             "--id",
@@ -28,12 +28,12 @@ async fn a_node_that_was_away_gets_the_newest_of_each_key() {
             "200ms",
         ]);
     }
-    cluster.start().await.unwrap();
+    cluster.up().await.unwrap();
     let servers = cluster.servers();
     let create = ["topic", "create", TOPIC, "--partitions", "1", "--rf", "3"];
     let compact = ["--cleanup", "compact", "--segment-bytes", "64KiB"];
     hark_done(&servers, &[&create[..], &compact].concat());
-    cluster.node(2).kill().unwrap();
+    cluster.node(2).kill();
     let (publisher, allow) = publish(&servers, TOPIC, lines.clone());
     allow.send(lines.len()).unwrap();
     drop(allow);
@@ -45,21 +45,20 @@ async fn a_node_that_was_away_gets_the_newest_of_each_key() {
         .sum();
     until("it is compacted", DEADLINE, async || {
         let target = format!("/admin/topics/{TOPIC}");
-        let topic = cluster.members[0].get(&target).await.unwrap();
+        let topic = cluster.nodes[0].get(&target).await.unwrap();
         let bytes = topic["partitions"][0]["bytes"].as_u64();
         bytes.is_some_and(|bytes| bytes < written as u64 / 2)
     })
     .await;
-    cluster.node(2).start().unwrap();
-    cluster.node(2).ready().await.unwrap();
+    cluster.node(2).up().await.unwrap();
     until("all copies are in sync", DEADLINE, async || {
         let target = format!("/replicas/{TOPIC}");
-        let replicas = cluster.members[0].get(&target).await.unwrap();
+        let replicas = cluster.nodes[0].get(&target).await.unwrap();
         replicas["partitions"][0]["isr"].as_array().unwrap().len() == 3
     })
     .await;
     for node in 0..3 {
-        let (table, count) = read(&cluster.members[node], node).await;
+        let (table, count) = read(&cluster.nodes[node], node).await;
         assert_eq!(table, newest(&lines), "node {node}");
         assert!(count < LINES, "node {node} has all of it");
     }
@@ -76,7 +75,7 @@ fn newest(lines: &[Line]) -> BTreeMap<String, String> {
 }
 
 /// The last text of each key in a node's own copy, and how many there were.
-async fn read(member: &Member, node: usize) -> (BTreeMap<String, String>, usize) {
+async fn read(member: &Node, node: usize) -> (BTreeMap<String, String>, usize) {
     let (mut table, mut count) = (BTreeMap::new(), 0);
     let mut place = "from=earliest".to_owned();
     loop {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use e2e::{Cluster, View};
+use e2e::{Cluster, Signal};
 
 use super::{DEADLINE, has_topic, make_topic};
 use crate::until;
@@ -17,29 +17,29 @@ const HELD: Duration = Duration::from_secs(5);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn there_is_one_controller_whatever_happens_to_it() {
     let mut cluster = Cluster::form(5).await.unwrap();
-    let first = cluster.agreed(DEADLINE).await.unwrap();
+    let first = cluster.agreed().await.unwrap();
     make_topic(cluster.node((first + 1) % 5), "before", 5).await;
 
     killed(&mut cluster, first).await;
-    // Whoever leads now; so that, at the end, leadership has to move.
+    // The highest id is paused, so that leadership has to move at the end.
     held(&mut cluster, 4).await;
-    let controller = cluster.agreed(DEADLINE).await.unwrap();
+    let controller = cluster.agreed().await.unwrap();
     held(&mut cluster, (controller + 1) % 5).await;
-    let controller = cluster.agreed(DEADLINE).await.unwrap();
+    let controller = cluster.agreed().await.unwrap();
     held(&mut cluster, controller).await;
-    for member in &cluster.members {
+    for member in &cluster.nodes {
         assert!(has_topic(member, "before").await);
     }
     // It goes to the highest id once that has been steady for half a minute.
     until("the highest id leads", DEADLINE * 2, async || {
-        cluster.agreed(DEADLINE).await.unwrap() == 4
+        cluster.agreed().await.unwrap() == 4
     })
     .await;
 }
 
 /// Kills a node; the others have a controller at once, and decide. Then it is back.
 async fn killed(cluster: &mut Cluster, victim: usize) {
-    cluster.node(victim).kill().unwrap();
+    cluster.node(victim).kill();
     let died = Instant::now();
     another_leads(cluster, victim).await;
     eprintln!(
@@ -48,26 +48,25 @@ async fn killed(cluster: &mut Cluster, victim: usize) {
     );
     make_topic(cluster.any().unwrap(), "between", 5).await;
     eprintln!("a topic {:?} after it", died.elapsed());
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.agreed().await.unwrap();
 
-    cluster.node(victim).start().unwrap();
-    cluster.node(victim).ready().await.unwrap();
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.node(victim).up().await.unwrap();
+    cluster.agreed().await.unwrap();
     assert!(has_topic(cluster.node(victim), "between").await);
 }
 
 /// Holds a node for a while: the others decide without it, and it follows them when it goes on.
 async fn held(cluster: &mut Cluster, victim: usize) {
     let topic = format!("while-{victim}-is-held");
-    cluster.node(victim).pause().unwrap();
+    cluster.node(victim).signal(Signal::STOP).unwrap();
     let (since, others) = (Instant::now(), others(victim));
     another_leads(cluster, victim).await;
     let other = *others.first().unwrap();
     make_topic(cluster.node(other), &topic, 5).await;
     // What has to pass here is time itself.
     tokio::time::sleep(HELD.saturating_sub(since.elapsed())).await;
-    cluster.node(victim).resume().unwrap();
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.node(victim).signal(Signal::CONT).unwrap();
+    cluster.agreed().await.unwrap();
     assert!(has_topic(cluster.node(victim), &topic).await);
 }
 
@@ -77,7 +76,7 @@ async fn another_leads(cluster: &mut Cluster, victim: usize) {
         let member = cluster.node(id);
         until("another one leads", NEW_CONTROLLER, async || {
             let status = member.status().await.unwrap();
-            let controller = View::of(&status).unwrap().controller;
+            let controller = status.cluster.controller.map(usize::from);
             controller.is_some_and(|controller| controller != victim)
         })
         .await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use e2e::{Cluster, Member, Seen, by_sse, dependency_sources};
+use e2e::{Cluster, Node, Seen, by_sse, dependency_sources};
 use serde_json::json;
 
 use super::{DEADLINE, hark_done};
@@ -38,7 +38,7 @@ async fn every_acknowledged_line_outlives_its_leader() {
         seen[0].len() > 1000
     })
     .await;
-    cluster.node(VICTIM).kill().unwrap();
+    cluster.node(VICTIM).kill();
     allow.send(lines.len()).unwrap();
     drop(allow);
     finished(publisher).await;
@@ -48,8 +48,7 @@ async fn every_acknowledged_line_outlives_its_leader() {
     }
     readers.iter().for_each(tokio::task::JoinHandle::abort);
 
-    cluster.node(VICTIM).start().unwrap();
-    cluster.node(VICTIM).ready().await.unwrap();
+    cluster.node(VICTIM).up().await.unwrap();
     let member = cluster.node(0);
     until("all copies are in sync again", DEADLINE, async || {
         in_sync(member).await == 3
@@ -71,7 +70,7 @@ async fn the_death_of_any_node_holds_up_publishers_only_for_a_moment() {
             in_sync(member).await == 3
         })
         .await;
-        cluster.node(victim).kill().unwrap();
+        cluster.node(victim).kill();
         let died = std::time::Instant::now();
         for partition in 0..6 {
             let message = json!({ "topic": TOPIC, "partition": partition, "message": "x" });
@@ -85,13 +84,12 @@ async fn the_death_of_any_node_holds_up_publishers_only_for_a_moment() {
             "all partitions take records {:?} after the death of node {victim}",
             died.elapsed()
         );
-        cluster.node(victim).start().unwrap();
-        cluster.node(victim).ready().await.unwrap();
+        cluster.node(victim).up().await.unwrap();
     }
 }
 
 /// The least number of copies in sync of any partition.
-async fn in_sync(member: &Member) -> usize {
+async fn in_sync(member: &Node) -> usize {
     let replicas = member.get(&format!("/replicas/{TOPIC}")).await.unwrap();
     let partitions = replicas["partitions"].as_array().unwrap().iter();
     let isr = partitions.map(|partition| partition["isr"].as_array().map_or(0, Vec::len));

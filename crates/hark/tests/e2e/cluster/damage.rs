@@ -28,16 +28,15 @@ async fn damaged_records_are_put_back_from_another_copy() {
     let damaged = leaders(cluster.any().unwrap(), TOPIC).await[0];
     let node = cluster.node(damaged);
     node.stop().await.unwrap();
-    let found = segments_with(node.data(), MIDDLE);
+    let found = segments_with(&node.data, MIDDLE);
     let [(segment, at)] = found.as_slice() else {
         panic!("{found:?}")
     };
     let mut bytes = fs::read(segment).unwrap();
     bytes[*at] ^= 1;
     fs::write(segment, bytes).unwrap();
-    assert_eq!(segments_with(node.data(), MIDDLE), []);
-    node.start().unwrap();
-    node.ready().await.unwrap();
+    assert_eq!(segments_with(&node.data, MIDDLE), []);
+    node.up().await.unwrap();
 
     let (url, node) = (node.url(), damaged.to_string());
     let read = ["--prefer-replica", &node, "--from", "earliest", "--count"];
@@ -47,7 +46,7 @@ async fn damaged_records_are_put_back_from_another_copy() {
         hark_done(&url, &arguments).lines().collect::<Vec<_>>(),
         lines
     );
-    let data = cluster.node(damaged).data();
+    let data = &cluster.node(damaged).data;
     until("the file is what it was", DEADLINE, async || {
         segments_with(data, MIDDLE) == found
     })

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use e2e::{Cluster, Member, Process, command, free_port};
+use e2e::{Cluster, Node, Process, command, free_port};
 use serde_json::{Map, Value, json};
 
 use super::{DEADLINE, make_topic};
@@ -14,18 +14,22 @@ async fn by_a_peers_file() {
     let mut cluster = Cluster::new(3).unwrap();
     let file = cluster.path("peers.json");
     let names = ["A", "B", "C"];
-    let places = cluster.members.iter().zip(names).map(|(member, name)| {
-        let place = json!([member.peer().ip().to_string(), member.peer().port()]);
+    let places = cluster.nodes.iter().zip(names).map(|(member, name)| {
+        let place = json!([member.peer.ip().to_string(), member.peer.port()]);
         (name.to_owned(), place)
     });
     let places: Map<String, Value> = places.collect();
     fs::write(&file, Value::from(places).to_string()).unwrap();
-    for (member, name) in cluster.members.iter_mut().zip(names) {
+    for (member, name) in cluster.nodes.iter_mut().zip(names) {
         member.options(["--id", name, "--peers-file", file.to_str().unwrap()]);
     }
-    cluster.start().await.unwrap();
-    for (id, member) in cluster.members.iter().enumerate() {
-        assert_eq!(member.status().await.unwrap()["id"], id, "by its place");
+    cluster.up().await.unwrap();
+    for (id, member) in cluster.nodes.iter().enumerate() {
+        assert_eq!(
+            member.get("/status").await.unwrap()["id"],
+            id,
+            "by its place"
+        );
     }
 }
 
@@ -35,34 +39,33 @@ async fn by_a_peers_file() {
 async fn by_a_discovery_service() {
     let mut cluster = Cluster::new(3).unwrap();
     let address = format!("127.0.0.1:{}", free_port().unwrap());
-    let mut discovery = discovery(&cluster, &address);
+    let discovery = discovery(&cluster, &address);
     let url = format!("http://{address}");
     until("the service answers", DEADLINE, async || {
         known(&url).await.is_some()
     })
     .await;
-    for member in &mut cluster.members {
+    for member in &mut cluster.nodes {
         member.options(["--discovery", &url]);
         member.start().unwrap();
     }
-    for member in &mut cluster.members {
+    for member in &mut cluster.nodes {
         member.ready().await.unwrap();
     }
     let order = by_id(&cluster).await;
-    let members = std::mem::take(&mut cluster.members);
-    cluster.members = sorted(members, &order);
-    cluster.agreed(DEADLINE).await.unwrap();
+    let members = std::mem::take(&mut cluster.nodes);
+    cluster.nodes = sorted(members, &order);
+    cluster.agreed().await.unwrap();
     until("all are registered with their ids", DEADLINE, async || {
         known(&url).await == Some(3)
     })
     .await;
 
-    discovery.kill().unwrap();
+    drop(discovery);
     make_topic(cluster.node(0), "without", 3).await;
     cluster.node(1).stop().await.unwrap();
-    cluster.node(1).start().unwrap();
-    cluster.node(1).ready().await.unwrap();
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.node(1).up().await.unwrap();
+    cluster.agreed().await.unwrap();
 
     let _discovery = self::discovery(&cluster, &address);
     until("the service knows what it knew", DEADLINE, async || {
@@ -71,7 +74,7 @@ async fn by_a_discovery_service() {
     .await;
 }
 
-/// Certificates and the key of `hark init`; whoever has none is not let in.
+/// Certificates and the key of `hark init`; a node without them is not let in.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_certificates() {
     let mut cluster = Cluster::new(3).unwrap();
@@ -83,19 +86,19 @@ async fn with_certificates() {
         .unwrap();
     assert!(made.status.success(), "{made:?}");
     let peers = cluster.peers();
-    for (id, member) in cluster.members.iter_mut().enumerate() {
+    for (id, member) in cluster.nodes.iter_mut().enumerate() {
         let own = secrets.join(format!("node-{id}"));
         member.options(["--id", &id.to_string(), "--peers", &peers]);
         member.options(["--cluster-dir", own.to_str().unwrap()]);
     }
-    cluster.start().await.unwrap();
+    cluster.up().await.unwrap();
     make_topic(cluster.node(0), "sealed", 3).await;
 
-    let mut without = Member::new(&cluster.path("without")).unwrap();
+    let mut without = e2e::node(&cluster.path("without")).unwrap();
     without.options(["--id", "3", "--peers", &peers]);
     without.start().unwrap();
     // With the certificate of another node it cannot have the id that it wants.
-    let mut false_one = Member::new(&cluster.path("false")).unwrap();
+    let mut false_one = e2e::node(&cluster.path("false")).unwrap();
     let another = secrets.join("node-3");
     false_one.options(["--id", "5", "--peers", &peers]);
     false_one.options(["--cluster-dir", another.to_str().unwrap()]);
@@ -104,10 +107,10 @@ async fn with_certificates() {
     assert!(said.contains("certificate"), "{said}");
 
     until("the one without says that it waits", DEADLINE, async || {
-        without.said().contains("waiting for")
+        without.printed().contains("waiting for")
     })
     .await;
-    let status = cluster.any().unwrap().status().await.unwrap();
+    let status = cluster.any().unwrap().get("/status").await.unwrap();
     assert_eq!(
         status["nodes"].as_array().map(Vec::len),
         Some(3),
@@ -120,7 +123,7 @@ fn discovery(cluster: &Cluster, address: &str) -> Process {
     discovery
         .args(["discovery", "--listen", address, "--file"])
         .arg(cluster.path("brokers.json"));
-    Process::start(&mut discovery, &cluster.path("discovery.said")).unwrap()
+    Process::start(&mut discovery, Some(&cluster.path("discovery.out"))).unwrap()
 }
 
 /// How many brokers with an id the service knows.
@@ -140,15 +143,15 @@ async fn known(url: &str) -> Option<usize> {
 /// The id that each node was given.
 async fn by_id(cluster: &Cluster) -> Vec<usize> {
     let mut ids = Vec::new();
-    for member in &cluster.members {
-        let status = member.status().await.unwrap();
+    for member in &cluster.nodes {
+        let status = member.get("/status").await.unwrap();
         ids.push(usize::try_from(status["id"].as_u64().unwrap()).unwrap());
     }
     ids
 }
 
-fn sorted(members: Vec<Member>, ids: &[usize]) -> Vec<Member> {
-    let mut pairs: Vec<(usize, Member)> = ids.iter().copied().zip(members).collect();
+fn sorted(members: Vec<Node>, ids: &[usize]) -> Vec<Node> {
+    let mut pairs: Vec<(usize, Node)> = ids.iter().copied().zip(members).collect();
     pairs.sort_by_key(|(id, _)| *id);
     pairs.into_iter().map(|(_, member)| member).collect()
 }

@@ -3,17 +3,16 @@
 //! every publisher exactly once, in the publisher's order, and the group has all of them too. It reads on in both halves.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use e2e::{Member, Net};
+use e2e::{Net, Node};
 use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::partition::{MINORITY, NODES, cluster, each_cut};
+use super::partition::{MINORITY, NODES, cluster, each_cut, net};
 use super::{DEADLINE, hark_done};
 
 const TOPIC: &str = "news";
@@ -27,24 +26,16 @@ type Messages = BTreeMap<usize, Vec<u64>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_halves_take_messages_and_all_readers_have_them_once() {
-    let net = match Net::new(NODES) {
-        Ok(net) => net,
-        Err(why) => {
-            // Past what the test runner holds back.
-            let skipped = format!("SKIPPED: this machine makes no network namespaces: {why:#}\n");
-            std::io::stderr().write_all(skipped.as_bytes()).unwrap();
-            return;
-        }
-    };
+    let Some(net) = net() else { return };
     let mut cluster = cluster(&net);
-    cluster.start().await.unwrap();
+    cluster.up().await.unwrap();
     hark_done(
         &cluster.servers(),
         &["topic", "create", TOPIC, "--mode", "gossip"],
     );
 
     let is_over = Arc::new(AtomicBool::new(false));
-    let members: Vec<Arc<Member>> = cluster.members.drain(..).map(Arc::new).collect();
+    let members: Vec<Arc<Node>> = cluster.nodes.drain(..).map(Arc::new).collect();
     let publishers = members.iter().enumerate().map(|(id, member)| {
         let (member, is_over) = (Arc::clone(member), Arc::clone(&is_over));
         tokio::spawn(async move { publish(id, &member, &is_over).await })
@@ -65,7 +56,7 @@ async fn both_halves_take_messages_and_all_readers_have_them_once() {
 
     sleep(Duration::from_secs(2)).await;
     cut_for_a_while(&net, &group).await;
-    let mended = Instant::now();
+    let healed = Instant::now();
     sleep(Duration::from_secs(2)).await;
     is_over.store(true, Ordering::SeqCst);
     let mut expected = Messages::new();
@@ -90,8 +81,8 @@ async fn both_halves_take_messages_and_all_readers_have_them_once() {
         assert_eq!(reader.await.unwrap(), expected, "the reader at node {id}");
     }
     eprintln!(
-        "{all} messages are everywhere {:?} after the cut was mended; the group got {}",
-        mended.elapsed(),
+        "{all} messages are everywhere {:?} after the cut was healed; the group got {}",
+        healed.elapsed(),
         read_by.iter().sum::<usize>()
     );
 }
@@ -112,7 +103,7 @@ async fn cut_for_a_while(net: &Net, group: &Group) {
             "the group stands still: {read:?}"
         );
     }
-    each_cut(|from, to| net.mend(from, to).unwrap());
+    each_cut(|from, to| net.heal(from, to).unwrap());
 }
 
 /// What the members of one group have read together.
@@ -125,7 +116,7 @@ struct Group {
 }
 
 /// Reads as a member of the group until it is stopped.
-async fn read_in_group(id: usize, member: &Member, group: &Group) {
+async fn read_in_group(id: usize, member: &Node, group: &Group) {
     let mut place = String::new();
     loop {
         let target = format!(
@@ -149,7 +140,7 @@ async fn read_in_group(id: usize, member: &Member, group: &Group) {
 }
 
 /// Publishes until it is over; every message must be taken, whatever the network does. Gives how many there were.
-async fn publish(id: usize, member: &Member, is_over: &AtomicBool) -> u64 {
+async fn publish(id: usize, member: &Node, is_over: &AtomicBool) -> u64 {
     let mut count = 0;
     while !is_over.load(Ordering::SeqCst) {
         let message = json!({ "topic": TOPIC, "message": format!("{id} {count}") });
@@ -161,7 +152,7 @@ async fn publish(id: usize, member: &Member, is_over: &AtomicBool) -> u64 {
 }
 
 /// Reads until as many messages have come as were published, and a moment longer.
-async fn read(member: &Member, counted: &tokio::sync::OnceCell<usize>) -> Messages {
+async fn read(member: &Node, counted: &tokio::sync::OnceCell<usize>) -> Messages {
     let (mut messages, mut count) = (Messages::new(), 0);
     let mut place = "from=earliest".to_owned();
     let mut late = None;

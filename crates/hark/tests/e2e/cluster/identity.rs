@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use e2e::{Cluster, Member};
+use e2e::Cluster;
 use reqwest::Method;
 
 use super::{DEADLINE, hark_done, hark_on, make_single_topic, make_topic};
@@ -13,7 +13,7 @@ use crate::until;
 const REFUSED: i32 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_is_not_the_node_is_refused_and_told_why() {
+async fn a_process_that_is_not_the_node_is_refused_and_told_why() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let peers = cluster.peers();
 
@@ -21,8 +21,8 @@ async fn whoever_is_not_the_node_is_refused_and_told_why() {
     let taken = refused(&cluster, "taken", &["--id", "2", "--peers", &peers]).await;
     assert!(taken.contains("node id 2 is taken"), "{taken}");
     let other_id = {
-        cluster.node(2).kill().unwrap();
-        let data = cluster.node(2).data().to_owned();
+        cluster.node(2).kill();
+        let data = cluster.node(2).data.clone();
         refused_at(&data, &["--id", "3", "--peers", &peers]).await
     };
     assert!(other_id.contains("belongs to node 2"), "{other_id}");
@@ -32,7 +32,7 @@ async fn whoever_is_not_the_node_is_refused_and_told_why() {
     a_copy_that_is_older(&mut cluster, &peers).await;
     a_node_of_another_cluster(&cluster, &peers).await;
     // After all of this the cluster is as it was.
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.agreed().await.unwrap();
     make_topic(cluster.node(0), "whole", 3).await;
 }
 
@@ -42,9 +42,9 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     let peers = cluster.peers();
     make_single_topic(cluster.node(0), "kept", 6).await;
 
-    cluster.node(2).kill().unwrap();
+    cluster.node(2).kill();
     let old = cluster.path("old-n2");
-    fs::rename(cluster.node(2).data(), &old).unwrap();
+    fs::rename(&cluster.node(2).data, &old).unwrap();
     let wiped = cluster.node(2).refused().await.unwrap();
     assert_eq!(wiped.0, REFUSED, "{}", wiped.1);
     assert!(wiped.1.contains("hark node replace 2"), "{}", wiped.1);
@@ -58,8 +58,8 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
     let forgotten = refused_at(&old, &["--peers", &peers]).await;
     assert!(forgotten.contains("hark node replace 2"), "{forgotten}");
 
-    cluster.node(1).kill().unwrap();
-    let data = cluster.node(1).data().to_owned();
+    cluster.node(1).kill();
+    let data = cluster.node(1).data.clone();
     fenced(&cluster, 1).await;
     hark_done(
         &cluster.servers(),
@@ -76,38 +76,37 @@ async fn a_wiped_node_comes_back_and_a_removed_one_does_not() {
 async fn a_copy_beside_a_node_that_stands_alone_is_refused() {
     let mut cluster = Cluster::new(1).unwrap();
     let original = cluster.node(0);
-    original.start().unwrap();
-    original.ready().await.unwrap();
+    original.up().await.unwrap();
     make_topic(original, "t", 1).await;
-    let (copy, original) = (cluster.path("copy"), cluster.node(0).data().to_owned());
+    let (copy, original) = (cluster.path("copy"), cluster.node(0).data.clone());
     copy_directory(&original, &copy);
     let second = refused_at(&copy, &[]).await;
     assert!(second.contains("node 0 is running already"), "{second}");
     assert!(
-        second.contains(&cluster.node(0).peer().to_string()),
+        second.contains(&cluster.node(0).peer.to_string()),
         "{second}"
     );
 }
 
 /// The second process finds the directory locked; on other ports it does not get further.
 async fn the_same_directory_twice(cluster: &mut Cluster) {
-    let data = cluster.node(1).data().to_owned();
+    let data = cluster.node(1).data.clone();
     let second = refused_at(&data, &[]).await;
     assert!(second.contains("in use"), "{second}");
 }
 
 async fn a_copy_beside_its_original(cluster: &mut Cluster, peers: &str) {
-    let (copy, original) = (cluster.path("copy"), cluster.node(2).data().to_owned());
+    let (copy, original) = (cluster.path("copy"), cluster.node(2).data.clone());
     copy_directory(&original, &copy);
     let second = refused_at(&copy, &["--peers", peers]).await;
     assert!(second.contains("node 2 is running already"), "{second}");
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.agreed().await.unwrap();
 }
 
 /// A backup of a node that has run since.
 async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
     cluster.node(2).stop().await.unwrap();
-    let (copy, original) = (cluster.path("backup"), cluster.node(2).data().to_owned());
+    let (copy, original) = (cluster.path("backup"), cluster.node(2).data.clone());
     copy_directory(&original, &copy);
     // Two starts, for the one that follows a copy may have failed half-way.
     for _ in 0..2 {
@@ -121,14 +120,13 @@ async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
 
 async fn a_node_of_another_cluster(cluster: &Cluster, peers: &str) {
     let data = cluster.path("stranger");
-    let mut stranger = Member::new(&data).unwrap();
+    let mut stranger = e2e::node(&data).unwrap();
     stranger.options(["--id", "7"]);
-    stranger.start().unwrap();
-    stranger.ready().await.unwrap();
+    stranger.up().await.unwrap();
     stranger.stop().await.unwrap();
     let refused = refused_at(&data, &["--peers", peers]).await;
     assert!(refused.contains("belong to another one"), "{refused}");
-    let known = cluster.any().unwrap().status().await.unwrap();
+    let known = cluster.any().unwrap().get("/status").await.unwrap();
     assert_eq!(known["nodes"].as_array().map(Vec::len), Some(3), "{known}");
 }
 
@@ -138,9 +136,9 @@ async fn refused(cluster: &Cluster, name: &str, options: &[&str]) -> String {
 }
 
 async fn refused_at(data: &Path, options: &[&str]) -> String {
-    let mut member = Member::new(data).unwrap();
+    let mut member = e2e::node(data).unwrap();
     member.options(options.iter().copied());
-    let before = member.said();
+    let before = member.printed();
     let (code, said) = member.refused().await.unwrap();
     let said = said.strip_prefix(&before).unwrap_or(&said).to_owned();
     assert_eq!(code, REFUSED, "{said}");
@@ -148,9 +146,8 @@ async fn refused_at(data: &Path, options: &[&str]) -> String {
 }
 
 async fn start_again(cluster: &mut Cluster, id: usize) {
-    cluster.node(id).start().unwrap();
-    cluster.node(id).ready().await.unwrap();
-    cluster.settled().await.unwrap();
+    cluster.node(id).up().await.unwrap();
+    cluster.formed().await.unwrap();
 }
 
 async fn fenced(cluster: &Cluster, id: usize) {

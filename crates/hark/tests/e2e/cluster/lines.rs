@@ -39,17 +39,16 @@ async fn a_real_text_survives_the_death_of_nodes() {
             events.len() > before
         })
         .await;
-        cluster.node(victim).kill().unwrap();
+        cluster.node(victim).kill();
         allow.send(part + 1000).unwrap();
-        cluster.node(victim).start().unwrap();
-        cluster.node(victim).ready().await.unwrap();
-        cluster.agreed(DEADLINE).await.unwrap();
+        cluster.node(victim).up().await.unwrap();
+        cluster.agreed().await.unwrap();
     }
     allow.send(LINES).unwrap();
     drop(allow);
 
     finished(publisher).await;
-    for member in &cluster.members {
+    for member in &cluster.nodes {
         let topic = member.get(&format!("/admin/topics/{TOPIC}")).await.unwrap();
         assert_eq!(published(&topic), LINES as u64, "{topic}");
     }
@@ -70,7 +69,7 @@ fn subscribe(
     group: &Seen,
     events: &Seen,
 ) -> Vec<JoinHandle<anyhow::Result<()>>> {
-    let urls: Vec<String> = cluster.members.iter().map(e2e::Member::url).collect();
+    let urls: Vec<String> = cluster.nodes.iter().map(e2e::Node::url).collect();
     let first = by_group(urls[0].clone(), TOPIC, "readers", "first", group.clone());
     let second = by_group(urls[2].clone(), TOPIC, "readers", "second", group.clone());
     let third = by_sse(urls[1].clone(), TOPIC, events.clone());

@@ -122,7 +122,7 @@ async fn foreign_pages_change_nothing() {
             .replace("{node}", "1");
         for query in queries {
             let target = format!("{path}?{query}");
-            for member in &cluster.members {
+            for member in &cluster.nodes {
                 let url = format!("{}{target}", member.url());
                 if method != Method::GET {
                     assert_eq!(send(&client, &method, &url, FORM).await, 403, "{target}");
@@ -142,7 +142,7 @@ async fn foreign_pages_change_nothing() {
     }
     assert!(changes.is_empty(), "{}", changes.join("\n"));
     // A program may do by GET what a page may not.
-    for member in &cluster.members {
+    for member in &cluster.nodes {
         let poll = format!("/poll?topic={TOPIC}&timeout_ms=0");
         member.get(&poll).await.unwrap();
     }
@@ -160,7 +160,7 @@ async fn prepare(cluster: &Cluster) -> String {
     let home = subscribers["topics"].as_array().unwrap();
     let home = home.iter().find(|topic| topic["topic"] == TOPIC).unwrap();
     let home = usize::try_from(home["homes"][0].as_u64().unwrap()).unwrap();
-    let home = &cluster.members[home];
+    let home = &cluster.nodes[home];
     for topic in [TOPIC, "led"] {
         let message = json!({"topic": topic, "key": "k", "message": "m"});
         home.post("/publish", Some(message)).await.unwrap();
@@ -187,7 +187,7 @@ async fn send(client: &Client, method: &Method, url: &str, headers: Headers) -> 
 /// All that each node tells of subscribers, topics, groups and nodes: each value with its place.
 async fn state(cluster: &Cluster) -> BTreeSet<String> {
     let mut state = BTreeSet::new();
-    for (node, member) in cluster.members.iter().enumerate() {
+    for (node, member) in cluster.nodes.iter().enumerate() {
         for target in [
             "/subscribers",
             "/admin/topics",

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::Instant;
 
-use e2e::{Cluster, Member, Net, command};
+use e2e::{Cluster, Net, command};
 use serde_json::json;
 
 use super::{DEADLINE, has_topic, make_topic};
@@ -16,17 +16,9 @@ pub(super) const MINORITY: [u8; 2] = [3, 4];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
-    let net = match Net::new(NODES) {
-        Ok(net) => net,
-        Err(why) => {
-            // Past what the test runner holds back.
-            let skipped = format!("SKIPPED: this machine makes no network namespaces: {why:#}\n");
-            std::io::stderr().write_all(skipped.as_bytes()).unwrap();
-            return;
-        }
-    };
+    let Some(net) = net() else { return };
     let mut cluster = cluster(&net);
-    cluster.start().await.unwrap();
+    cluster.up().await.unwrap();
     make_topic(cluster.node(0), "before", 10).await;
     one_link_is_cut(&net, &mut cluster).await;
 
@@ -37,7 +29,7 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
         "the majority has a controller of its own",
         DEADLINE,
         async || {
-            let agreed = cluster.agreed_among(&majority, DEADLINE).await;
+            let agreed = cluster.agreed_among(&majority).await;
             majority.contains(&agreed.unwrap())
         },
     )
@@ -46,7 +38,7 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
     make_topic(cluster.node(0), "majority", 5).await;
     // Each of these waits until the client gives up.
     let refused = MINORITY.map(|id| {
-        let member = cluster.members.get(usize::from(id)).unwrap();
+        let member = cluster.nodes.get(usize::from(id)).unwrap();
         member.post("/admin/topics?name=minority", None)
     });
     let refused = futures_util::future::join_all(refused).await;
@@ -56,11 +48,11 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
         assert!(!topics.to_string().contains("majority"), "{topics}");
     }
 
-    each_cut(|from, to| net.mend(from, to).unwrap());
-    let mended = Instant::now();
-    cluster.agreed(DEADLINE).await.unwrap();
-    eprintln!("all agree {:?} after the cut is mended", mended.elapsed());
-    for member in &cluster.members {
+    each_cut(|from, to| net.heal(from, to).unwrap());
+    let healed = Instant::now();
+    cluster.agreed().await.unwrap();
+    eprintln!("all agree {:?} after the cut is healed", healed.elapsed());
+    for member in &cluster.nodes {
         until("it knows what was decided", DEADLINE, async || {
             has_topic(member, "before").await && has_topic(member, "majority").await
         })
@@ -71,7 +63,7 @@ async fn the_majority_decides_and_the_rest_follows_when_it_is_back() {
 
 /// The controller and another node do not reach each other. Others reach both, so nobody has to do without either.
 async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
-    let controller = u8::try_from(cluster.agreed(DEADLINE).await.unwrap()).unwrap();
+    let controller = u8::try_from(cluster.agreed().await.unwrap()).unwrap();
     let other = (controller + 1) % NODES;
     let links = [(controller, other), (other, controller)];
     links
@@ -84,7 +76,7 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
             "it takes messages for all partitions",
             DEADLINE,
             async || {
-                let member = cluster.members.get(usize::from(id)).unwrap();
+                let member = cluster.nodes.get(usize::from(id)).unwrap();
                 let mut all = true;
                 for partition in 0..5 {
                     let body = json!({"topic": "around", "partition": partition, "message": "x"});
@@ -98,32 +90,37 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
     eprintln!("all goes on {:?} after a link is cut", cut.elapsed());
     links
         .iter()
-        .for_each(|(from, to)| net.mend(*from, *to).unwrap());
-    cluster.agreed(DEADLINE).await.unwrap();
+        .for_each(|(from, to)| net.heal(*from, *to).unwrap());
+    cluster.agreed().await.unwrap();
+}
+
+/// None on a machine that does not allow it.
+pub(super) fn net() -> Option<Net> {
+    let skip = |why| {
+        // Past what the test runner holds back.
+        let skipped = format!("SKIPPED: this machine makes no network namespaces: {why:#}\n");
+        std::io::stderr().write_all(skipped.as_bytes()).unwrap();
+    };
+    Net::new(NODES).map_err(skip).ok()
 }
 
 /// Five nodes with certificates: they are not on loopback.
 pub(super) fn cluster(net: &Net) -> Cluster {
-    let dir = tempfile::tempdir().unwrap();
-    let secrets = dir.path().join("secrets");
+    let mut cluster = Cluster::new(NODES.into()).unwrap();
+    let secrets = cluster.path("secrets");
     let made = command()
         .args(["init", "--nodes", &NODES.to_string(), "--dir"])
         .arg(&secrets)
         .output()
         .unwrap();
     assert!(made.status.success(), "{made:?}");
-    let peers: Vec<String> = (0..NODES).map(|n| net.peer(n).to_string()).collect();
-    let members = (0..NODES).map(|n| {
-        let data = dir.path().join(format!("n{n}"));
-        let (http, peer) = (net.http(n), net.peer(n));
+    for (n, node) in (0..).zip(&mut cluster.nodes) {
+        net.attach(n, node);
         let own = secrets.join(format!("node-{n}"));
-        let mut member = Member::in_namespace(&data, http, peer, &net.namespace(n)).unwrap();
-        member.options(["--id", &n.to_string(), "--peers", &peers.join(",")]);
-        member.options(["--cluster-dir", own.to_str().unwrap()]);
-        member
-    });
-    let members = members.collect();
-    Cluster::of(dir, members)
+        node.options(["--cluster-dir", own.to_str().unwrap()]);
+    }
+    cluster.introduce();
+    cluster
 }
 
 pub(super) fn each_cut(change: impl Fn(u8, u8)) {

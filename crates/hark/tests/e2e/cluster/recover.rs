@@ -1,9 +1,9 @@
-//! A majority of the voters is lost for ever, and the cluster goes on from a survivor.
+//! A majority of the voters is lost permanently, and the cluster goes on from a survivor.
 
 use std::fs;
 use std::path::Path;
 
-use e2e::{Cluster, Member, command};
+use e2e::{Cluster, Node, command};
 use serde_json::{Value, json};
 
 use super::{DEADLINE, hark_done, has_topic, leaders, make_single_topic, make_topic};
@@ -17,7 +17,7 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
     let mut cluster = Cluster::form(3).await.unwrap();
     make_single_topic(cluster.node(1), "t", 12).await;
     let record = record_of(cluster.node(1), 1, "before").await;
-    let data = cluster.node(1).data().to_owned();
+    let data = cluster.node(1).data.clone();
     let running = recover(&data, &["--yes"]);
     assert!(is_refused(&running, "in use"), "{running:?}");
     cluster.node(1).stop().await.unwrap();
@@ -38,8 +38,7 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
     assert!(is_refused(&twice, "only voter"), "{twice:?}");
 
     let survivor = cluster.node(1);
-    survivor.start().unwrap();
-    survivor.ready().await.unwrap();
+    survivor.up().await.unwrap();
     let receipt = survivor.post("/publish", Some(record)).await.unwrap();
     assert_eq!(receipt["offset"], 1, "{receipt}");
     make_topic(survivor, "after", 4).await;
@@ -55,11 +54,10 @@ async fn the_only_survivor_of_three_goes_on_and_takes_new_nodes() {
             "--lose-partitions",
         ];
         hark_done(&server, &replace);
-        cluster.node(id).start().unwrap();
-        cluster.node(id).ready().await.unwrap();
+        cluster.node(id).up().await.unwrap();
     }
-    cluster.settled().await.unwrap();
-    for member in &cluster.members {
+    cluster.formed().await.unwrap();
+    for member in &cluster.nodes {
         assert!(has_topic(member, "t").await && has_topic(member, "after").await);
     }
 }
@@ -69,26 +67,25 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
     let mut cluster = Cluster::form(5).await.unwrap();
     make_single_topic(cluster.node(1), "t", 20).await;
     let record = record_of(cluster.node(3), 3, "kept").await;
-    for member in &mut cluster.members {
-        member.kill().unwrap();
+    for member in &mut cluster.nodes {
+        member.kill();
     }
     let old = cluster.path("old-n4");
-    fs::rename(cluster.node(4).data(), &old).unwrap();
+    fs::rename(&cluster.node(4).data, &old).unwrap();
     for id in [0, 2] {
         lose(cluster.node(id));
     }
-    let data = cluster.node(1).data().to_owned();
+    let data = cluster.node(1).data.clone();
     let (code, answer) = recover(&data, &["--yes", "--output", "json"]);
     assert_eq!(code, 0, "{answer}");
     let answer: Value = serde_json::from_str(&answer).unwrap();
     let recovered = answer["becomes"].as_str().unwrap();
-    cluster.node(1).start().unwrap();
-    cluster.node(1).ready().await.unwrap();
+    cluster.node(1).up().await.unwrap();
 
     let (code, said) = cluster.node(3).refused().await.unwrap();
     let rejoin = format!("hark node recover --rejoin {recovered}");
     assert!(code == REFUSED && said.contains(&rejoin), "{code} {said}");
-    let data = cluster.node(3).data().to_owned();
+    let data = cluster.node(3).data.clone();
     let stranger = recover(&data, &["--yes", "--rejoin", &"7".repeat(32)]);
     assert!(
         is_refused(&stranger, "was not recovered from"),
@@ -96,9 +93,8 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
     );
     let (code, told) = recover(&data, &["--yes", "--rejoin", recovered]);
     assert_eq!(code, 0, "{told}");
-    cluster.node(3).start().unwrap();
-    cluster.node(3).ready().await.unwrap();
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.node(3).up().await.unwrap();
+    cluster.agreed().await.unwrap();
     let receipt = cluster
         .node(1)
         .post("/publish", Some(record))
@@ -111,18 +107,18 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
     hark_done(&cluster.node(1).url(), &replace);
     let (code, told) = recover(&old, &["--yes", "--rejoin", recovered]);
     assert_eq!(code, 0, "{told}");
-    let mut late = Member::new(&old).unwrap();
-    late.options(["--peers", &cluster.node(1).peer().to_string()]);
+    let mut late = e2e::node(&old).unwrap();
+    late.options(["--peers", &cluster.node(1).peer.to_string()]);
     let (code, said) = late.refused().await.unwrap();
     assert!(
         code == REFUSED && said.contains("given up"),
         "{code} {said}"
     );
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.agreed().await.unwrap();
 }
 
 /// Publishes a record to a partition of `t` that this node leads; gives it.
-async fn record_of(member: &Member, id: usize, message: &str) -> Value {
+async fn record_of(member: &Node, id: usize, message: &str) -> Value {
     let led = leaders(member, "t").await;
     let partition = led.iter().position(|leader| *leader == id).unwrap();
     let record = json!({"topic": "t", "message": message, "partition": partition});
@@ -131,9 +127,9 @@ async fn record_of(member: &Member, id: usize, message: &str) -> Value {
     record
 }
 
-fn lose(member: &mut Member) {
-    member.kill().unwrap();
-    fs::remove_dir_all(member.data()).unwrap();
+fn lose(member: &mut Node) {
+    member.kill();
+    fs::remove_dir_all(&member.data).unwrap();
 }
 
 /// Runs the command on a data directory: its exit code, and what it said.

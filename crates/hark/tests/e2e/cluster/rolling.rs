@@ -8,7 +8,7 @@ use e2e::Cluster;
 use reqwest::{Client, Method};
 use serde_json::json;
 
-use super::{DEADLINE, make_topic};
+use super::make_topic;
 
 /// No admin call is to fail for longer than 3 s; a machine that does something else has longer.
 const LONGEST: Duration = Duration::from_secs(10);
@@ -20,13 +20,12 @@ async fn a_rolling_restart_holds_up_nobody() {
     let mut cluster = Cluster::form(5).await.unwrap();
     make_topic(cluster.node(0), "changed", 5).await;
     let done = Arc::new(AtomicBool::new(false));
-    let urls = cluster.members.iter().map(e2e::Member::url).collect();
+    let urls = cluster.nodes.iter().map(e2e::Node::url).collect();
     let calls = tokio::spawn(call_all_the_time(urls, Arc::clone(&done)));
     for id in 0..5 {
         cluster.node(id).stop().await.unwrap();
-        cluster.node(id).start().unwrap();
-        cluster.node(id).ready().await.unwrap();
-        cluster.agreed(DEADLINE).await.unwrap();
+        cluster.node(id).up().await.unwrap();
+        cluster.agreed().await.unwrap();
     }
     done.store(true, Ordering::Relaxed);
     let (calls, longest) = calls.await.unwrap();

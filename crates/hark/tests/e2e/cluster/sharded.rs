@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use e2e::{Cluster, Member, Seen, by_group, by_sse};
+use e2e::{Cluster, Node, Seen, by_group, by_sse};
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -37,7 +37,7 @@ async fn every_node_answers_for_every_partition() {
         let receipt = member.post("/publish", Some(message)).await.unwrap();
         assert_eq!(receipt["copies"], 3, "{receipt}");
     }
-    for member in &cluster.members {
+    for member in &cluster.nodes {
         assert_eq!(polled(member).await, all(), "by poll");
         assert_eq!(from_socket(member).await, all(), "by WebSocket");
         assert_eq!(from_events(member).await, all(), "by server-sent events");
@@ -54,7 +54,7 @@ async fn every_node_answers_for_every_partition() {
 /// Members of one group that talk to different nodes share the work, and nobody's is done twice.
 async fn one_group_through_all(cluster: &mut Cluster) {
     let (seen, names) = (Seen::default(), ["first", "second", "third"]);
-    let members = cluster.members.iter().zip(names);
+    let members = cluster.nodes.iter().zip(names);
     let members: Vec<_> = members
         .map(|(member, name)| {
             let (url, seen) = (member.url(), seen.clone());
@@ -96,7 +96,7 @@ fn all() -> BTreeSet<String> {
     (0..MESSAGES).map(|n| n.to_string()).collect()
 }
 
-async fn polled(member: &Member) -> BTreeSet<String> {
+async fn polled(member: &Node) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let mut position = "from=earliest".to_owned();
     while found.len() < all().len() {
@@ -111,9 +111,9 @@ async fn polled(member: &Member) -> BTreeSet<String> {
     found
 }
 
-async fn from_socket(member: &Member) -> BTreeSet<String> {
-    let stream = TcpStream::connect(member.address()).await.unwrap();
-    let url = format!("ws://{}/topics/{TOPIC}/ws?from=earliest", member.address());
+async fn from_socket(member: &Node) -> BTreeSet<String> {
+    let stream = TcpStream::connect(member.http).await.unwrap();
+    let url = format!("ws://{}/topics/{TOPIC}/ws?from=earliest", member.http);
     let (mut socket, _) = client_async(url, stream).await.unwrap();
     let mut found = BTreeSet::new();
     while found.len() < all().len() {
@@ -129,7 +129,7 @@ async fn from_socket(member: &Member) -> BTreeSet<String> {
     found
 }
 
-async fn from_events(member: &Member) -> BTreeSet<String> {
+async fn from_events(member: &Node) -> BTreeSet<String> {
     let seen = Seen::default();
     let events = tokio::spawn(by_sse(member.url(), TOPIC, seen.clone()));
     until("all events", DEADLINE, async || seen.len() >= all().len()).await;

@@ -21,7 +21,7 @@ async fn a_topic_changes_its_mode_while_it_is_written_and_read() {
     hark_done(&servers, &["topic", "create", TOPIC, "--partitions", "6"]);
 
     let (group, events) = (Seen::default(), Seen::default());
-    let urls: Vec<String> = cluster.members.iter().map(e2e::Member::url).collect();
+    let urls: Vec<String> = cluster.nodes.iter().map(e2e::Node::url).collect();
     let grouped = by_group(urls[2].clone(), TOPIC, "readers", "one", group.clone());
     let told = by_sse(urls[1].clone(), TOPIC, events.clone());
     let subscribers = [tokio::spawn(grouped), tokio::spawn(told)];

@@ -1,6 +1,6 @@
 //! A node that is started again while its cluster has no majority.
 
-use e2e::{Cluster, Member};
+use e2e::{Cluster, Node};
 use reqwest::{Client, Method, RequestBuilder};
 use serde_json::{Value, json};
 
@@ -25,8 +25,8 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
     for _ in 0..2 {
         first.post("/admin/nodes/0/activate", None).await.unwrap();
     }
-    for member in &mut cluster.members {
-        member.kill().unwrap();
+    for member in &mut cluster.nodes {
+        member.kill();
     }
 
     let first = cluster.node(FIRST);
@@ -38,7 +38,7 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
     })
     .await;
     let waits_for = "a majority of the voters: 000, 010";
-    let status = first.status().await.unwrap();
+    let status = first.get("/status").await.unwrap();
     assert_eq!(status["waits_for"], waits_for, "{status}");
     assert_eq!(status["health"], "ok");
     let (code, refusal) = refused(first, Method::GET, "/readyz", None).await;
@@ -73,23 +73,18 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
     for id in [0, 2] {
         cluster.node(id).start().unwrap();
     }
-    for member in &mut cluster.members {
+    for member in &mut cluster.nodes {
         member.ready().await.unwrap();
     }
-    cluster.agreed(DEADLINE).await.unwrap();
+    cluster.agreed().await.unwrap();
     let first = cluster.node(FIRST);
-    assert_eq!(first.status().await.unwrap().get("waits_for"), None);
+    assert_eq!(first.get("/status").await.unwrap().get("waits_for"), None);
     let receipt = first.post("/publish", Some(record)).await.unwrap();
     assert_eq!(receipt["offset"], 1, "{receipt}");
 }
 
 /// A request that must be refused: the status, and what was said.
-async fn refused(
-    member: &Member,
-    method: Method,
-    target: &str,
-    body: Option<Value>,
-) -> (u16, Value) {
+async fn refused(member: &Node, method: Method, target: &str, body: Option<Value>) -> (u16, Value) {
     let request = Client::new().request(method, format!("{}{target}", member.url()));
     let request = body.iter().fold(request, RequestBuilder::json);
     let answer = request.send().await.unwrap();

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use harness::Cluster;
 use terminal::exit::{Failure, Outcome, While as _};
 
-use super::nodes::Nodes;
+use crate::bench::nodes;
 
 /// The unit of processor time in `/proc`, on every Linux that Hark runs on.
 const TICK: Duration = Duration::from_millis(10);
@@ -22,15 +23,15 @@ pub(super) struct Usage {
 
 impl Usage {
     /// Of those that run.
-    pub(super) fn of(nodes: &Nodes) -> Outcome<Self> {
+    pub(super) fn of(cluster: &Cluster) -> Outcome<Self> {
         let mut usage = Self {
             loopback_bytes: read("/proc/net/dev", sent_on_loopback)?,
             ..Self::default()
         };
-        for node in nodes.running() {
-            let path = format!("/proc/{}/stat", node.process_id());
+        for (_, node) in cluster.running() {
+            let path = format!("/proc/{}/stat", node.process()?.0.id());
             usage.processor += TICK * read(&path, ticks)?;
-            usage.memory += node.resident_bytes()?;
+            usage.memory += nodes::resident_bytes(node)?;
         }
         Ok(usage)
     }

@@ -1,0 +1,264 @@
+//! Several nodes that are to be one cluster, and what they see of it.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use door_http::dto::{ClusterAnswer, NodeAnswer};
+use model::NodeId;
+use model::limits::voters_among;
+use terminal::exit::{Failure, Outcome};
+
+use crate::node::{DEADLINE, Node};
+
+/// Between two rounds of questions to the nodes.
+const POLL_EVERY: Duration = Duration::from_millis(5);
+
+/// Several nodes that are to be one cluster.
+#[derive(Debug)]
+pub struct Cluster {
+    /// The index of a node is its id.
+    pub nodes: Vec<Node>,
+}
+
+impl Cluster {
+    /// Gives each node its id and the addresses of all.
+    pub fn introduce(&mut self) {
+        let peers = self.peers();
+        for (id, node) in self.nodes.iter_mut().enumerate() {
+            node.join(id, &peers);
+        }
+    }
+
+    /// Starts all nodes that do not run, and waits for none.
+    pub fn start(&mut self) -> Outcome {
+        let mut stopped = self.nodes.iter_mut().filter(|it| it.process().is_err());
+        stopped.try_for_each(Node::start)
+    }
+
+    /// Starts all nodes that do not run, and waits until the cluster has [formed](Self::formed).
+    pub async fn up(&mut self) -> Outcome {
+        self.start()?;
+        for node in &mut self.nodes {
+            node.ready().await?;
+        }
+        self.formed().await
+    }
+
+    /// The addresses of all for `--peers`.
+    pub fn peers(&self) -> String {
+        let peers: Vec<String> = self.nodes.iter().map(|it| it.peer.to_string()).collect();
+        peers.join(",")
+    }
+
+    /// The URLs of all for `--server`.
+    pub fn servers(&self) -> String {
+        let urls: Vec<String> = self.nodes.iter().map(Node::url).collect();
+        urls.join(",")
+    }
+
+    /// The node with this id.
+    ///
+    /// # Panics
+    /// When there is none.
+    #[expect(clippy::indexing_slicing, reason = "the caller made the nodes")]
+    pub fn node(&mut self, id: usize) -> &mut Node {
+        &mut self.nodes[id]
+    }
+
+    /// The nodes that run, with their ids.
+    pub fn running(&self) -> impl Iterator<Item = (usize, &Node)> + Clone {
+        let nodes = self.nodes.iter().enumerate();
+        nodes.filter(|(_, node)| node.process().is_ok())
+    }
+
+    /// The nth node that runs, counting round and round.
+    pub fn nth(&self, n: usize) -> Outcome<&Node> {
+        let node = self.running().cycle().nth(n).map(|(_, node)| node);
+        node.ok_or_else(|| Failure::failed("no node runs"))
+    }
+
+    /// A node that runs.
+    pub fn any(&self) -> Outcome<&Node> {
+        self.nth(0)
+    }
+
+    /// Waits until all agree and the voters are chosen: from then on a minority may die.
+    pub async fn formed(&self) -> Outcome {
+        self.agreed().await?;
+        let all = self.nodes.len();
+        let has_formed = |view: &ClusterAnswer| {
+            let voters = view.nodes.iter().filter(|node| node.role == "voter");
+            voters.count() == voters_among(all) && lacks(view, all).is_none()
+        };
+        self.all_see("the voters chosen", has_formed).await
+    }
+
+    /// Waits until all that run see exactly each other, none of them fenced, and the same controller: its id.
+    pub async fn agreed(&self) -> Outcome<usize> {
+        let running = self.running().map(|(id, _)| id).collect();
+        self.agreed_among(&running).await
+    }
+
+    /// The same for these nodes, whatever the others do.
+    pub async fn agreed_among(&self, ids: &BTreeSet<usize>) -> Outcome<usize> {
+        self.until(|| self.controller_of(ids)).await
+    }
+
+    /// Waits until a condition holds for the view of every node that runs.
+    pub async fn all_see(&self, what: &str, holds: impl Fn(&ClusterAnswer) -> bool) -> Outcome {
+        let check = || async {
+            for (id, node) in self.running() {
+                if !holds(&node.status().await?.cluster) {
+                    return Err(Failure::failed(format!("node {id} does not see {what}")));
+                }
+            }
+            Ok(())
+        };
+        self.until(check).await
+    }
+
+    async fn until<T, F: Future<Output = Outcome<T>>>(&self, check: impl Fn() -> F) -> Outcome<T> {
+        let started = Instant::now();
+        loop {
+            match check().await {
+                Ok(found) => return Ok(found),
+                Err(why) if started.elapsed() > DEADLINE => {
+                    let printed: Vec<String> = self.nodes.iter().map(Node::printed).collect();
+                    let why = format!("after {DEADLINE:?}: {why}\n{}", printed.join("\n\n"));
+                    return Err(Failure::failed(why.trim_end()));
+                }
+                Err(_) => tokio::time::sleep(POLL_EVERY).await,
+            }
+        }
+    }
+
+    async fn controller_of(&self, ids: &BTreeSet<usize>) -> Outcome<usize> {
+        let mut controllers = BTreeSet::new();
+        for (id, node) in self.running().filter(|(id, _)| ids.contains(id)) {
+            let view = node.status().await?.cluster;
+            let those = |is: fn(&&NodeAnswer) -> bool| -> BTreeSet<usize> {
+                let nodes = view.nodes.iter().filter(is);
+                nodes.map(|node| node.id.into()).collect()
+            };
+            let (alive, fenced) = (those(|it| it.liveness == "alive"), those(|it| it.fenced));
+            if alive != *ids || !fenced.is_disjoint(ids) {
+                let why = format!("node {id} sees {alive:?} alive and {fenced:?} fenced");
+                return Err(Failure::failed(why));
+            }
+            controllers.insert(view.controller.map(usize::from));
+        }
+        match controllers.first() {
+            Some(Some(id)) if controllers.len() == 1 && ids.contains(id) => Ok(*id),
+            _ => Err(Failure::failed(format!("controllers {controllers:?}"))),
+        }
+    }
+}
+
+/// What a cluster of `all` nodes still lacks to bear the loss of one, in the view of one node.
+pub fn lacks(cluster: &ClusterAnswer, all: usize) -> Option<String> {
+    let id = cluster.id;
+    let count = |is: fn(&NodeAnswer) -> bool| cluster.nodes.iter().filter(|node| is(node)).count();
+    let alive = count(|node| node.liveness == "alive");
+    // Nodes that were added by hand are no part of the local cluster.
+    if alive < all {
+        return Some(format!("node {id} sees {alive} of {all} nodes alive"));
+    }
+    if cluster.controller.is_none() {
+        return Some(format!("node {id} knows no controller"));
+    }
+    // A node that drains, or is fenced, gets no vote.
+    let fit = count(|node| node.liveness == "alive" && node.state == "active" && !node.fenced);
+    let (voters, wanted) = (count(|node| node.role == "voter"), voters_among(fit));
+    if voters < wanted {
+        return Some(format!("{voters} of {wanted} voters are chosen"));
+    }
+    cluster
+        .voters_changing
+        .then(|| "a change of the voters is under way".to_owned())
+}
+
+/// The id of a removed node is never free again; that of one that has not joined yet is.
+pub fn was_removed(id: NodeId, cluster: &ClusterAnswer) -> bool {
+    let is_member = cluster.nodes.iter().any(|node| node.id == id.0);
+    !is_member && cluster.free_id.is_none_or(|free| free > id.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(id: u16, role: &'static str) -> NodeAnswer {
+        NodeAnswer {
+            id,
+            corner: String::new(),
+            liveness: "alive".into(),
+            since: 0,
+            round_trip_us: None,
+            version: None,
+            health: None,
+            disk: None,
+            controller: id == 0,
+            role: role.into(),
+            state: "active".into(),
+            fenced: false,
+            neighbours: Vec::new(),
+            peer: String::new(),
+            http: String::new(),
+            rack: None,
+            slot: 0,
+            incarnation: 1,
+        }
+    }
+
+    fn cluster(roles: [&'static str; 3]) -> ClusterAnswer {
+        ClusterAnswer {
+            id: 0,
+            cluster: None,
+            controller: Some(0),
+            term: 1,
+            revision: 1,
+            free_id: None,
+            voters_changing: false,
+            has_majority: true,
+            silent_voters: Vec::new(),
+            nodes: (0..).zip(roles).map(|(id, role)| node(id, role)).collect(),
+        }
+    }
+
+    #[test]
+    fn a_cluster_has_formed_when_it_bears_a_loss() {
+        let voting = || cluster(["voter"; 3]);
+        let lack = |cluster: ClusterAnswer| lacks(&cluster, 3);
+        assert_eq!(lack(voting()), None);
+        let first_alone = cluster(["voter", "learner", "learner"]);
+        assert_eq!(
+            lack(first_alone.clone()).as_deref(),
+            Some("1 of 3 voters are chosen")
+        );
+        let changing = ClusterAnswer {
+            voters_changing: true,
+            ..voting()
+        };
+        assert!(lack(changing).unwrap().contains("under way"));
+        let leaderless = ClusterAnswer {
+            controller: None,
+            ..voting()
+        };
+        assert!(lack(leaderless).unwrap().contains("no controller"));
+        // One vote is all that two nodes have when the third drains.
+        let mut draining = first_alone;
+        draining.nodes[2].state = "draining".into();
+        assert_eq!(lack(draining), None);
+        // A node that was removed, one that never came, and one more than the local cluster has.
+        let two = ClusterAnswer {
+            free_id: Some(5),
+            ..voting()
+        };
+        assert!(was_removed(NodeId(3), &two) && !was_removed(NodeId(1), &two));
+        assert!(!was_removed(NodeId(5), &two));
+        assert_eq!(lacks(&two, 2), None);
+        let mut down = voting();
+        down.nodes[1].liveness = "down".into();
+        assert!(lack(down).unwrap().contains("2 of 3 nodes alive"));
+    }
+}

@@ -1,0 +1,197 @@
+//! The program, and the processes that run it.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
+use terminal::exit::{Failure, Outcome, While as _};
+
+/// Between two checks whether a process has ended.
+const LOOK: Duration = Duration::from_millis(20);
+/// The field of `/proc/PID/stat` with the start time, counted after the name.
+const START_TIME_FIELD: usize = 19;
+
+/// How `hark` is started.
+#[derive(Debug, Clone, Default)]
+pub struct Program {
+    /// The binary.
+    pub path: PathBuf,
+    /// A command that runs it, such as `ip netns exec NAME`.
+    pub wrapper: Vec<String>,
+    /// The `HARK_*` variables that it inherits. It sees no others.
+    pub variables: Vec<OsString>,
+}
+
+/// A child process; killed when dropped.
+#[derive(Debug)]
+pub struct Process(pub Child);
+
+/// A process that outlives this one. It is known by its id and its start time, because ids are reused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Detached {
+    pid: i32,
+    /// In the system's clock ticks since it booted.
+    started: u64,
+}
+
+impl Program {
+    /// The binary at this path.
+    pub fn at(path: impl Into<PathBuf>) -> Self {
+        Self {
+            path: path.into(),
+            ..Self::default()
+        }
+    }
+
+    /// The binary of this process.
+    pub fn current() -> Outcome<Self> {
+        let path = std::env::current_exe();
+        path.map(Self::at).while_doing("find this program")
+    }
+
+    /// A command without arguments.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        if let Some((wrapper, arguments)) = self.wrapper.split_first() {
+            command = Command::new(wrapper);
+            command.args(arguments).arg(&self.path);
+        }
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("HARK_") && !self.variables.contains(&name) {
+                command.env_remove(name);
+            }
+        }
+        command
+    }
+}
+
+impl Process {
+    /// Starts a command. What it prints is appended to `output`; without one, only its standard error is shown.
+    pub fn start(command: &mut Command, output: Option<&Path>) -> Outcome<Self> {
+        spawn(command, output).map(Self)
+    }
+
+    /// Sends a signal.
+    pub fn signal(&self, signal: Signal) -> Outcome {
+        kill_process(Pid::from_child(&self.0), signal).while_doing("signal the process")
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have ended already.
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
+impl Detached {
+    /// Starts a command that outlives the terminal. What it prints replaces `output`.
+    pub fn start(command: &mut Command, output: &Path) -> Outcome<Self> {
+        File::create(output).while_doing(format_args!("write {}", output.display()))?;
+        let child = spawn(command.process_group(0), Some(output))?;
+        let pid = i32::try_from(child.id()).while_doing("know the node's process")?;
+        let started = start_time(pid).ok_or_else(|| Failure::failed("the node ended at once"))?;
+        Ok(Self { pid, started })
+    }
+
+    /// Whether it is still there. One that has ended and was not waited for is not.
+    pub fn is_running(&self) -> bool {
+        start_time(self.pid) == Some(self.started)
+    }
+
+    /// Its number.
+    pub const fn pid(&self) -> i32 {
+        self.pid
+    }
+
+    /// Sends a signal, unless it has ended.
+    pub fn signal(&self, signal: Signal) -> Outcome {
+        let Some(pid) = Pid::from_raw(self.pid).filter(|_| self.is_running()) else {
+            return Ok(());
+        };
+        match kill_process(pid, signal) {
+            Err(rustix::io::Errno::SRCH) => Ok(()),
+            outcome => outcome.while_doing(format_args!("signal process {}", self.pid)),
+        }
+    }
+
+    /// Waits for its end; false when the time was not enough.
+    pub fn ended_within(&self, patience: Duration) -> bool {
+        let begun = Instant::now();
+        while self.is_running() {
+            if begun.elapsed() >= patience {
+                return false;
+            }
+            thread::sleep(LOOK);
+        }
+        true
+    }
+}
+
+fn spawn(command: &mut Command, output: Option<&Path>) -> Outcome<Child> {
+    command.stdin(Stdio::null()).stdout(Stdio::null());
+    if let Some(path) = output {
+        let open = || File::options().create(true).append(true).open(path);
+        let open = || open().while_doing(format_args!("write {}", path.display()));
+        command.stdout(open()?).stderr(open()?);
+    }
+    command.spawn().while_doing("start a node")
+}
+
+/// When a process was started; none if there is no such process, or only a zombie.
+fn start_time(pid: i32) -> Option<u64> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let (started, is_ended) = parse_start_time(&stat)?;
+    // Its other threads may take a moment longer, and its ports with them.
+    let is_there = || std::fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|it| it.count() > 1);
+    (!is_ended || is_there()).then_some(started)
+}
+
+/// When a process was started, and whether it is a zombie. The name of a program may hold anything, so fields
+/// are counted from behind its closing parenthesis.
+fn parse_start_time(stat: &str) -> Option<(u64, bool)> {
+    let (_, fields) = stat.rsplit_once(')')?;
+    let mut fields = fields.split_ascii_whitespace();
+    let state = fields.next()?;
+    let started = fields.nth(START_TIME_FIELD - 1)?.parse().ok()?;
+    Some((started, matches!(state, "Z" | "X")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_is_found_behind_any_name() {
+        let fields = "S 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 4711 20 21";
+        let started = parse_start_time(&format!("7 (a) b) {fields}"));
+        assert_eq!(started, Some((4711, false)));
+        let remains = fields.replacen('S', "Z", 1);
+        let started = parse_start_time(&format!("7 (hark) {remains}"));
+        assert_eq!(started, Some((4711, true)));
+        assert_eq!(parse_start_time("7 (hark) S 1"), None);
+        assert_eq!(parse_start_time(""), None);
+    }
+
+    #[test]
+    fn a_number_used_again_is_another_process() {
+        let pid = i32::try_from(std::process::id()).unwrap();
+        let started = start_time(pid).unwrap();
+        let me = Detached { pid, started };
+        let other = Detached {
+            pid,
+            started: started + 1,
+        };
+        assert!(me.is_running());
+        assert!(!other.is_running());
+        // Were it not recognised, this test would end here.
+        other.signal(Signal::KILL).unwrap();
+    }
+}

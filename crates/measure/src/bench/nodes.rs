@@ -1,0 +1,47 @@
+//! Nodes in processes of their own, as a user runs them.
+
+use std::path::Path;
+
+use harness::{Cluster, Node, Program, free_addresses};
+use terminal::exit::{Failure, Outcome, While as _};
+
+use super::connection::{Connection, request};
+
+/// A cluster that does not run yet.
+pub(super) fn cluster(dir: &Path, count: u16) -> Outcome<Cluster> {
+    let addresses = free_addresses(2 * usize::from(count))?;
+    let mut cluster = Cluster { nodes: Vec::new() };
+    for (id, [http, peer]) in addresses.as_chunks().0.iter().enumerate() {
+        let data = dir.join(id.to_string());
+        let mut node = Node::new(Program::current()?, &data, *http, *peer)?;
+        node.options(["--log-level", "warn"]);
+        cluster.nodes.push(node);
+    }
+    cluster.introduce();
+    Ok(cluster)
+}
+
+/// A single node that is ready.
+pub(super) async fn single(dir: &Path) -> Outcome<Node> {
+    let mut node = cluster(dir, 1)?.nodes.remove(0);
+    node.up().await?;
+    Ok(node)
+}
+
+/// Creates a topic, however long that takes.
+pub(super) async fn create_topic(node: &Node, name: &str, partitions: u32) -> Outcome {
+    let target = format!("/admin/topics?name={name}&partitions={partitions}");
+    let create = request("POST", &target, "application/json", b"");
+    let mut connection = Connection::open(node.http).await?;
+    connection.exchange(&create).await.map(drop)
+}
+
+/// The memory of a node in bytes.
+pub(super) fn resident_bytes(node: &Node) -> Outcome<u64> {
+    let path = format!("/proc/{}/status", node.process()?.0.id());
+    let text = std::fs::read_to_string(path).while_doing("read the node's memory")?;
+    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kilobytes = line.and_then(|line| line.trim().strip_suffix("kB"));
+    let kilobytes = kilobytes.and_then(|number| number.trim().parse::<u64>().ok());
+    Ok(kilobytes.ok_or_else(|| Failure::failed("this system does not tell memory"))? * 1024)
+}
