@@ -7,7 +7,7 @@
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
 use peer::ClusterKeys;
-use seglog::disk::sim::SimDisk;
+use simdisk::SimDisk;
 use seglog::seal::{KEY_CHECK_FILE, check_keys};
 use seglog::{Disk, Sealer};
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use model::Rng;
 use openraft::AsyncRuntime;
 use openraft::OptionalSend;
 use openraft_rt_tokio::TokioRuntime;
@@ -38,7 +39,7 @@ pub(crate) struct Scope(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    state: Mutex<u64>,
+    rng: Mutex<Rng>,
     /// A [`Pace`].
     pace: AtomicU64,
     tasks: Mutex<Tasks>,
@@ -58,7 +59,7 @@ impl Scope {
     /// A scope whose random numbers follow from `seed`.
     pub(crate) fn new(seed: u64) -> Self {
         Self(Arc::new(Shared {
-            state: Mutex::new(seed),
+            rng: Mutex::new(Rng::new(seed)),
             pace: AtomicU64::new(Pace::NEAR.to_bits()),
             tasks: Mutex::default(),
             #[cfg(any(test, feature = "testing"))]
@@ -121,13 +122,8 @@ impl Scope {
         tasks.handles.push(task);
     }
 
-    /// The next number of the sequence SplitMix64.
     fn draw(&self) -> u64 {
-        let mut state = self.0.state.lock();
-        *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (*state ^ (*state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
+        self.0.rng.lock().next()
     }
 }
 
@@ -157,13 +153,7 @@ impl TryRng for ScopeRng {
     }
 
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
-        for chunk in bytes.chunks_mut(8) {
-            let number = draw().to_be_bytes();
-            chunk
-                .iter_mut()
-                .zip(number)
-                .for_each(|(to, from)| *to = from);
-        }
+        Rng::new(draw()).fill(bytes);
         Ok(())
     }
 }

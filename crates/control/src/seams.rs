@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::RaftId;
-use model::{Instant, NodeId, Timestamp};
+use model::{Clock, Entropy, Instant, NodeId};
 use thiserror::Error;
 
 pub use futures_util::future::BoxFuture;
@@ -66,18 +66,4 @@ pub struct Liveliness {
     pub alive: bool,
     /// Since when this is believed without interruption.
     pub since: Instant,
-}
-
-/// The two clocks.
-pub trait Clock: fmt::Debug + Send + Sync + 'static {
-    /// Monotonic, for deadlines.
-    fn now(&self) -> Instant;
-    /// Civil, for what is written down.
-    fn wall(&self) -> Timestamp;
-}
-
-/// Random bytes.
-pub trait Entropy: fmt::Debug + Send + Sync + 'static {
-    /// Fills `bytes`.
-    fn fill(&self, bytes: &mut [u8]);
 }

@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use core::fmt;
 use core::str::FromStr;
 
+use model::Rng;
 use model::limits::GROUP_NAME_BYTES_MAX;
 use thiserror::Error;
 
@@ -75,14 +76,14 @@ name! {
 /// Gives out member ids: two numbers of a generator started at a seed, so that ids of one process
 /// never meet and those of two processes practically never.
 #[derive(Debug)]
-pub(crate) struct MemberIds(u64);
+pub(crate) struct MemberIds(Rng);
 
 impl MemberIds {
     /// Digits of an id, and the dash before them.
     const SUFFIX_BYTES: usize = 33;
 
     pub(crate) const fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(Rng::new(seed))
     }
 
     /// The id of a new member, beginning with its instance id or its client's name, cut where it
@@ -95,17 +96,8 @@ impl MemberIds {
         };
         let end = name.floor_char_boundary(GROUP_NAME_BYTES_MAX - Self::SUFFIX_BYTES);
         let (name, _) = name.split_at(end);
-        let id = format!("{name}-{:016x}{:016x}", self.number(), self.number());
+        let id = format!("{name}-{:016x}{:016x}", self.0.next(), self.0.next());
         MemberId(Arc::from(id))
-    }
-
-    /// SplitMix64 (Steele, Lea, Flood 2014): a bijection of a counter, so no number comes twice.
-    const fn number(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
     }
 }
 

@@ -3,6 +3,27 @@
 use core::fmt;
 use core::time::Duration;
 
+/// The source of time. Tests and the simulator bring their own.
+pub trait Clock: fmt::Debug + Send + Sync + 'static {
+    /// Monotonic, for deadlines.
+    fn now(&self) -> Instant;
+    /// Civil, for records and people.
+    fn wall(&self) -> Timestamp;
+    /// How long the machine has been up, if known.
+    fn uptime(&self) -> Option<Uptime> {
+        None
+    }
+}
+
+/// How long a machine has been up. It cannot be set, and continues from one process to the next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Uptime {
+    /// Changes each time the machine boots.
+    pub boot: [u8; 16],
+    /// The time since that boot.
+    pub since: Duration,
+}
+
 /// A point on a monotonic clock, for deadlines and timeouts. Only differences mean anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Instant(u64);

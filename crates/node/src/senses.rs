@@ -24,16 +24,6 @@ impl control::Entropy for Senses {
     }
 }
 
-impl peer::membership::Clock for Senses {
-    fn now(&self) -> Instant {
-        self.0.now()
-    }
-
-    fn wall(&self) -> Timestamp {
-        self.0.wall()
-    }
-}
-
 impl Senses {
     /// A number that no other node draws.
     pub(crate) fn seed(self) -> u64 {

@@ -10,11 +10,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use model::{Instant, Offset, PartitionId, PartitionIndex, Rng, TopicId};
 
 use crate::spread::{Came, Input, Spread, Timings};
 use crate::{Members, Peer};
-use network::{Event, Random};
+use network::Event;
 use queue::Queue;
 
 /// What is simulated.
@@ -51,7 +51,7 @@ pub struct Outcome {
 #[derive(Debug)]
 pub struct Swarm {
     options: Options,
-    random: Random,
+    random: Rng,
     now: Instant,
     nodes: Vec<Node>,
     events: Queue<Event>,
@@ -80,10 +80,10 @@ impl Swarm {
     #[must_use]
     pub fn new(options: Options) -> Self {
         let members: Arc<Members> = Arc::new((0..options.nodes).map(Peer).collect());
-        let mut random = Random::new(options.seed);
+        let mut random = Rng::new(options.seed);
         // Each started at another moment, so that they do not all talk at once.
         let mut started =
-            || Instant::ZERO.after(options.timings.tell_interval_max.mul_f64(random.share()));
+            || Instant::ZERO.after(options.timings.tell_interval_max.mul_f64(random.fraction()));
         let settled = Instant::ZERO.after(options.timings.tell_interval_max * SETTLING);
         let nodes = (0..options.nodes).map(|id| Node {
             machine: quiet_machine(Peer(id), &options.timings, &members, (started(), settled)),
@@ -110,7 +110,7 @@ impl Swarm {
     /// So many nodes, as a share, end at once and without a word. `spared` does not.
     pub fn kill(&mut self, share: f64, spared: Peer) {
         for id in 0..self.options.nodes {
-            if Peer(id) != spared && self.random.chance(share) {
+            if Peer(id) != spared && self.chance(share) {
                 self.set_up(Peer(id), false);
             }
         }

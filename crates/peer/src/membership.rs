@@ -25,8 +25,9 @@ use model::{BootId, Incarnation, NodeId};
 use tokio::sync::watch;
 
 pub use fixed::Fixed;
-pub use gossip::{Clock, Exchange, Gossip, GossipCounters, GossipInbox, GossipOptions};
+pub use gossip::{Exchange, Gossip, GossipCounters, GossipInbox, GossipOptions};
 pub use identity::MemberId;
+pub use model::Clock;
 pub use profile::Profile;
 pub use swim::{Input, Listed, Output, Swim, SwimCounters};
 pub use view::{Liveness, MemberRow, MemberSeen, MemberView};

@@ -11,11 +11,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::Claim;
-use model::limits;
+use model::{Rng, limits};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use self::backoff::Jitter;
 use self::connection::Connection;
 use self::link::Link;
 use crate::error::CallError;
@@ -27,7 +26,7 @@ use crate::{Delivery, Lane, Service, Target};
 pub(crate) struct Outgoing {
     shared: Arc<Shared>,
     links: Mutex<BTreeMap<(String, Lane), Arc<Link>>>,
-    jitter: Jitter,
+    jitter: Mutex<Rng>,
     is_closed: AtomicBool,
 }
 
@@ -36,7 +35,7 @@ impl Outgoing {
         Self {
             shared,
             links: Mutex::default(),
-            jitter: Jitter::new(seed),
+            jitter: Mutex::new(Rng::new(seed)),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -130,7 +129,7 @@ impl Outgoing {
             });
         }
         let shared = Arc::clone(&self.shared);
-        let link = Link::new(shared, address.to_owned(), lane, self.jitter.split());
+        let link = Link::new(shared, address.to_owned(), lane, self.jitter.lock().fork());
         links.insert(key, Arc::clone(&link));
         Ok(link)
     }

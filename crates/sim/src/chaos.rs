@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use seglog::disk::sim::{Crash, OpKind, Rng, SimDisk};
+use model::Rng;
+use simdisk::{Crash, OpKind, SimDisk};
 
 use crate::check::recovery::Found;
 use crate::check::{S3, Violation};

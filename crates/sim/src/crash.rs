@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
+use model::Rng;
 use parking_lot::Mutex;
-use seglog::disk::sim::{Crash, Op, Rng, SimDisk};
+use simdisk::{Crash, Op, SimDisk};
 
 use crate::check::recovery::{self, Found};
 use crate::check::{S2, Violation};

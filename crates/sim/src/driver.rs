@@ -9,7 +9,7 @@ use std::time::Duration;
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::PartitionSettings;
-use seglog::disk::sim::SimDisk;
+use simdisk::SimDisk;
 
 use crate::batch::BatchShape;
 use crate::check::recovery;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use seglog::disk::sim::{Crash, SimDisk};
 use seglog::log::LogOptions;
 use seglog::{Health, StoreError};
+use simdisk::{Crash, SimDisk};
 
 pub(crate) use seglog::log::Log;
 

@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use model::{OFFSETS_PER_EPOCH, Offset, OriginEpoch, Timestamp};
-use seglog::disk::sim::Rng;
+use model::{OFFSETS_PER_EPOCH, Offset, OriginEpoch, Rng, Timestamp};
 
 use crate::Violation;
 use crate::check::ensure;

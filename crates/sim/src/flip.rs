@@ -4,8 +4,9 @@
 //! the bit back makes everything good again; or the store opens, and every read gives the exact
 //! records or says where they are damaged. Never wrong bytes, never fewer records without a word.
 
-use seglog::disk::sim::{Crash, Rng, SimDisk};
+use model::Rng;
 use seglog::{ReadError, StoreError};
+use simdisk::{Crash, SimDisk};
 
 use crate::check::recovery::{self, Found, FoundPartition, end_of};
 use crate::check::{S3, Violation, ensure};

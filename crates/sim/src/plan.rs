@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use seglog::disk::sim::Rng;
+use model::Rng;
 
 /// Partitions that live at the same time, at most.
 pub(crate) const SLOTS: usize = 5;

@@ -13,29 +13,31 @@ use crate::cargo_command;
 const LAW: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("wire", &["model"]),
+    ("system", &["model"]),
+    ("simdisk", &["model", "system"]),
     ("memory", &["model"]),
     ("compress", &["model", "wire", "memory"]),
     ("overlay", &["model"]),
-    ("catalog", &["model", "overlay"]),
+    ("catalog", &["model", "wire", "overlay"]),
     ("replica", &["model", "catalog"]),
-    ("groups", &["model"]),
+    ("groups", &["model", "wire"]),
     ("textfile", &[]),
     ("durable", &[]),
     ("statedb", &["durable"]),
     (
         "seglog",
-        &["model", "wire", "textfile", "durable", "statedb"],
+        &["model", "wire", "system", "textfile", "durable", "statedb"],
     ),
-    ("control", &["model", "catalog", "statedb"]),
+    ("control", &["model", "wire", "catalog", "statedb"]),
     (
         "peer",
-        &["model", "memory", "catalog", "textfile", "durable"],
+        &["model", "wire", "memory", "catalog", "textfile", "durable"],
     ),
     (
         "broker",
         &[
             "model", "wire", "memory", "compress", "overlay", "catalog", "replica", "groups",
-            "durable", "statedb", "seglog",
+            "durable", "statedb", "seglog", "system",
         ],
     ),
     (
@@ -64,6 +66,7 @@ const LAW: &[(&str, &[&str])] = &[
         "sim",
         &[
             "model", "wire", "memory", "overlay", "catalog", "seglog", "control", "peer", "broker",
+            "simdisk",
         ],
     ),
     ("test-support", &[]),

@@ -10,8 +10,8 @@ use broker::{
 use bytes::Bytes;
 use model::limits::SEGMENT_BYTES_MIN;
 use model::{PartitionIndex, ProducerEpoch, Record, Sequence, TopicName};
-use seglog::disk::sim::SimDisk;
 use seglog::{LogOptions, LogStore};
+use simdisk::SimDisk;
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 

@@ -8,8 +8,8 @@ use broker::{
     Alone, Broker, BrokerOptions, EffectiveSettings, NewTopic, OpenError, Start, TopicChanges,
     TopicError, TopicSettings,
 };
-use seglog::disk::sim::SimDisk;
 use seglog::{LogOptions, LogStore, Store};
+use simdisk::SimDisk;
 
 use crate::memory::MemoryStore;
 use crate::node::{Engine, Node, eventually, on_both, options, texts, time, topic};

@@ -7,13 +7,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use model::{BootId, Incarnation, Instant, NodeId, Timestamp};
+use model::{BootId, Incarnation, NodeId};
 use peer::membership::{
-    Clock, Exchange, Gossip, GossipOptions, MemberId, Membership as _, Profile, Registered,
+    Exchange, Gossip, GossipOptions, MemberId, Membership as _, Profile, Registered,
 };
 use test_support::eventually;
 
@@ -21,19 +21,6 @@ use crate::forming::{discovery, free};
 use crate::support::{Node, Process, hark, run};
 
 const PATIENCE: Duration = Duration::from_secs(20);
-
-struct Clocks(std::time::Instant);
-
-impl Clock for Clocks {
-    fn now(&self) -> Instant {
-        Instant::ZERO.after(self.0.elapsed())
-    }
-
-    fn wall(&self) -> Timestamp {
-        let since = SystemTime::UNIX_EPOCH.elapsed().unwrap();
-        Timestamp::from_millis(i64::try_from(since.as_millis()).unwrap()).unwrap()
-    }
-}
 
 struct NoCalls;
 
@@ -62,7 +49,7 @@ fn lie(cluster: &str, to: [&Node; 2]) -> Gossip {
         seed: 1,
     };
     let socket = tokio::net::UdpSocket::from_std(socket).unwrap();
-    let clocks = Arc::new(Clocks(std::time::Instant::now()));
+    let clocks = Arc::new(broker::seams::SystemClock::new());
     let gossip = Gossip::start(options, socket, clocks, Arc::new(NoCalls));
     // It speaks to nobody whom it takes for itself.
     let registered = |(id, node): (u16, &Node)| Registered {

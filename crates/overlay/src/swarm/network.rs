@@ -204,9 +204,9 @@ impl Swarm {
         let (min, max) = self.options.latency;
         let mut at = self
             .now
-            .after(min + (max - min).mul_f64(self.random.share()));
+            .after(min + (max - min).mul_f64(self.random.fraction()));
         let mut again = SENT_AGAIN_AFTER;
-        while self.random.chance(self.options.loss) {
+        while self.chance(self.options.loss) {
             at = at.after(again);
             again = (again * 2).min(SENT_AGAIN_AFTER_MAX);
         }
@@ -232,28 +232,12 @@ impl Swarm {
     }
 }
 
-/// Numbers that look random: SplitMix64.
-#[derive(Debug)]
-pub(super) struct Random(u64);
-
-impl Random {
-    pub(super) const fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    /// At least 0 and below 1.
-    #[expect(clippy::cast_precision_loss, reason = "53 bits are exact")]
-    pub(super) fn share(&mut self) -> f64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        (crate::hash::mix(self.0) >> 11) as f64 / (1_u64 << 53) as f64
-    }
-
-    pub(super) fn chance(&mut self, share: f64) -> bool {
-        share > 0.0 && self.share() < share
-    }
-}
-
 impl Swarm {
+    /// True with this probability.
+    pub(super) fn chance(&mut self, probability: f64) -> bool {
+        probability > 0.0 && self.random.fraction() < probability
+    }
+
     /// Whether two nodes have the same of every log.
     #[must_use]
     pub fn are_equal(&self, a: Peer, b: Peer) -> bool {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use model::limits::MEMBERSHIP_REQUESTS_MAX;
-use model::{ClusterId, Instant, NodeId, Timestamp};
+use model::{Clock, ClusterId, NodeId};
 use parking_lot::Mutex;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -35,15 +35,6 @@ pub struct GossipOptions {
     pub profile: Profile,
     /// For choices among members.
     pub seed: u64,
-}
-
-/// Both kinds of time.
-pub trait Clock: Send + Sync + 'static {
-    /// The monotonic clock, the same for the whole node.
-    fn now(&self) -> Instant;
-
-    /// The civil clock.
-    fn wall(&self) -> Timestamp;
 }
 
 /// Calls another node's service `MemberSync`.

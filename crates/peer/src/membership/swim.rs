@@ -31,12 +31,12 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use foca::{Foca, NoCustomBroadcast};
-use model::{BootId, Incarnation, Instant, NodeId};
+use model::{BootId, Incarnation, Instant, NodeId, Rng};
 
 pub use counters::SwimCounters;
 
 use super::codec::WireCodec;
-use super::random::SplitMix;
+use super::random::EngineRng;
 use super::view::MemberRow;
 use super::{MemberId, Profile};
 use by_call::{Reply, Ways};
@@ -45,7 +45,7 @@ use effects::Effects;
 use table::Row;
 use timers::{Due, Timers};
 
-type Engine = Foca<MemberId, WireCodec, SplitMix, NoCustomBroadcast>;
+type Engine = Foca<MemberId, WireCodec, EngineRng, NoCustomBroadcast>;
 
 /// What happens to a membership.
 #[derive(Debug, Clone)]
@@ -135,7 +135,7 @@ pub struct Swim {
     profile: Profile,
     engine: Engine,
     effects: Effects,
-    random: SplitMix,
+    random: Rng,
     roster: BTreeMap<NodeId, Known>,
     rows: BTreeMap<NodeId, Row>,
     timers: Timers,
@@ -176,8 +176,8 @@ impl Swim {
         // Only what travels in a message is compared.
         let address = SocketAddr::new(me.address.ip(), me.address.port());
         let me = MemberId { address, ..me };
-        let mut random = SplitMix::new(seed);
-        let engine = Foca::new(me, profile.config(1), random.fork(), WireCodec);
+        let mut random = Rng::new(seed);
+        let engine = Foca::new(me, profile.config(1), EngineRng(random.fork()), WireCodec);
         let mut timers = Timers::default();
         timers.add(now, Due::Seek);
         timers.add(now.after(profile.seek_period), Due::Exchange);
@@ -312,7 +312,7 @@ impl Swim {
             .collect();
         for _ in 0..if is_alone { 3 } else { 1 } {
             if !sought.is_empty() {
-                let (node, address) = sought.swap_remove(self.random.below(sought.len()));
+                let (node, address) = sought.swap_remove(self.random.index(sought.len()));
                 self.announce(now, MemberId::unknown(node, address));
             }
         }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::NodeId;
+use model::{NodeId, Rng};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::backoff::{Backoff, Jitter};
+use super::backoff::Backoff;
 use super::connection::Connection;
 use crate::error::CallError;
 use crate::handshake::{self, HandshakeError, Local};
@@ -41,12 +41,7 @@ struct Failure {
 }
 
 impl Link {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        address: String,
-        lane: Lane,
-        jitter: Jitter,
-    ) -> Arc<Self> {
+    pub(super) fn new(shared: Arc<Shared>, address: String, lane: Lane, jitter: Rng) -> Arc<Self> {
         let backoff = Backoff::new(&shared.timings, jitter);
         Arc::new(Self {
             shared,

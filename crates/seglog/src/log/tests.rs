@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{LeaderEpoch, PartitionIndex, Record, TopicId};
+use simdisk::{Crash, OpKind, SimDisk};
 use wire::BatchBuilder;
 
 use super::partition::TailEntry;
 use super::*;
-use crate::disk::sim::{Crash, OpKind, SimDisk};
 use crate::{Aged, PartitionSettings, Store};
 
 type Spoil = fn(&SimDisk, &str);

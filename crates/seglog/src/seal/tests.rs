@@ -3,10 +3,10 @@ use std::sync::Arc;
 
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId};
 use proptest::prelude::*;
+use simdisk::SimDisk;
 use wire::BatchBuilder;
 
 use super::*;
-use crate::disk::sim::SimDisk;
 use crate::{Disk, Frame, FrameError, FrameHead, StoreError};
 
 const KEY_A: &str = "00112233445566778899aabbccddeeff00112233445566778899AABBCCDDEEFF";

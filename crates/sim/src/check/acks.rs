@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
-use seglog::disk::sim::{Op, OpKind};
+use simdisk::{Op, OpKind};
 
 use super::{S1, S4, S6, Violation, ensure};
 use crate::batch::MARK;

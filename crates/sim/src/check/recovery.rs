@@ -1,8 +1,8 @@
 //! S2, S3 and S7: what a store holds after it was opened, against the history.
 
 use model::{Offset, PartitionId};
-use seglog::disk::sim::SimDisk;
 use seglog::{Bounds, Disk, ReadError};
+use simdisk::SimDisk;
 use wire::Batch;
 
 use super::{S2, S3, S7, Violation, ensure};

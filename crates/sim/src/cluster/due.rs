@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use model::Instant;
-use seglog::disk::sim::Rng;
+use model::{Instant, Rng};
 
 /// When something comes next.
 #[derive(Debug)]

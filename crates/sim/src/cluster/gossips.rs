@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::{Catalog, Node};
-use model::{Instant, NodeId};
+use model::{Instant, NodeId, Rng};
 use peer::membership::{Input, Listed, MemberId, MemberRow, Output, Profile, Swim};
-use seglog::disk::sim::Rng;
 
 use super::clocks::Clocks;
 use super::links::{Links, Machine};

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use seglog::disk::sim::Rng;
+use model::Rng;
 
 /// A machine, by its place in the list of all.
 pub(super) type Machine = usize;

@@ -28,8 +28,7 @@ mod world;
 use std::time::Duration;
 
 use broker::{NewTopic, TopicSettings};
-use model::TopicName;
-use seglog::disk::sim::Rng;
+use model::{Rng, TopicName};
 use tokio::task::JoinHandle;
 
 use self::check::HARNESS;

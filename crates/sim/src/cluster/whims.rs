@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use catalog::{Catalog, Command, TopicChanges, TopicSettings};
-use model::{Incarnation, Mode, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId};
-use seglog::disk::sim::Rng;
+use model::{Incarnation, Mode, NodeId, PartitionId, PartitionIndex, Rng, Timestamp, TopicId};
 
 /// Commands that are kept to be asked for again.
 const REMEMBERED: usize = 12;

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::ErrorKind;
 
-use seglog::disk::sim::SimDisk;
+use simdisk::SimDisk;
 
 use super::Driver;
 use crate::check::recovery::{self, Found};

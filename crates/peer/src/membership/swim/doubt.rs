@@ -13,6 +13,7 @@ use model::Instant;
 use super::Swim;
 use crate::membership::MemberId;
 use crate::membership::codec::WireCodec;
+use crate::membership::random::EngineRng;
 
 /// Each step makes suspicions half as long again; the longest lasts three times the usual.
 const STEPS_MAX: u32 = 4;
@@ -154,7 +155,7 @@ impl Swim {
             .collect();
         let mut chosen = Vec::new();
         while chosen.len() < wanted && !others.is_empty() {
-            chosen.push(others.swap_remove(self.random.below(others.len())));
+            chosen.push(others.swap_remove(self.random.index(others.len())));
         }
         chosen
     }
@@ -211,7 +212,7 @@ impl Swim {
     pub(super) fn begin_anew(&mut self, now: Instant, heard: MemberId) {
         let renewed = foca::Identity::renew(&self.me).unwrap_or(self.me);
         let config = self.profile.config(self.roster.len() + 1);
-        self.engine = Foca::new(renewed, config, self.random.fork(), WireCodec);
+        self.engine = Foca::new(renewed, config, EngineRng(self.random.fork()), WireCodec);
         self.timers.forget_engine();
         self.doubt = Doubt {
             steps: self.doubt.steps,

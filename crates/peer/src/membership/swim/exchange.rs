@@ -22,13 +22,12 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use foca::{Codec, Member, State};
 use model::limits::MEMBERS_PER_EXCHANGE_MAX;
-use model::{Instant, NodeId};
+use model::{Instant, NodeId, mix};
 
 use super::timers::Due;
 use super::{Output, Swim};
 use crate::membership::MemberId;
 use crate::membership::codec::{WireCodec, put_member};
-use crate::membership::random::mix;
 
 const ASK: u8 = 1;
 const TELL: u8 = 2;
@@ -72,7 +71,7 @@ impl Swim {
 
     /// Calls a random node of the roster.
     pub(super) fn ask_somebody(&mut self) {
-        let place = self.random.below(self.roster.len());
+        let place = self.random.index(self.roster.len());
         let with = self.roster.keys().nth(place).copied();
         if let Some(with) = with {
             let ours = self.everything();

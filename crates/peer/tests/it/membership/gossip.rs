@@ -2,15 +2,15 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use model::{BootId, ClusterId, Incarnation, Instant, NodeId, Timestamp};
+use model::{BootId, ClusterId, Incarnation, NodeId, Timestamp};
 use parking_lot::Mutex;
 use peer::membership::{
-    Clock, Exchange, Gossip, GossipOptions, Liveness, MemberId, Membership, Profile, Registered,
+    Exchange, Gossip, GossipOptions, Liveness, MemberId, Membership, Profile, Registered,
 };
 use peer::{ClusterKey, ClusterKeys};
 use test_support::eventually;
@@ -29,19 +29,6 @@ struct Cluster {
 struct Calls(Arc<Mutex<Vec<Process>>>);
 
 type Process = (NodeId, Arc<Gossip>);
-
-struct SystemClock(std::time::Instant);
-
-impl Clock for SystemClock {
-    fn now(&self) -> Instant {
-        Instant::ZERO.after(self.0.elapsed())
-    }
-
-    fn wall(&self) -> Timestamp {
-        let since = SystemTime::UNIX_EPOCH.elapsed().unwrap();
-        Timestamp::from_millis(i64::try_from(since.as_millis()).unwrap()).unwrap()
-    }
-}
 
 impl Exchange for Calls {
     fn exchange(&self, with: NodeId, body: Bytes) -> BoxFuture<'static, Option<Bytes>> {
@@ -78,7 +65,7 @@ impl Cluster {
             profile: Profile::FAST,
             seed: u64::from(node),
         };
-        let clock = Arc::new(SystemClock(std::time::Instant::now()));
+        let clock = Arc::new(system::SystemClock::new());
         let gossip = Arc::new(Gossip::start(
             options,
             socket,

@@ -197,8 +197,7 @@ fn a_file_is_written_through_what_will_sync_it() {
     let before = rig.disk.op_count();
     rig.append(9..10, 10);
     rig.log.settle_step();
-    let opened =
-        |op: &crate::disk::sim::Op| op.kind == OpKind::Open && Some(&*op.path) == newest.as_deref();
+    let opened = |op: &simdisk::Op| op.kind == OpKind::Open && Some(&*op.path) == newest.as_deref();
     let ops = rig.disk.ops_since(before);
     let written = ops
         .iter()

@@ -7,9 +7,8 @@ use std::time::Duration;
 use catalog::{Command, RaftId};
 use control::Timings;
 use control::decide::Memory;
-use model::{BootId, ClusterId, Instant, NodeId, StorageId};
+use model::{BootId, ClusterId, Instant, NodeId, Rng, StorageId};
 use peer::membership::Profile;
-use seglog::disk::sim::Rng;
 
 use super::super::gossips::{Gossips, Process};
 use super::super::ledger::{Ledger, Start};

@@ -10,7 +10,7 @@ use broker::Broker;
 use catalog::Catalog;
 use model::{BootId, Incarnation, NodeId, StorageId};
 use parking_lot::Mutex;
-use seglog::disk::sim::SimDisk;
+use simdisk::SimDisk;
 
 use super::contents::Contents;
 use super::life::Life;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use catalog::{Catalog, Command, PartitionState};
-use model::{Incarnation, PartitionId, PartitionIndex, StorageId};
-use seglog::disk::sim::{Rng, SimDisk};
+use model::{Incarnation, PartitionId, PartitionIndex, Rng, StorageId};
+use simdisk::SimDisk;
 
 use super::super::links::Machine;
 use super::contents::Contents;

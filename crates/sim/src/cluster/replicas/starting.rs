@@ -7,10 +7,10 @@ use std::time::Duration;
 use broker::seams::{Clock, Entropy};
 use broker::{Broker, BrokerOptions, TopicSettings};
 use catalog::{Addresses, Claim, Command, Outcome, Registration};
-use model::{BootId, Instant, Site, Timestamp};
+use model::{BootId, Instant, Rng, Site, Timestamp};
 use parking_lot::Mutex;
 use seglog::Progress;
-use seglog::disk::sim::{Crash, Rng};
+use simdisk::Crash;
 use tokio::time::{sleep, timeout};
 
 use super::super::links::Machine;
@@ -262,9 +262,6 @@ struct Seeded(Mutex<Rng>);
 
 impl Entropy for Seeded {
     fn fill(&self, bytes: &mut [u8]) {
-        let mut rng = self.0.lock();
-        for chunk in bytes.chunks_mut(8) {
-            chunk.copy_from_slice(&rng.next().to_be_bytes()[..chunk.len()]);
-        }
+        self.0.lock().fill(bytes);
     }
 }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
-use seglog::disk::sim::SimDisk;
 use seglog::log::{Log, LogOptions};
 use seglog::{
     Aged, AppendError, Bounds, Done, Health, PartitionSettings, Progress, ReadError, Store,
     StoreError,
 };
+use simdisk::SimDisk;
 use tokio::sync::Notify;
 use wire::Batch;
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use seglog::disk::sim::{Crash, Rng};
+use model::Rng;
+use simdisk::Crash;
 
 use super::super::due::Due;
 use super::super::links::Machine;

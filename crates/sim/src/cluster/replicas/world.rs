@@ -5,9 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Instant, NodeId, Timestamp};
+use model::{Instant, NodeId, Rng, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
-use seglog::disk::sim::Rng;
 use tokio::time::sleep;
 
 use super::super::links::{Links, Machine};

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use catalog::{Addresses, Outcome, Registration};
 use control::{Control, ControlError, ControlOptions, Introduction, Newcomer, Seams};
-use model::Site;
+use model::{Rng, Site};
 use parking_lot::Mutex;
 use peer::membership::MemberId;
-use seglog::disk::sim::Rng;
 use tokio::time::{sleep, timeout};
 
 use super::super::gossips::{Process, address_of};

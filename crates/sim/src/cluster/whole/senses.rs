@@ -1,10 +1,9 @@
 //! What a process takes from the world beside the network: clocks, chance, and who is alive.
 
 use control::{Clock, Entropy, Liveliness, Liveness};
-use model::{Instant, NodeId, Timestamp};
+use model::{Instant, NodeId, Rng, Timestamp};
 use parking_lot::Mutex;
 use peer::membership::Liveness as Seen;
-use seglog::disk::sim::Rng;
 
 use super::super::clocks::Clocks;
 use super::super::gossips::Process;
@@ -35,14 +34,7 @@ impl Senses {
 
 impl Entropy for Senses {
     fn fill(&self, bytes: &mut [u8]) {
-        let mut rng = self.rng.lock();
-        for chunk in bytes.chunks_mut(8) {
-            let drawn = rng.next().to_be_bytes();
-            chunk
-                .iter_mut()
-                .zip(drawn)
-                .for_each(|(to, from)| *to = from);
-        }
+        self.rng.lock().fill(bytes);
     }
 }
 

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use catalog::{Command, NodeState, RaftId};
 use control::Control;
-use model::NodeId;
-use seglog::disk::sim::Rng;
+use model::{NodeId, Rng};
 
 use super::super::due::Due;
 use super::super::gossips::Process;

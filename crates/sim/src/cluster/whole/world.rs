@@ -9,10 +9,9 @@ use std::time::Duration;
 use catalog::RaftId;
 use control::testing::Pause;
 use control::{Control, Timings};
-use model::{BootId, Instant, NodeId};
+use model::{BootId, Instant, NodeId, Rng};
 use parking_lot::{Mutex, MutexGuard};
 use peer::membership::Profile;
-use seglog::disk::sim::Rng;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 

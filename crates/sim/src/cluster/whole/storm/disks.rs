@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use catalog::{NodeState, RaftId};
 use control::Control;
-use model::NodeId;
-use seglog::disk::sim::Rng;
+use model::{NodeId, Rng};
 
 use super::super::super::links::Machine;
 use super::super::bytes::Payload;

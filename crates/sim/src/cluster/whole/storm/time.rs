@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use seglog::disk::sim::Rng;
+use model::Rng;
 
 use super::super::super::gossips::Process;
 use super::super::super::links::Machine;

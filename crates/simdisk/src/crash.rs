@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::rng::Rng;
+use model::Rng;
+
 use super::tree::{self, Change, DirNode, FileNode, Inode, Node, ROOT};
 
 const SECTOR_BYTES: usize = 512;

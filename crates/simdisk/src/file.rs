@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 
 use model::Timestamp;
+use system::DiskFile;
 
 use super::tree::Inode;
 use super::{Machine, run};
-use crate::disk::DiskFile;
 
 /// It stays readable and writable when its name is gone, as on a real disk.
 pub(super) struct SimFile {

@@ -5,9 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::Rng;
+
 use super::crash::{self, Crash};
 use super::oplog::{Op, OpKind};
-use super::rng::Rng;
 use super::tree::{DirNode, FileNode, Inode, Node, ROOT};
 
 const SYNC_COST: Duration = Duration::from_micros(100);

@@ -24,7 +24,6 @@ mod crash;
 mod file;
 mod names;
 mod oplog;
-mod rng;
 mod tree;
 mod world;
 
@@ -33,14 +32,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::Rng;
 use parking_lot::Mutex;
+use system::{Disk, DiskFile};
 
 pub use crash::Crash;
 pub use oplog::{Op, OpKind};
-pub use rng::Rng;
 
 use self::world::World;
-use super::{Disk, DiskFile};
 
 /// Called after every operation that changes the disk, before its caller hears of it.
 pub type Observer = Box<dyn FnMut(&SimDisk, &Op) + Send>;

@@ -1,0 +1,136 @@
+//! Randomness: the source that a node is given, and the seeded generator.
+
+use core::fmt;
+use core::time::Duration;
+
+/// The source of random bytes. Tests and the simulator bring a seeded one.
+pub trait Entropy: fmt::Debug + Send + Sync + 'static {
+    /// Fills `bytes`.
+    fn fill(&self, bytes: &mut [u8]);
+
+    /// A random number.
+    fn u64(&self) -> u64 {
+        let mut bytes = [0; 8];
+        self.fill(&mut bytes);
+        u64::from_be_bytes(bytes)
+    }
+
+    /// The bytes of a new id.
+    fn id(&self) -> [u8; 16] {
+        let mut bytes = [0; 16];
+        self.fill(&mut bytes);
+        bytes
+    }
+}
+
+/// SplitMix64 (Steele, Lea and Flood, 2014). A seed gives the same sequence on every machine, and no number repeats
+/// within 2⁶⁴ draws. For choices, never for secrets.
+#[derive(Debug, Clone)]
+pub struct Rng {
+    state: u64,
+}
+
+impl Rng {
+    /// The sequence of this seed.
+    #[must_use]
+    pub const fn new(seed: u64) -> Self {
+        Self { state: seed }
+    }
+
+    /// The next 64 bits.
+    pub const fn next(&mut self) -> u64 {
+        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        mix(self.state)
+    }
+
+    /// A new generator, seeded by this one.
+    #[must_use]
+    pub const fn fork(&mut self) -> Self {
+        Self::new(self.next())
+    }
+
+    /// Fills `bytes`.
+    pub fn fill(&mut self, bytes: &mut [u8]) {
+        for chunk in bytes.chunks_mut(8) {
+            for (to, from) in chunk.iter_mut().zip(self.next().to_be_bytes()) {
+                *to = from;
+            }
+        }
+    }
+
+    /// At least 0 and below 1.
+    pub fn fraction(&mut self) -> f64 {
+        (self.next() >> 11) as f64 / (1_u64 << 53) as f64
+    }
+
+    /// An index into `len` items; 0 when there are none.
+    pub const fn index(&mut self, len: usize) -> usize {
+        ((self.next() as u128 * len as u128) >> 64) as usize
+    }
+
+    /// A duration from `min` to `max`, both included, in steps of a millisecond.
+    pub fn between(&mut self, min: Duration, max: Duration) -> Duration {
+        let span = usize::try_from(max.saturating_sub(min).as_millis()).unwrap_or(usize::MAX);
+        min + Duration::from_millis(self.index(span.saturating_add(1)) as u64)
+    }
+
+    /// A number below `bound`; 0 when `bound` is 0.
+    pub const fn below(&mut self, bound: u64) -> u64 {
+        let bits = self.next();
+        // The bias of the remainder is far below what any test here could notice.
+        match bits.checked_rem(bound) {
+            Some(rest) => rest,
+            None => 0,
+        }
+    }
+
+    /// True in `percent` of 100 cases.
+    pub const fn chance(&mut self, percent: u64) -> bool {
+        self.below(100) < percent
+    }
+
+    /// One of the items; `None` when there is none.
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        let index = self.below(items.len() as u64);
+        items.get(usize::try_from(index).ok()?)
+    }
+}
+
+/// The finaliser of SplitMix64 (Steele, Lea and Flood, 2014; constants of Stafford's variant 13): a
+/// permutation in which every bit of the input flips about half of the bits of the output.
+///
+/// It must never change: placement and the fingerprints of membership depend on it.
+#[must_use]
+pub const fn mix(mut value: u64) -> u64 {
+    value = (value ^ (value >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    value = (value ^ (value >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    value ^ (value >> 31)
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+
+    #[test]
+    fn the_sequence_is_that_of_splitmix64() {
+        let mut rng = Rng::new(0);
+        assert_eq!(rng.next(), 0xe220_a839_7b1d_cdaf);
+        assert_eq!(rng.next(), 0x6e78_9e6a_a1b9_65f4);
+    }
+
+    #[test]
+    fn bounds_are_kept() {
+        let mut random = Rng::new(7);
+        assert_eq!(random.index(0), 0);
+        let second = Duration::from_secs(1);
+        assert_eq!(random.between(second, Duration::ZERO), second);
+        let drawn: Vec<usize> = (0..1000).map(|_| random.index(3)).collect();
+        assert!((0..3).all(|n| drawn.iter().filter(|d| **d == n).count() > 250));
+        for _ in 0..1000 {
+            let time = random.between(second, 3 * second);
+            assert!(second <= time && time <= 3 * second);
+        }
+    }
+}

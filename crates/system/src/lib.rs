@@ -1,0 +1,72 @@
+//! What a node takes from the operating system: clocks, random bytes, and the interface to a [`Disk`].
+
+mod disk;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use model::{Clock, Entropy, Instant, Timestamp, Uptime};
+
+pub use disk::{Disk, DiskFile, DiskSpace};
+
+/// The operating system's clocks. The monotonic one begins when this value is made.
+#[derive(Debug, Clone, Copy)]
+pub struct SystemClock {
+    origin: std::time::Instant,
+}
+
+impl SystemClock {
+    /// A clock that begins now.
+    #[must_use]
+    pub fn new() -> Self {
+        Self {
+            origin: std::time::Instant::now(),
+        }
+    }
+}
+
+impl Default for SystemClock {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Clock for SystemClock {
+    fn now(&self) -> Instant {
+        Instant::ZERO.after(self.origin.elapsed())
+    }
+
+    /// A time before 1970 reads as 1970.
+    fn wall(&self) -> Timestamp {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH);
+        let millis = since.map_or(0, |since| since.as_millis());
+        Timestamp::from_millis(i64::try_from(millis).unwrap_or(i64::MAX)).unwrap_or_default()
+    }
+
+    /// As Linux tells it. Suspended time counts.
+    fn uptime(&self) -> Option<Uptime> {
+        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        let boot = u128::from_str_radix(&boot.trim().replace('-', ""), 16).ok()?;
+        let since = std::fs::read_to_string("/proc/uptime").ok()?;
+        let since: f64 = since.split_whitespace().next()?.parse().ok()?;
+        Some(Uptime {
+            boot: boot.to_be_bytes(),
+            since: Duration::try_from_secs_f64(since).ok()?,
+        })
+    }
+}
+
+/// The operating system's random source.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct OsEntropy;
+
+impl Entropy for OsEntropy {
+    /// # Panics
+    /// When the operating system has no random source: nothing safe can be done without identities.
+    fn fill(&self, bytes: &mut [u8]) {
+        #[expect(
+            clippy::expect_used,
+            reason = "a kernel without a random source cannot run a node"
+        )]
+        getrandom::fill(bytes).expect("the operating system gives random bytes");
+    }
+}
