@@ -2,7 +2,7 @@
 //!
 //! Equal values have equal bytes, and only the bytes that `encode` would write are read: a number in
 //! more bytes than it needs, or a map out of order, is refused. [`tables`] has every field of every
-//! type; what they are made of is in [`bytes`].
+//! type; what they are made of is in [`wire::codec`], with numbers as varints.
 //!
 //! ```text
 //! command   01 · kind: byte · the fields of that kind
@@ -22,17 +22,15 @@
 //!
 //! The first byte is the version of the format. A reader refuses those it does not know.
 
-mod bytes;
 mod snapshot;
 mod tables;
 
 use alloc::vec::Vec;
 
 use model::limits::{CATALOG_BYTES_MAX, COMMAND_BYTES_MAX};
-use thiserror::Error;
+use wire::codec::{Coded, DecodeError, Format};
 
 use crate::{Catalog, Command, Outcome, Refusal};
-use bytes::{Coded, Reader};
 
 const VERSION: u8 = 1;
 /// Of a catalog that says how many copies topics have.
@@ -46,13 +44,17 @@ const VERSION_OF_COMPACTION: u8 = 5;
 /// Of one with topics whose batches are signed, or keys for that.
 const VERSION_OF_SIGNING: u8 = 6;
 
-/// The bytes are not what they should be.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("not a valid encoding at byte {at}")]
-pub struct DecodeError {
-    /// Where.
-    pub at: usize,
+/// The format of everything in the catalog.
+#[derive(Debug)]
+struct Compact;
+
+impl Format for Compact {
+    const NAME: &str = "the catalog's format";
+    const VARINTS: bool = true;
 }
+
+type Reader<'a> = wire::codec::Reader<'a, Compact>;
+type Writer = wire::codec::Writer<Compact>;
 
 impl Command {
     /// Its bytes.
@@ -89,13 +91,12 @@ impl Catalog {
     /// The whole catalog as bytes: equal catalogs have equal bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = encode(self);
-        let format = self.format();
-        if let Some(version) = bytes.first_mut().filter(|_| format > VERSION) {
-            *version = format;
-            self.write_additions(format, &mut bytes);
+        let (format, mut to) = (self.format(), Writer::default());
+        to.u8(format).put(self);
+        if format > VERSION {
+            self.write_additions(format, &mut to);
         }
-        bytes
+        to.finish()
     }
 
     /// Reads what `encode` wrote.
@@ -107,11 +108,7 @@ impl Catalog {
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
             return decode(bytes, CATALOG_BYTES_MAX);
         };
-        let mut reader = Reader::new(bytes);
-        if bytes.len() > CATALOG_BYTES_MAX {
-            return Err(DecodeError { at: 0 });
-        }
-        reader.byte()?;
+        let mut reader = open(bytes, format, CATALOG_BYTES_MAX)?;
         let mut catalog = Self::read(&mut reader)?;
         catalog.read_additions(format, &mut reader)?;
         reader.finish()?;
@@ -127,18 +124,16 @@ impl Catalog {
     }
 }
 
-fn encode(value: &impl Coded) -> Vec<u8> {
-    let mut bytes = Vec::from([VERSION]);
-    value.write(&mut bytes);
-    bytes
+fn encode(value: &impl Coded<Compact>) -> Vec<u8> {
+    Writer::default().u8(VERSION).put(value).finish()
 }
 
-fn decode<T: Coded>(bytes: &[u8], bytes_max: usize) -> Result<T, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    if bytes.len() > bytes_max || reader.byte()? != VERSION {
-        return Err(DecodeError { at: 0 });
-    }
-    let value = T::read(&mut reader)?;
-    reader.finish()?;
-    Ok(value)
+fn decode<T: Coded<Compact>>(bytes: &[u8], bytes_max: usize) -> Result<T, DecodeError> {
+    open(bytes, VERSION, bytes_max)?.last()
+}
+
+fn open(bytes: &[u8], version: u8, bytes_max: usize) -> Result<Reader<'_>, DecodeError> {
+    let reader = Reader::new(bytes);
+    reader.check(bytes.len() <= bytes_max, "length")?;
+    reader.version(version)
 }

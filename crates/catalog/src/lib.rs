@@ -34,13 +34,14 @@ use touched::Touched;
 
 pub use access::{AclEntry, EVERYBODY, Effect, Operation, Resource, User};
 pub use admit::Claim;
-pub use codec::{DecodeError, decode_result, encode_result};
+pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration};
 pub use load::Load;
 pub use node::{Addresses, Node, NodeState, RaftId};
 pub use refusal::Refusal;
 pub use succession::Succession;
 pub use topic::{CopyChanges, CopySettings, PartitionState, Topic, TopicChanges, TopicSettings};
+pub use wire::codec::DecodeError;
 
 /// The newest version of commands and messages that this program understands.
 pub const NEWEST_VERSION: u8 = 8;

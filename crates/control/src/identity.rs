@@ -2,8 +2,9 @@
 
 use catalog::{Claim, RaftId};
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId, limits};
+use wire::codec::DecodeError;
 
-use crate::codec::{DecodeError, Reader, Writer, seal, unseal};
+use crate::codec::{Consensus, Reader, Writer, seal, unseal};
 
 /// Who this node is. Kept in the database and written before anybody is told.
 ///
@@ -127,38 +128,29 @@ impl Identity {
     /// Its bytes on disk: version `u8` 1, storage id, member (optional: cluster id, raft id `u64`),
     /// founding `u8`, confirmed start (optional: boot id, incarnation `u64`), count of tried starts `u16` and these; a checksum.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut w = Writer::new();
-        w.u8(VERSION)
-            .raw(self.storage.as_bytes())
-            .option(self.member, |w, member| {
-                w.raw(member.cluster.as_bytes()).u64(member.raft_id.0);
-            })
-            .flag(self.founding)
-            .option(self.confirmed, |w, confirmed| {
-                w.raw(confirmed.boot.as_bytes())
-                    .u64(confirmed.incarnation.0);
-            })
-            .u16(u16::try_from(self.tried.len()).unwrap_or(u16::MAX));
-        for boot in &self.tried {
-            w.raw(boot.as_bytes());
-        }
-        seal(w.finish())
+        let mut to = Writer::default();
+        to.u8(VERSION)
+            .put(&self.storage)
+            .put(&self.member)
+            .put(&self.founding)
+            .put(&self.confirmed)
+            .put(&u16::try_from(self.tried.len()).unwrap_or(u16::MAX))
+            .items(&self.tried);
+        seal(to.finish())
     }
 
     /// Reads what `encode` wrote.
     pub(crate) fn decode(bytes: Vec<u8>) -> Result<Self, DecodeError> {
-        Reader::one(unseal(bytes)?, |r| {
-            if r.u8()? != VERSION {
-                return Err(DecodeError { at: 0 });
-            }
-            Ok(Self {
-                storage: StorageId::from_bytes(r.array()?),
-                member: r.option(read_member)?,
-                founding: r.flag()?,
-                confirmed: r.option(read_confirmed)?,
-                tried: read_boots(r)?,
-            })
-        })
+        let bytes = unseal(bytes)?;
+        let mut from = Reader::new(&bytes).version(VERSION)?;
+        let identity = Self {
+            storage: from.get()?,
+            member: from.get()?,
+            founding: from.get()?,
+            confirmed: from.get()?,
+            tried: from.get().and_then(|count: u16| from.items(count.into()))?,
+        };
+        from.finish().map(|()| identity)
     }
 }
 
@@ -167,28 +159,9 @@ const VERSION: u8 = 1;
 /// With the confirmed one these are all that a registration may name.
 const TRIED_MAX: usize = limits::KNOWN_BOOTS_MAX - 1;
 
-fn read_member(r: &mut Reader) -> Result<Member, DecodeError> {
-    Ok(Member {
-        cluster: ClusterId::from_bytes(r.array()?),
-        raft_id: RaftId(r.u64()?),
-    })
-}
-
-fn read_boot(r: &mut Reader) -> Result<BootId, DecodeError> {
-    Ok(BootId::from_bytes(r.array()?))
-}
-
-fn read_confirmed(r: &mut Reader) -> Result<Confirmed, DecodeError> {
-    Ok(Confirmed {
-        boot: read_boot(r)?,
-        incarnation: Incarnation(r.u64()?),
-    })
-}
-
-fn read_boots(r: &mut Reader) -> Result<Vec<BootId>, DecodeError> {
-    let count = usize::from(r.u16()?);
-    let count = r.count(count, 16)?;
-    (0..count).map(|_| read_boot(r)).collect()
+wire::coded! { Consensus:
+    struct Member { cluster, raft_id }
+    struct Confirmed { boot, incarnation }
 }
 
 #[cfg(test)]

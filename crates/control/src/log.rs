@@ -9,13 +9,13 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
+use wire::codec::Coded;
 
-use crate::codec::{Reader, Writer as Encoder, seal, unseal};
+use crate::codec::{Consensus, sealed, unsealed};
 use crate::engine::{Engine, Entry, Position, Vote};
 use crate::writer::Writer;
 use crate::{Change, Key, Saved, StoreError};
@@ -43,10 +43,10 @@ impl LogStore {
     /// The log as saved.
     pub(crate) fn new(saved: &Saved, writer: Writer) -> Result<Self, StoreError> {
         let held = Held {
-            vote: read(saved, Key::Vote, Reader::vote)?,
-            committed: read(saved, Key::Committed, Reader::position_or_none)?.flatten(),
+            vote: read(saved, Key::Vote)?,
+            committed: read(saved, Key::Committed)?.flatten(),
             committed_waits: false,
-            purged: read(saved, Key::Purged, Reader::position)?,
+            purged: read(saved, Key::Purged)?,
             entries: read_entries(saved)?,
         };
         held.check()?;
@@ -89,12 +89,8 @@ impl Held {
     }
 
     fn committed_change(&mut self) -> Option<Change> {
-        std::mem::take(&mut self.committed_waits).then(|| {
-            let committed = Encoder::one(|w| {
-                w.position_or_none(self.committed.as_ref());
-            });
-            Change::Put(Key::Committed, seal(committed))
-        })
+        std::mem::take(&mut self.committed_waits)
+            .then(|| Change::Put(Key::Committed, sealed(&self.committed)))
     }
 
     /// A log without holes that begins right after what was purged.
@@ -148,10 +144,7 @@ impl RaftLogStorage<Engine> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.held.lock().vote = Some(*vote);
-        let bytes = Encoder::one(|w| {
-            w.vote(vote);
-        });
-        self.write(Change::Put(Key::Vote, seal(bytes))).await
+        self.write(Change::Put(Key::Vote, sealed(vote))).await
     }
 
     async fn save_committed(&mut self, committed: Option<Position>) -> io::Result<()> {
@@ -174,10 +167,7 @@ impl RaftLogStorage<Engine> for LogStore {
         let mut held = self.held.lock();
         let mut changes = Vec::from_iter(held.committed_change());
         for entry in entries {
-            let bytes = Encoder::one(|w| {
-                w.entry(&entry);
-            });
-            changes.push(Change::Append(entry.index(), seal(bytes)));
+            changes.push(Change::Append(entry.index(), sealed(&entry)));
             held.entries.insert(entry.index(), entry);
         }
         let done = move |outcome: Result<(), StoreError>| {
@@ -198,11 +188,8 @@ impl RaftLogStorage<Engine> for LogStore {
             let mut held = self.held.lock();
             held.purged = Some(upto);
             held.entries = held.entries.split_off(&(upto.index + 1));
-            let purged = Encoder::one(|w| {
-                w.position(&upto);
-            });
             let mut changes = Vec::from_iter(held.committed_change());
-            changes.push(Change::Put(Key::Purged, seal(purged)));
+            changes.push(Change::Put(Key::Purged, sealed(&upto)));
             changes.push(Change::PurgeTo(upto.index));
             changes
         };
@@ -228,8 +215,7 @@ fn proper(range: &impl RangeBounds<u64>) -> Option<(Bound<u64>, Bound<u64>)> {
 fn read_entries(saved: &Saved) -> Result<BTreeMap<u64, Entry>, StoreError> {
     let entries = saved.log.iter().map(|(index, bytes)| {
         let damaged = || StoreError::Damaged(format!("log entry {index}"));
-        let bytes = unseal(bytes.clone()).map_err(|_| damaged())?;
-        let entry = Reader::one(bytes, Reader::entry).map_err(|_| damaged())?;
+        let entry: Entry = unsealed(bytes.clone()).map_err(|_| damaged())?;
         if entry.index() != *index {
             return Err(damaged());
         }
@@ -238,17 +224,10 @@ fn read_entries(saved: &Saved) -> Result<BTreeMap<u64, Entry>, StoreError> {
     entries.collect()
 }
 
-fn read<T>(
-    saved: &Saved,
-    key: Key,
-    read: impl FnOnce(&mut Reader) -> Result<T, crate::codec::DecodeError>,
-) -> Result<Option<T>, StoreError> {
+fn read<T: Coded<Consensus>>(saved: &Saved, key: Key) -> Result<Option<T>, StoreError> {
     let value = saved.values.get(&key).cloned();
     let damaged = |_| StoreError::Damaged(format!("value '{}'", key.as_str()));
-    value
-        .map(|value| unseal(value).and_then(|bytes: Bytes| Reader::one(bytes, read)))
-        .transpose()
-        .map_err(damaged)
+    value.map(unsealed).transpose().map_err(damaged)
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use catalog::{Catalog, Outcome, Refusal};
 use model::{TopicId, limits};
+use wire::codec::{Coded, DecodeError};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::{Consensus, Reader, Writer};
 
 type ProposalId = [u8; 16];
 
@@ -75,38 +76,32 @@ impl Recent {
             self.bytes -= forgotten.size();
         }
     }
+}
 
-    /// Count `u32`, then from the oldest: proposal id 16 bytes, kind `u8`; kind 0 an answer as `bytes`,
-    /// kind 1 a topic id of 16 bytes.
-    pub(crate) fn encode(&self, w: &mut Writer) {
-        w.u32(u32::try_from(self.order.len()).unwrap_or(u32::MAX));
-        for id in &self.order {
-            w.raw(id);
-            match self.answers.get(id) {
-                Some(Remembered::Topic(topic)) => w.u8(1).raw(topic.as_bytes()),
-                Some(Remembered::Other(bytes)) => w.u8(0).bytes(bytes),
-                None => w.u8(0).bytes(&[]),
-            };
+/// A list of proposal ids with their answers, the oldest first.
+impl Coded<Consensus> for Recent {
+    fn write(&self, to: &mut Writer) {
+        let answers = || {
+            self.order
+                .iter()
+                .filter_map(|id| self.answers.get_key_value(id))
+        };
+        to.count(answers().count());
+        for (id, answer) in answers() {
+            to.put(id).put(answer);
         }
     }
 
-    pub(crate) fn decode(r: &mut Reader) -> Result<Self, DecodeError> {
-        let count = r.u32()? as usize;
-        let count = r.count(count, 21)?;
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let mut recent = Self::default();
-        for _ in 0..count {
-            let id = r.array()?;
-            let error = r.error();
-            let remembered = match r.u8()? {
-                0 => Remembered::Other(r.bytes()?),
-                1 => Remembered::Topic(TopicId::from_bytes(r.array()?)),
-                _ => return Err(error),
-            };
-            recent.insert(id, remembered);
+        for (id, answer) in from.get::<Vec<_>>()? {
+            recent.insert(id, answer);
         }
         Ok(recent)
     }
 }
+
+wire::coded! { Consensus: enum Remembered { 0 => Other(bytes), 1 => Topic(id) } }
 
 impl Remembered {
     fn size(&self) -> usize {
@@ -149,8 +144,8 @@ mod tests {
         let mut recent = Recent::default();
         recent.remember(id(5), &Ok(Outcome::Done));
         recent.insert(id(3), Remembered::Topic(TopicId::from_bytes([9; 16])));
-        let bytes = Writer::one(|w| recent.encode(w));
-        assert_eq!(Reader::one(bytes.into(), Recent::decode), Ok(recent));
+        let bytes = Writer::encode(&recent);
+        assert_eq!(Reader::new(&bytes).last(), Ok(recent));
     }
 
     #[test]

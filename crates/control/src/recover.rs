@@ -20,7 +20,7 @@ use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{EntryPayload, RaftLogReader};
 use thiserror::Error;
 
-use crate::codec::{Writer as Encoder, seal};
+use crate::codec::sealed;
 use crate::engine::{Entry, Membership, Position, Snapshot, SnapshotMeta, StoredMembership};
 use crate::identity::{Identity, Member};
 use crate::log::LogStore;
@@ -201,17 +201,11 @@ impl Survivor {
             // Clients that waited for the answer to a command belong to the cluster as it was.
             snapshot: snapshot::encode_contents(&catalog, &Recent::default()),
         };
-        let position = Encoder::one(|w| {
-            w.position(&last);
-        });
-        let committed = Encoder::one(|w| {
-            w.position_or_none(Some(&last));
-        });
         let changes = vec![
             Change::Put(Key::Identity, identity.encode()),
             Change::Put(Key::Snapshot, snapshot::encode(&snapshot)),
-            Change::Put(Key::Committed, seal(committed)),
-            Change::Put(Key::Purged, seal(position)),
+            Change::Put(Key::Committed, sealed(&Some(last))),
+            Change::Put(Key::Purged, sealed(&last)),
             Change::PurgeTo(last.index),
         ];
         self.store.commit(changes).await?;

@@ -33,11 +33,11 @@ use model::{BootId, limits};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
+use wire::codec::{Coded, DecodeError};
 
 use crate::Status;
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::{Consensus, Reader, Writer};
 use crate::engine::{Engine, Proposal, SnapshotMeta, Vote};
-use crate::snapshot::{read_meta, write_meta};
 
 /// What one node asks of another.
 #[derive(Debug, Clone)]
@@ -99,227 +99,98 @@ impl Request {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let mut w = Writer::new();
-        match self {
-            Self::Append(request) => write_append(w.u8(1), request),
-            Self::Vote(request) => write_vote(w.u8(2), request),
-            Self::PreVote(request) => write_vote(w.u8(3), request),
-            Self::Snapshot(chunk) => write_chunk(w.u8(4), chunk),
-            Self::Transfer(request) => {
-                w.u8(5)
-                    .vote(request.from_leader())
-                    .u64(*request.to_node_id())
-                    .position_or_none(request.last_log_id());
-            }
-            Self::Propose(proposal) => {
-                w.u8(6).proposal(proposal);
-            }
-            Self::Read => {
-                w.u8(7);
-            }
-            Self::Who => {
-                w.u8(8);
-            }
-            Self::Status => {
-                w.u8(9);
-            }
-        }
-        w.finish().into()
+        Writer::encode(self).into()
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        Reader::one(bytes, |r| {
-            let error = r.error();
-            Ok(match r.u8()? {
-                1 => Self::Append(read_append(r)?),
-                2 => Self::Vote(read_vote(r)?),
-                3 => Self::PreVote(read_vote(r)?),
-                4 => Self::Snapshot(read_chunk(r)?),
-                5 => Self::Transfer(TransferLeaderRequest::new(
-                    r.vote()?,
-                    r.u64()?,
-                    r.position_or_none()?,
-                )),
-                6 => Self::Propose(r.proposal()?),
-                7 => Self::Read,
-                8 => Self::Who,
-                9 => Self::Status,
-                _ => return Err(error),
-            })
-        })
+        Reader::shared(&bytes).last()
     }
 }
 
 impl Response {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut w = Writer::new();
-        match self {
-            Self::Failed(why) => {
-                w.u8(0).text(why);
-            }
-            Self::Appended(response) => write_appended(w.u8(1), response),
-            Self::Voted(response) => {
-                w.u8(2)
-                    .vote(&response.vote)
-                    .flag(response.vote_granted)
-                    .position_or_none(response.last_log_id.as_ref());
-            }
-            Self::SnapshotNext(offset) => {
-                w.u8(3).u64(*offset);
-            }
-            Self::SnapshotInstalled(vote) => {
-                w.u8(4).vote(vote);
-            }
-            Self::Noted => {
-                w.u8(5);
-            }
-            Self::Proposed(index, result) => {
-                w.u8(6).u64(*index).bytes(&catalog::encode_result(result));
-            }
-            Self::ReadFrom(index) => {
-                w.u8(7).u64(*index);
-            }
-            Self::ItIs(boot) => {
-                w.u8(8).raw(boot.as_bytes());
-            }
-            Self::Status(status) => status.write(w.u8(9)),
-            Self::NotLeader(leader) => {
-                w.u8(10).option(*leader, |w, leader| {
-                    w.u64(leader.0);
-                });
-            }
-        }
-        w.finish().into()
+        Writer::encode(self).into()
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        Reader::one(bytes, |r| {
-            let error = r.error();
-            Ok(match r.u8()? {
-                0 => Self::Failed(r.text()?),
-                1 => Self::Appended(read_appended(r)?),
-                2 => Self::Voted(VoteResponse {
-                    vote: r.vote()?,
-                    vote_granted: r.flag()?,
-                    last_log_id: r.position_or_none()?,
-                }),
-                3 => Self::SnapshotNext(r.u64()?),
-                4 => Self::SnapshotInstalled(r.vote()?),
-                5 => Self::Noted,
-                6 => Self::Proposed(r.u64()?, read_result(r)?),
-                7 => Self::ReadFrom(r.u64()?),
-                8 => Self::ItIs(BootId::from_bytes(r.array()?)),
-                9 => Self::Status(Box::new(Status::read(r)?)),
-                10 => Self::NotLeader(r.option(Reader::u64)?.map(RaftId)),
-                _ => return Err(error),
-            })
-        })
+        Reader::shared(&bytes).last()
     }
 }
 
-fn write_append(w: &mut Writer, request: &AppendEntriesRequest<Engine>) {
-    w.vote(&request.vote)
-        .position_or_none(request.prev_log_id.as_ref())
-        .position_or_none(request.leader_commit.as_ref())
-        .u32(u32::try_from(request.entries.len()).unwrap_or(u32::MAX));
-    for entry in &request.entries {
-        w.entry(entry);
+wire::coded! { Consensus:
+    enum Request {
+        1 => Append(request),
+        2 => Vote(request),
+        3 => PreVote(request),
+        4 => Snapshot(chunk),
+        5 => Transfer(request),
+        6 => Propose(proposal),
+        7 => Read,
+        8 => Who,
+        9 => Status,
+    }
+    enum Response {
+        0 => Failed(why),
+        1 => Appended(response),
+        2 => Voted(response),
+        3 => SnapshotNext(offset),
+        4 => SnapshotInstalled(vote),
+        5 => Noted,
+        6 => Proposed(index, result),
+        7 => ReadFrom(index),
+        8 => ItIs(boot),
+        9 => Status(status),
+        10 => NotLeader(leader),
+    }
+    struct AppendEntriesRequest<Engine> { vote, prev_log_id, leader_commit, entries => is_consecutive }
+    enum AppendEntriesResponse<Engine> {
+        0 => Success,
+        1 => PartialSuccess(position),
+        2 => Conflict,
+        3 => HigherVote(vote),
+    }
+    struct VoteRequest<Engine> { vote, last_log_id, leadership_transfer }
+    struct VoteResponse<Engine> { vote, vote_granted, last_log_id }
+    struct SnapshotChunk { vote, meta, checksum, length, offset, bytes => is_within_limits }
+}
+
+impl Coded<Consensus> for TransferLeaderRequest<Engine> {
+    fn write(&self, to: &mut Writer) {
+        to.put(self.from_leader())
+            .put(self.to_node_id())
+            .put(&self.last_log_id().copied());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self::new(from.get()?, from.get()?, from.get()?))
     }
 }
 
-/// The shortest entry: a position and its kind.
-const ENTRY_BYTES_MIN: usize = 25;
-
-fn read_append(r: &mut Reader) -> Result<AppendEntriesRequest<Engine>, DecodeError> {
-    let vote = r.vote()?;
-    let prev_log_id = r.position_or_none()?;
-    let leader_commit = r.position_or_none()?;
-    let count = r.u32()? as usize;
-    let count = r.count(count, ENTRY_BYTES_MIN)?;
-    let error = r.error();
-    let entries = (0..count)
-        .map(|_| r.entry())
-        .collect::<Result<Vec<_>, _>>()?;
-    let mut expected = prev_log_id.map_or(Some(0), |prev| prev.index.checked_add(1));
-    for entry in &entries {
-        if expected != Some(entry.log_id.index) {
-            return Err(error);
-        }
-        expected = entry.log_id.index.checked_add(1);
+/// As `bytes` in the catalog's own format.
+impl Coded<Consensus> for Result<Outcome, Refusal> {
+    fn write(&self, to: &mut Writer) {
+        to.sized(&catalog::encode_result(self));
     }
-    Ok(AppendEntriesRequest {
-        vote,
-        prev_log_id,
-        entries,
-        leader_commit,
-    })
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        catalog::decode_result(from.sized()?).map_err(|_| from.invalid("result"))
+    }
 }
 
-fn write_vote(w: &mut Writer, request: &VoteRequest<Engine>) {
-    w.vote(&request.vote)
-        .position_or_none(request.last_log_id.as_ref())
-        .flag(request.leadership_transfer);
+fn is_consecutive(request: &AppendEntriesRequest<Engine>) -> bool {
+    let positions = request
+        .prev_log_id
+        .iter()
+        .chain(request.entries.iter().map(|entry| &entry.log_id));
+    let first = request.prev_log_id.map_or(0, |prev| prev.index);
+    positions
+        .zip(first..=u64::MAX)
+        .all(|(position, index)| position.index == index)
 }
 
-fn read_vote(r: &mut Reader) -> Result<VoteRequest<Engine>, DecodeError> {
-    Ok(VoteRequest {
-        vote: r.vote()?,
-        last_log_id: r.position_or_none()?,
-        leadership_transfer: r.flag()?,
-    })
-}
-
-fn write_chunk(w: &mut Writer, chunk: &SnapshotChunk) {
-    w.vote(&chunk.vote);
-    write_meta(w, &chunk.meta);
-    w.u32(chunk.checksum)
-        .u64(chunk.length)
-        .u64(chunk.offset)
-        .bytes(&chunk.bytes);
-}
-
-fn read_chunk(r: &mut Reader) -> Result<SnapshotChunk, DecodeError> {
-    let vote = r.vote()?;
-    let meta = read_meta(r)?;
-    let error = r.error();
-    let chunk = SnapshotChunk {
-        vote,
-        meta,
-        checksum: r.u32()?,
-        length: r.u64()?,
-        offset: r.u64()?,
-        bytes: r.bytes()?,
-    };
+fn is_within_limits(chunk: &SnapshotChunk) -> bool {
     let end = chunk.offset.saturating_add(chunk.bytes.len() as u64);
-    let fits = end <= chunk.length && chunk.length <= limits::SNAPSHOT_BYTES_MAX as u64;
-    fits.then_some(chunk).ok_or(error)
-}
-
-fn write_appended(w: &mut Writer, response: &AppendEntriesResponse<Engine>) {
-    match response {
-        AppendEntriesResponse::Success => w.u8(0),
-        AppendEntriesResponse::PartialSuccess(position) => {
-            w.u8(1).position_or_none(position.as_ref())
-        }
-        AppendEntriesResponse::Conflict => w.u8(2),
-        AppendEntriesResponse::HigherVote(vote) => w.u8(3).vote(vote),
-    };
-}
-
-fn read_appended(r: &mut Reader) -> Result<AppendEntriesResponse<Engine>, DecodeError> {
-    let error = r.error();
-    Ok(match r.u8()? {
-        0 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(r.position_or_none()?),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(r.vote()?),
-        _ => return Err(error),
-    })
-}
-
-fn read_result(r: &mut Reader) -> Result<Result<Outcome, Refusal>, DecodeError> {
-    let error = r.error();
-    catalog::decode_result(&r.bytes()?).map_err(|_| error)
+    end <= chunk.length && chunk.length <= limits::SNAPSHOT_BYTES_MAX as u64
 }
 
 #[cfg(test)]

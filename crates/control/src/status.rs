@@ -6,8 +6,9 @@ use std::time::Duration;
 use catalog::RaftId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
+use wire::codec::{Coded, DecodeError};
 
-use crate::codec::{DecodeError, Reader, Writer};
+use crate::codec::{Consensus, Reader, Writer};
 use crate::control::{Inner, Running};
 use crate::engine::Engine;
 
@@ -115,56 +116,46 @@ impl Status {
         }
         self
     }
+}
 
-    /// Its bytes: me (optional `u64`), role `u8`, term `u64`, controller (optional `u64`), voters and
-    /// learners (count `u32` and as many `u64`), settled `u8`, the five positions (each optional `u64`), milliseconds
-    /// since a quorum was heard (optional `u64`), revision `u64`, `u64` 0, failure (optional `bytes`). Earlier releases
-    /// write a fingerprint of the whole catalog in the place of the 0, and nobody reads it.
-    pub(crate) fn write(&self, w: &mut Writer) {
-        write_id(w, self.me);
-        w.u8(self.role.code()).u64(self.term);
-        write_id(w, self.controller);
-        write_ids(w, &self.voters);
-        write_ids(w, &self.learners);
-        w.flag(self.settled);
-        for position in [
-            self.last,
-            self.committed,
-            self.applied,
-            self.snapshot,
-            self.purged,
-        ] {
-            write_number(w, position);
-        }
-        let heard = self.quorum_heard.map(|heard| heard.as_millis());
-        write_number(
-            w,
-            heard.map(|heard| u64::try_from(heard).unwrap_or(u64::MAX)),
-        );
-        w.u64(self.revision)
-            .u64(0)
-            .option(self.failure.as_ref(), |w, failure| {
-                w.text(failure);
-            });
+/// The `u64` after the revision is ignored. Earlier releases write a fingerprint of the catalog there.
+impl Coded<Consensus> for Status {
+    fn write(&self, to: &mut Writer) {
+        let millis = |heard: Duration| u64::try_from(heard.as_millis()).unwrap_or(u64::MAX);
+        to.put(&self.me)
+            .put(&self.role)
+            .put(&self.term)
+            .put(&self.controller)
+            .put(&self.voters)
+            .put(&self.learners)
+            .put(&self.settled)
+            .put(&self.last)
+            .put(&self.committed)
+            .put(&self.applied)
+            .put(&self.snapshot)
+            .put(&self.purged)
+            .put(&self.quorum_heard.map(millis))
+            .put(&(self.revision, 0_u64))
+            .put(&self.failure);
     }
 
-    pub(crate) fn read(r: &mut Reader) -> Result<Self, DecodeError> {
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
-            me: read_id(r)?,
-            role: read_role(r)?,
-            term: r.u64()?,
-            controller: read_id(r)?,
-            voters: read_ids(r)?,
-            learners: read_ids(r)?,
-            settled: r.flag()?,
-            last: r.option(Reader::u64)?,
-            committed: r.option(Reader::u64)?,
-            applied: r.option(Reader::u64)?,
-            snapshot: r.option(Reader::u64)?,
-            purged: r.option(Reader::u64)?,
-            quorum_heard: r.option(Reader::u64)?.map(Duration::from_millis),
-            revision: r.u64().and_then(|revision| r.u64().map(|_| revision))?,
-            failure: r.option(Reader::text)?,
+            me: from.get()?,
+            role: from.get()?,
+            term: from.get()?,
+            controller: from.get()?,
+            voters: from.get()?,
+            learners: from.get()?,
+            settled: from.get()?,
+            last: from.get()?,
+            committed: from.get()?,
+            applied: from.get()?,
+            snapshot: from.get()?,
+            purged: from.get()?,
+            quorum_heard: from.get::<Option<_>>()?.map(Duration::from_millis),
+            revision: from.get::<(_, u64)>()?.0,
+            failure: from.get()?,
         })
     }
 }
@@ -224,15 +215,6 @@ fn role(metrics: &Metrics) -> Role {
 }
 
 impl Role {
-    const ALL: [Self; 6] = [
-        Self::Outside,
-        Self::Learner,
-        Self::Follower,
-        Self::Candidate,
-        Self::Leader,
-        Self::Stopped,
-    ];
-
     /// The word for it in every API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -245,42 +227,8 @@ impl Role {
             Self::Stopped => "stopped",
         }
     }
-
-    const fn code(self) -> u8 {
-        self as u8
-    }
 }
 
-fn write_id(w: &mut Writer, id: Option<RaftId>) {
-    write_number(w, id.map(|id| id.0));
-}
-
-fn write_number(w: &mut Writer, number: Option<u64>) {
-    w.option(number, |w, number| {
-        w.u64(number);
-    });
-}
-
-fn write_ids(w: &mut Writer, ids: &BTreeSet<RaftId>) {
-    w.u32(u32::try_from(ids.len()).unwrap_or(u32::MAX));
-    for id in ids {
-        w.u64(id.0);
-    }
-}
-
-fn read_id(r: &mut Reader) -> Result<Option<RaftId>, DecodeError> {
-    Ok(r.option(Reader::u64)?.map(RaftId))
-}
-
-fn read_ids(r: &mut Reader) -> Result<BTreeSet<RaftId>, DecodeError> {
-    let count = r.u32()? as usize;
-    let count = r.count(count, 8)?;
-    (0..count).map(|_| Ok(RaftId(r.u64()?))).collect()
-}
-
-fn read_role(r: &mut Reader) -> Result<Role, DecodeError> {
-    let error = r.error();
-    let code = r.u8()?;
-    let role = Role::ALL.into_iter().find(|role| role.code() == code);
-    role.ok_or(error)
+wire::coded! { Consensus:
+    enum Role { 0 => Outside, 1 => Learner, 2 => Follower, 3 => Candidate, 4 => Leader, 5 => Stopped }
 }

@@ -82,5 +82,5 @@ pub use output::{
     Alive, Answer, Assignment, CandidateMember, Description, Joined, MemberDescription, Output,
     StateName, Summary, Synced, Ticket,
 };
-pub use record::{Assigner, DecodeError, Membership, StateRecord, StoredMember};
+pub use record::{Assigner, Membership, StateRecord, StoredMember};
 pub use restore::Restoring;

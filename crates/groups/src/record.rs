@@ -27,8 +27,6 @@
 //! left over at the end.
 
 mod codec;
-mod decode;
-mod encode;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -36,7 +34,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use model::PartitionId;
-use thiserror::Error;
+use wire::codec::DecodeError;
 
 use crate::{Assignment, Assigns, Commit, GroupName, InstanceId, MemberId};
 
@@ -73,13 +71,13 @@ impl StateRecord {
     /// The record's key.
     #[must_use]
     pub fn key(&self) -> Bytes {
-        encode::key(self)
+        codec::key(self)
     }
 
     /// The record's value, `None` when it deletes the key.
     #[must_use]
     pub fn value(&self) -> Option<Bytes> {
-        encode::value(self)
+        codec::value(self)
     }
 
     /// Reads back what [`Self::key`] and [`Self::value`] wrote.
@@ -87,7 +85,7 @@ impl StateRecord {
     /// # Errors
     /// [`DecodeError`] when the bytes are not of this format or of a newer version of it.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
-        decode::record(key, value)
+        codec::record(key, value)
     }
 }
 
@@ -138,21 +136,4 @@ pub struct StoredMember {
     pub assigns: Assigns,
     /// What it reads.
     pub assignment: Assignment,
-}
-
-/// The bytes are not a record of this topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum DecodeError {
-    /// Fewer bytes than the format says.
-    #[error("the record is cut short")]
-    Truncated,
-    /// More bytes than the format says.
-    #[error("the record has bytes left over")]
-    LeftOver,
-    /// A kind or version from a newer release, or no record of this topic at all.
-    #[error("the record's kind or version is not known")]
-    UnknownKind,
-    /// A text that is not UTF-8, a name that is too long, or a number out of range.
-    #[error("the record holds an invalid {0}")]
-    Invalid(&'static str),
 }

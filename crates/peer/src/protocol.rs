@@ -1,6 +1,6 @@
 //! The bytes on a connection: first the messages of the handshake, then frames. Integers are big-endian.
 
-pub(crate) mod claim;
+mod claim;
 mod frame;
 mod message;
 
@@ -9,3 +9,16 @@ pub use message::{
     Hello, MESSAGE_HEADER_BYTES, Message, MessageError, NEWEST_VERSION, NONCE_BYTES, PROOF_BYTES,
     VERSION, body_bytes,
 };
+
+use wire::codec::Format;
+
+/// The format of handshakes, detours and membership.
+#[derive(Debug)]
+pub(crate) struct Protocol;
+
+impl Format for Protocol {
+    const NAME: &str = "the protocol between nodes";
+}
+
+pub(crate) type Reader<'a> = wire::codec::Reader<'a, Protocol>;
+pub(crate) type Writer = wire::codec::Writer<Protocol>;

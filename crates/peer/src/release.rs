@@ -1,7 +1,9 @@
 //! Which program a node runs.
 
-use bytes::{Buf, BufMut, BytesMut};
 use model::limits::RELEASE_BYTES_MAX;
+use wire::codec::{Coded, DecodeError};
+
+use crate::protocol::{Protocol, Reader, Writer};
 
 /// What a node says of its program. Releases before the first that says so are told by saying nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,26 +23,23 @@ impl Release {
             commands: catalog::NEWEST_VERSION,
         }
     }
+}
 
-    /// `commands u8, length u8, the version in UTF-8`.
-    pub(crate) fn write(&self, to: &mut BytesMut) {
+/// `commands u8, length u8, the version in UTF-8`.
+impl Coded<Protocol> for Release {
+    fn write(&self, to: &mut Writer) {
         let end = self.version.floor_char_boundary(RELEASE_BYTES_MAX);
-        let version = self.version.get(..end).unwrap_or_default();
-        to.put_u8(self.commands);
-        to.put_u8(u8::try_from(version.len()).unwrap_or(u8::MAX));
-        to.put_slice(version.as_bytes());
+        let (version, _) = self.version.split_at(end);
+        to.u8(self.commands)
+            .u8(u8::try_from(end).unwrap_or(u8::MAX))
+            .raw(version.as_bytes());
     }
 
-    pub(crate) fn read(from: &mut &[u8]) -> Option<Self> {
-        let commands = from.try_get_u8().ok()?;
-        let length = usize::from(from.try_get_u8().ok()?);
-        let (version, rest) = from.split_at_checked(length)?;
-        *from = rest;
-        let version = str::from_utf8(version).ok()?;
-        let is_short = length <= RELEASE_BYTES_MAX && !version.contains(char::is_control);
-        is_short.then(|| Self {
-            version: version.to_owned(),
-            commands,
-        })
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (commands, length) = (from.u8()?, usize::from(from.u8()?));
+        let is_valid = |it: &&str| length <= RELEASE_BYTES_MAX && !it.contains(char::is_control);
+        let version = str::from_utf8(from.raw(length)?).ok().filter(is_valid);
+        let version = version.ok_or_else(|| from.invalid("release"))?.to_owned();
+        Ok(Self { version, commands })
     }
 }

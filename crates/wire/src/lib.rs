@@ -1,4 +1,4 @@
-//! Hark's bytes: record batches, segment headers, index entries and cursors.
+//! Hark's bytes: record batches, segment headers, index entries, cursors, and the [`codec`] of messages.
 //!
 //! Everything here turns bytes into checked types and back. Nothing here touches a file, decides a
 //! policy or decompresses (`compress` does). Every length found in the input is compared with the
@@ -11,6 +11,7 @@
 extern crate alloc;
 
 pub mod batch;
+pub mod codec;
 pub mod cursor;
 mod epoch;
 mod gap;

@@ -10,38 +10,49 @@
 //! | 1 | batches that follow, at most [`PRODUCER_BATCHES_REMEMBERED`] |
 //! | each 24 | base sequence 4, record count 4, base offset 8, timestamp 8 |
 
-use bytes::{Buf, BufMut, TryGetError};
 use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
-use model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use model::{Offset, ProducerId};
+use wire::codec::{DecodeError, Format};
 
 use super::{Entry, ProducerTable, Remembered};
 
 const VERSION: u8 = 1;
 
+/// The format above.
+#[derive(Debug)]
+struct Saved;
+
+impl Format for Saved {
+    const NAME: &str = "the table of producers";
+}
+
+type Reader<'a> = wire::codec::Reader<'a, Saved>;
+type Writer = wire::codec::Writer<Saved>;
+
 impl ProducerTable {
     /// What is committed of the table: batches below `committed_end`, the last few of each producer.
     pub(crate) fn encode(&self, committed_end: Offset) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let mut out = Writer::default();
+        out.u8(VERSION);
         for id in self.silent.values() {
             if let Some(entry) = self.producers.get(id) {
                 entry.encode(*id, committed_end, &mut out);
             }
         }
-        out
+        out.finish()
     }
 
     /// Reads what [`ProducerTable::encode`] wrote; `None` when it is anything else.
-    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        if bytes.try_get_u8().ok()? != VERSION {
-            return None;
-        }
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut from = Reader::new(bytes).version(VERSION).ok()?;
         let mut table = Self::default();
-        while bytes.has_remaining() {
+        while !from.remaining().is_empty() {
             if table.producers.len() >= PRODUCERS_PER_PARTITION_MAX {
                 return None;
             }
             table.turn += 1;
-            let (id, entry) = Entry::decode(&mut bytes, table.turn).ok()??;
+            let id = from.get().ok()?;
+            let entry = Entry::decode(&mut from, table.turn).ok()?;
             table.silent.insert(table.turn, id);
             if table.producers.insert(id, entry).is_some() {
                 return None;
@@ -53,7 +64,7 @@ impl ProducerTable {
 
 impl Entry {
     /// Without the batches that may still fail, the next sequence is that of the first of them.
-    fn encode(&self, id: ProducerId, committed_end: Offset, out: &mut Vec<u8>) {
+    fn encode(&self, id: ProducerId, committed_end: Offset, out: &mut Writer) {
         let durable = self
             .batches
             .iter()
@@ -62,58 +73,23 @@ impl Entry {
         let next = self.batches.get(durable);
         let next = next.map_or(self.next, |batch| batch.base_sequence);
         let skipped = durable.saturating_sub(PRODUCER_BATCHES_REMEMBERED);
-        out.put_u64(id.0);
-        out.put_u16(self.epoch.0);
-        out.put_i32(next.to_wire());
-        // At most five, by the line above.
-        out.put_u8((durable - skipped) as u8);
-        for batch in self.batches.iter().take(durable).skip(skipped) {
-            out.put_i32(batch.base_sequence.to_wire());
-            out.put_u32(batch.record_count);
-            out.put_u64(batch.base_offset.get());
-            out.put_i64(batch.timestamp.as_millis());
-        }
+        out.put(&id).put(&self.epoch).put(&next);
+        // At most five, because the others are skipped.
+        out.u8((durable - skipped) as u8);
+        out.items(self.batches.iter().take(durable).skip(skipped));
     }
 
-    fn decode(bytes: &mut &[u8], heard: u64) -> Result<Option<(ProducerId, Self)>, TryGetError> {
-        let id = ProducerId(bytes.try_get_u64()?);
-        let epoch = ProducerEpoch(bytes.try_get_u16()?);
-        let next = Sequence::from_wire(bytes.try_get_i32()?);
-        let count = usize::from(bytes.try_get_u8()?);
-        let (Some(next), true) = (next, count <= PRODUCER_BATCHES_REMEMBERED) else {
-            return Ok(None);
-        };
-        let mut entry = Self {
+    fn decode(from: &mut Reader<'_>, heard: u64) -> Result<Self, DecodeError> {
+        let (epoch, next) = from.get()?;
+        let count = usize::from(from.u8()?);
+        from.check(count <= PRODUCER_BATCHES_REMEMBERED, "count of batches")?;
+        Ok(Self {
             epoch,
             next,
-            batches: std::collections::VecDeque::with_capacity(count),
+            batches: from.items(count)?.into(),
             heard,
-        };
-        for _ in 0..count {
-            let Some(batch) = Remembered::decode(bytes)? else {
-                return Ok(None);
-            };
-            entry.batches.push_back(batch);
-        }
-        Ok(Some((id, entry)))
+        })
     }
 }
 
-impl Remembered {
-    fn decode(bytes: &mut &[u8]) -> Result<Option<Self>, TryGetError> {
-        let base_sequence = Sequence::from_wire(bytes.try_get_i32()?);
-        let record_count = bytes.try_get_u32()?;
-        let base_offset = Offset::new(bytes.try_get_u64()?);
-        let timestamp = Timestamp::from_millis(bytes.try_get_i64()?);
-        let parts = (base_sequence, base_offset, timestamp);
-        let (Some(base_sequence), Some(base_offset), Some(timestamp)) = parts else {
-            return Ok(None);
-        };
-        Ok(Some(Self {
-            base_sequence,
-            record_count,
-            base_offset,
-            timestamp,
-        }))
-    }
-}
+wire::coded! { Saved: struct Remembered { base_sequence, record_count, base_offset, timestamp } }

@@ -24,12 +24,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use wire::Batch;
+use wire::codec::DecodeError;
 
 pub(crate) use self::copying::{Copied, Followed, Following, Lane, Moved, Next, Session};
 pub(crate) use self::groups::{GroupAnswer, GroupAsk};
 pub(crate) use self::origin::Pushed;
 
-use super::codec::{Coded, Malformed, Reader, Writer, coded};
+use super::codec::{Reader, Rpc, Writer};
 use crate::api::{
     Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, Poll, Polled, Publisher,
     Start,
@@ -272,20 +273,11 @@ pub(crate) enum Response {
 impl Request {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Writer::with_capacity(self.ask.bytes_guess());
-        VERSION.put(&mut out);
-        self.revision.put(&mut out);
-        self.ask.put(&mut out);
-        out.finish()
+        out.u8(VERSION).put(self).finish().into()
     }
 
-    pub(crate) fn decode(bytes: Bytes) -> Result<Self, Malformed> {
-        let mut from = versioned(bytes)?;
-        let request = Self {
-            revision: u64::take(&mut from)?,
-            ask: Ask::take(&mut from)?,
-        };
-        from.finish()?;
-        Ok(request)
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        Reader::shared(&bytes).version(VERSION)?.last()
     }
 }
 
@@ -361,16 +353,11 @@ impl Ask {
 impl Response {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Writer::with_capacity(self.bytes_guess());
-        VERSION.put(&mut out);
-        self.put(&mut out);
-        out.finish()
+        out.u8(VERSION).put(self).finish().into()
     }
 
-    pub(crate) fn decode(bytes: Bytes) -> Result<Self, Malformed> {
-        let mut from = versioned(bytes)?;
-        let response = Self::take(&mut from)?;
-        from.finish()?;
-        Ok(response)
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        Reader::shared(&bytes).version(VERSION)?.last()
     }
 
     /// About how many bytes it takes.
@@ -390,99 +377,71 @@ fn sized(batch: &Batch) -> usize {
     batch.bytes().len() + 4
 }
 
-fn versioned(bytes: Bytes) -> Result<Reader, Malformed> {
-    let mut from = Reader::new(bytes);
-    match u8::take(&mut from)? {
-        VERSION => Ok(from),
-        other => Err(Malformed::Version(other)),
+wire::coded! { Rpc:
+    struct Request { revision, ask }
+    struct Led { index, epoch }
+    struct Lag { node, records, time }
+    enum Ask {
+        1 => Append { topic, partition, batches },
+        2 => Fetch { topic, positions, max_bytes, max_records, wait },
+        3 => Resolve { topic, partitions, start },
+        4 => Extents { topic, partitions },
+        5 => Last { topic, partitions },
+        6 => DeleteRecords { topic, partition, before },
+        7 => Group { coordinator, ask },
+        8 => Groups { after },
+        9 => Follow { session, copies, moved, max_bytes, wait },
+        10 => Ended { node, incarnation },
+        13 => Poll(poll),
+        12 => Lags { topic, partitions },
+        14 => Understands { version },
+        15 => Batches { topic, partition, from, to },
+        16 => Push { parts },
+        17 => Tell { topic, heads, is_all },
+        18 => Pull { log, from, max_bytes },
+        19 => Await { log, end, wait },
+        20 => Subscribe { topic, is_on },
+        21 => Logs { topic },
+        22 => Seek { topic, partition, key, before },
+        23 => Producers { topic, partition },
+        24 => Visits { group },
+        25 => Take { topic, batch, acks },
+        30 => Time,
+        31 => Ages { logs },
+        32 => Publishers { topic },
+        33 => Health(health),
+        11 => AppendQuickly { topic, partition, batches },
+    }
+    enum Response {
+        0 => Refused(why),
+        1 => Behind { revision },
+        2 => NotLeader { leader, revision },
+        3 => Appended(fates),
+        4 => Fetched(parts),
+        5 => Resolved(positions),
+        6 => Extents(extents),
+        7 => Last(last),
+        8 => Deleted(left),
+        9 => FetchFailed(error),
+        10 => Group(answer),
+        11 => GroupFailed(error),
+        12 => Groups { groups, more },
+        13 => Published { fates, copies },
+        14 => Followed(parts),
+        15 => Noted,
+        16 => NoSession,
+        18 => Polled(polled),
+        17 => Lags(lags),
+        19 => Taken(ends),
+        20 => Ahead(heads),
+        21 => Logs(logs),
+        22 => Further(before),
+        23 => Producers { table, up_to },
+        24 => Visits(visits),
+        25 => TakenFor { taken, copies },
+        30 => Time(time),
+        31 => Ages(ages),
+        32 => Publishers(publishers),
+        33 => Health(health),
     }
 }
-
-coded!(
-    struct Led {
-        index: PartitionIndex,
-        epoch: LeaderEpoch,
-    }
-);
-coded!(
-    struct Lag {
-        node: NodeId,
-        records: u64,
-        time: Option<Duration>,
-    }
-);
-coded!(enum Ask {
-    1 => Append { topic: TopicId, partition: Led, batches: Vec<Batch> },
-    2 => Fetch {
-        topic: TopicId,
-        positions: Vec<(Led, Offset)>,
-        max_bytes: u32,
-        max_records: Option<u32>,
-        wait: Duration
-    },
-    3 => Resolve { topic: TopicId, partitions: Vec<Led>, start: Start },
-    4 => Extents { topic: TopicId, partitions: Vec<Led> },
-    5 => Last { topic: TopicId, partitions: Vec<Led> },
-    6 => DeleteRecords { topic: TopicId, partition: Led, before: Offset },
-    7 => Group { coordinator: Led, ask: GroupAsk },
-    8 => Groups { after: Option<String> },
-    9 => Follow {
-        session: Session,
-        copies: Vec<Following>,
-        moved: Vec<Moved>,
-        max_bytes: u32,
-        wait: Duration
-    },
-    10 => Ended { node: NodeId, incarnation: u64 },
-    13 => Poll(poll: Poll),
-    12 => Lags { topic: TopicId, partitions: Vec<Led> },
-    14 => Understands { version: u8 },
-    15 => Batches { topic: TopicId, partition: PartitionIndex, from: Offset, to: Offset },
-    16 => Push { parts: Vec<Pushed> },
-    17 => Tell { topic: TopicId, heads: Vec<(PartitionIndex, Offset)>, is_all: bool },
-    18 => Pull { log: PartitionId, from: Offset, max_bytes: u32 },
-    19 => Await { log: PartitionId, end: Offset, wait: Duration },
-    20 => Subscribe { topic: TopicId, is_on: bool },
-    21 => Logs { topic: TopicId },
-    22 => Seek { topic: TopicId, partition: Led, key: Bytes, before: Offset },
-    23 => Producers { topic: TopicId, partition: Led },
-    24 => Visits { group: String },
-    25 => Take { topic: TopicId, batch: Batch, acks: Acks },
-    30 => Time,
-    31 => Ages { logs: Vec<PartitionId> },
-    32 => Publishers { topic: TopicId },
-    33 => Health(health: NodeHealth),
-    11 => AppendQuickly { topic: TopicId, partition: Led, batches: Vec<Batch> },
-});
-coded!(enum Response {
-    0 => Refused(why: String),
-    1 => Behind { revision: u64 },
-    2 => NotLeader { leader: Option<NodeId>, revision: u64 },
-    3 => Appended(fates: Vec<Result<Place, PublishError>>),
-    4 => Fetched(parts: Vec<FetchedPartition>),
-    5 => Resolved(positions: Vec<(PartitionIndex, Result<Offset, FetchError>)>),
-    6 => Extents(extents: Vec<(PartitionIndex, Extent)>),
-    7 => Last(last: Option<Delivered>),
-    8 => Deleted(left: Extent),
-    9 => FetchFailed(error: FetchError),
-    10 => Group(answer: Box<GroupAnswer>),
-    11 => GroupFailed(error: GroupError),
-    12 => Groups { groups: Vec<GroupDescription>, more: bool },
-    13 => Published { fates: Vec<Result<Place, PublishError>>, copies: Vec<u16> },
-    14 => Followed(parts: Vec<Followed>),
-    15 => Noted,
-    16 => NoSession,
-    18 => Polled(polled: Polled),
-    17 => Lags(lags: Vec<(PartitionIndex, Vec<Lag>)>),
-    19 => Taken(ends: Vec<Option<Offset>>),
-    20 => Ahead(heads: Vec<(PartitionIndex, Offset)>),
-    21 => Logs(logs: Vec<LogExtent>),
-    22 => Further(before: Offset),
-    23 => Producers { table: Bytes, up_to: Offset },
-    24 => Visits(visits: Vec<Visit>),
-    25 => TakenFor { taken: Result<(PartitionIndex, Place), PublishError>, copies: u16 },
-    30 => Time(time: Timestamp),
-    31 => Ages(ages: Vec<Vec<(Offset, Duration)>>),
-    32 => Publishers(publishers: Vec<Publisher>),
-    33 => Health(health: NodeHealth),
-});

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
+use wire::codec::Fault;
 
 use self::words::{request, response};
-use super::codec::Malformed;
 use super::message::{Request, Response};
 use super::reread;
 
@@ -44,7 +44,7 @@ proptest! {
     #[test]
     fn what_follows_a_message_is_refused(request in request()) {
         let longer = Bytes::from([&request.encode()[..], &[0]].concat());
-        prop_assert_eq!(Request::decode(longer), Err(Malformed::TrailingBytes(1)));
+        prop_assert_eq!(Request::decode(longer).map_err(|it| it.fault), Err(Fault::TrailingBytes(1)));
     }
 
     /// Whatever is read at all is read for what it says.
@@ -92,7 +92,10 @@ proptest! {
 #[test]
 fn a_count_takes_no_memory() {
     let bytes = [&[1, 3][..], &u32::MAX.to_be_bytes()].concat();
-    assert_eq!(Response::decode(bytes.into()), Err(Malformed::Short));
+    assert_eq!(
+        Response::decode(bytes.into()).map_err(|it| it.fault),
+        Err(Fault::Truncated)
+    );
 }
 
 /// A list of many small things would take much more memory than its bytes.
@@ -103,7 +106,7 @@ fn a_list_is_not_longer_than_any_message_needs() {
     let fates = empty.repeat(COUNT as usize);
     let bytes = [&[1, 3][..], &COUNT.to_be_bytes(), &fates].concat();
     let refused = Response::decode(bytes.into());
-    assert_eq!(refused, Err(Malformed::Value("list")));
+    assert_eq!(refused.map_err(|it| it.fault), Err(Fault::Invalid("list")));
 }
 
 #[test]
@@ -111,9 +114,8 @@ fn another_version_is_named() {
     let mut bytes = Response::Last(None).encode().to_vec();
     bytes[0] = 9;
     let refused = Response::decode(bytes.into());
-    assert_eq!(refused, Err(Malformed::Version(9)));
     assert_eq!(
-        Malformed::Version(9).to_string(),
+        refused.unwrap_err().fault.to_string(),
         "version 9 of the broker's protocol is not known here"
     );
 }

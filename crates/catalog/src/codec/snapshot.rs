@@ -1,65 +1,63 @@
 //! A whole catalog, and what must hold in each.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
+use alloc::vec::{IntoIter, Vec};
 
+use model::TopicId;
 use model::limits::REPLICAS_MAX;
-use model::{NodeId, Slot, TopicId};
+use wire::codec::{Coded, DecodeError};
 
-use super::bytes::{Coded, Reader, write_list};
 use super::{
-    DecodeError, VERSION, VERSION_OF_COMPACTION, VERSION_OF_COPIES, VERSION_OF_COPY_SETTINGS,
-    VERSION_OF_SIGNING, VERSION_OF_SUCCESSIONS,
+    Compact, Reader, VERSION, VERSION_OF_COMPACTION, VERSION_OF_COPIES, VERSION_OF_COPY_SETTINGS,
+    VERSION_OF_SIGNING, VERSION_OF_SUCCESSIONS, Writer,
 };
 use crate::load::Loads;
 use crate::touched::Touched;
 use crate::{Catalog, CopySettings, Map, Node, PartitionState, Set, Succession, Topic, User};
 
-impl Coded for Catalog {
-    fn write(&self, to: &mut Vec<u8>) {
+impl Coded<Compact> for Catalog {
+    fn write(&self, to: &mut Writer) {
         self.cluster.write(to);
         self.revision.write(to);
-        write_list(self.nodes.values(), to);
+        to.list(self.nodes.values());
         self.removed.len().write(to);
         self.removed.iter().for_each(|(id, slot)| {
             id.write(to);
             slot.write(to);
         });
-        write_list(self.topics.values(), to);
-        write_list(self.deleted.iter(), to);
+        to.list(self.topics.values());
+        to.list(self.deleted.iter());
         self.next_slot.write(to);
         self.next_producer_id.write(to);
-        write_list(self.users.values(), to);
-        write_list(self.acls.iter(), to);
+        to.list(self.users.values());
+        to.list(self.acls.iter());
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let cluster = Coded::read(from)?;
-        let revision = Coded::read(from)?;
-        let nodes = read_map(from, |node: &Arc<Node>| node.id)?;
-        let removed = read_map(from, |(id, _): &(NodeId, Slot)| *id)?;
-        let topics = read_map(from, |topic: &Arc<Topic>| topic.name.as_str().into())?;
+        let cluster = from.get()?;
+        let revision = from.get()?;
+        let nodes = ascending(from, |node: &Arc<Node>| &node.id)?;
+        let removed = read_map(from)?;
+        let topics = ascending(from, |topic: &Arc<Topic>| &topic.name)?;
         let mut loads = Loads::default();
-        topics.values().for_each(|topic| loads.add(topic));
+        topics.as_slice().iter().for_each(|topic| loads.add(topic));
         let catalog = Self {
             cluster,
             revision,
-            nodes: Arc::new(nodes),
-            removed: Arc::new(
-                removed
-                    .into_iter()
-                    .map(|(id, (_, slot))| (id, slot))
-                    .collect(),
-            ),
-            topics_by_id: topics.values().map(|t| (t.id, Arc::clone(t))).collect(),
-            topics: topics.into_iter().collect(),
+            nodes: Arc::new(nodes.map(|node| (node.id, node)).collect()),
+            removed: Arc::new(removed.collect()),
+            topics_by_id: topics.clone().map(|it| (it.id, it)).collect(),
+            topics: topics.map(|it| (it.name.as_str().into(), it)).collect(),
             loads: Arc::new(loads),
-            deleted: read_set(from)?.into_iter().collect(),
-            next_slot: Coded::read(from)?,
-            next_producer_id: Coded::read(from)?,
-            users: Arc::new(read_map(from, |user: &Arc<User>| user.name.clone())?),
-            acls: Arc::new(read_set(from)?),
+            deleted: read_set(from)?.collect(),
+            next_slot: from.get()?,
+            next_producer_id: from.get()?,
+            users: {
+                let users = ascending(from, |user: &Arc<User>| &user.name)?;
+                Arc::new(users.map(|user| (user.name.clone(), user)).collect())
+            },
+            acls: Arc::new(read_set(from)?.collect()),
             version: 0,
             copies: Map::default(),
             successions: Map::default(),
@@ -69,11 +67,8 @@ impl Coded for Catalog {
             keys: Arc::default(),
             touched: Touched::after(revision),
         };
-        if catalog.is_sound() {
-            Ok(catalog)
-        } else {
-            Err(from.invalid())
-        }
+        from.check(catalog.is_sound(), "catalog")?;
+        Ok(catalog)
     }
 }
 
@@ -96,7 +91,7 @@ impl Catalog {
     }
 
     /// What the later versions of the format have beyond the first.
-    pub(super) fn write_additions(&self, format: u8, to: &mut Vec<u8>) {
+    pub(super) fn write_additions(&self, format: u8, to: &mut Writer) {
         self.version.write(to);
         self.copies.size().write(to);
         for (topic, settings) in &self.copies {
@@ -115,11 +110,11 @@ impl Catalog {
             }
         }
         if format >= VERSION_OF_COMPACTION {
-            write_list(self.compacted.iter(), to);
+            to.list(self.compacted.iter());
         }
         if format >= VERSION_OF_SIGNING {
-            write_list(self.signed.iter(), to);
-            write_list(self.keys.iter(), to);
+            to.list(self.signed.iter());
+            to.list(self.keys.iter());
         }
     }
 
@@ -128,40 +123,33 @@ impl Catalog {
         format: u8,
         from: &mut Reader<'_>,
     ) -> Result<(), DecodeError> {
-        self.version = Coded::read(from)?;
+        self.version = from.get()?;
         self.copies = if format == VERSION_OF_COPIES {
-            let numbers = read_map(from, |(topic, _): &(TopicId, u16)| *topic)?;
             let settings = |copies| CopySettings {
                 copies: Some(copies),
                 in_sync_min: None,
             };
-            let all = numbers.into_iter();
-            all.map(|(topic, (_, copies))| (topic, settings(copies)))
-                .collect()
+            read_map(from)?.map(|(id, n)| (id, settings(n))).collect()
         } else {
-            let all = read_map(from, |(topic, _): &(TopicId, CopySettings)| *topic)?;
-            let all = all.into_iter();
-            all.map(|(topic, (_, settings))| (topic, settings))
-                .collect()
+            read_map(from)?.collect()
         };
         if format >= VERSION_OF_SUCCESSIONS {
-            let all = read_map(from, |(topic, _): &(TopicId, Arc<Succession>)| *topic)?;
-            for (topic, (_, after)) in all {
+            for (topic, after) in read_map::<TopicId, Arc<Succession>>(from)? {
                 self.preceded.insert_mut(after.next, topic);
                 self.successions.insert_mut(topic, after);
             }
         }
         if format >= VERSION_OF_COMPACTION {
-            self.compacted = read_set(from)?.into_iter().collect();
+            self.compacted = read_set(from)?.collect();
         }
         if format >= VERSION_OF_SIGNING {
-            self.signed = read_set(from)?.into_iter().collect();
-            self.keys = Arc::new(read_set(from)?);
+            self.signed = read_set(from)?.collect();
+            self.keys = Arc::new(read_set(from)?.collect());
         }
         let is_said = |(id, settings): (&TopicId, &CopySettings)| {
             self.topics_by_id.contains_key(id) && *settings != CopySettings::default()
         };
-        if self.copies.iter().all(is_said)
+        let is_sound = self.copies.iter().all(is_said)
             && self.format() == format
             && self.successions.iter().all(|it| self.is_followed(it))
             && self
@@ -169,16 +157,10 @@ impl Catalog {
                 .iter()
                 .all(|id| self.topics_by_id.contains_key(id))
             && self.signed.iter().all(|id| !self.deleted.contains(id))
-            && self.keys.iter().all(|(slot, _)| slot.0 < self.next_slot)
-        {
-            Ok(())
-        } else {
-            Err(from.invalid())
-        }
+            && self.keys.iter().all(|(slot, _)| slot.0 < self.next_slot);
+        from.check(is_sound, "catalog")
     }
-}
 
-impl Catalog {
     /// Whether what came after a topic is there, and its ends are in order.
     fn is_followed(&self, (id, after): (&TopicId, &Arc<Succession>)) -> bool {
         let numbers = || after.ends.iter().map(|(index, _)| index);
@@ -191,31 +173,11 @@ impl Catalog {
     }
 }
 
-impl Coded for PartitionState {
-    fn write(&self, to: &mut Vec<u8>) {
-        self.replicas.write(to);
-        self.isr.write(to);
-        self.leader.write(to);
-        self.leader_epoch.write(to);
-        self.epoch.write(to);
-    }
-
-    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let state = Self {
-            replicas: Coded::read(from)?,
-            isr: Coded::read(from)?,
-            leader: Coded::read(from)?,
-            leader_epoch: Coded::read(from)?,
-            epoch: Coded::read(from)?,
-        };
-        if state.replicas.len() <= REPLICAS_MAX
-            && are_distinct(state.replicas.iter())
-            && state.can_be(state.leader, &state.isr)
-        {
-            Ok(state)
-        } else {
-            Err(from.invalid())
-        }
+impl PartitionState {
+    pub(super) fn is_sound(&self) -> bool {
+        self.replicas.len() <= REPLICAS_MAX
+            && are_distinct(self.replicas.iter())
+            && self.can_be(self.leader, &self.isr)
     }
 }
 
@@ -240,36 +202,22 @@ fn are_distinct<'a, T: Ord + 'a>(mut things: impl Iterator<Item = &'a T>) -> boo
     things.all(|thing| seen.insert(thing))
 }
 
-/// A list as a map. The keys must be ascending.
-fn read_map<K: Ord, V: Coded>(
+/// A list that must be strictly ascending by `key`.
+fn ascending<T: Coded<Compact>, K: Ord>(
     from: &mut Reader<'_>,
-    key: impl Fn(&V) -> K,
-) -> Result<BTreeMap<K, V>, DecodeError> {
-    let mut map = BTreeMap::new();
-    let mut ascends = true;
-    from.list(|value| {
-        let key = key(&value);
-        ascends &= map.last_key_value().is_none_or(|(last, _)| *last < key);
-        map.insert(key, value);
-    })?;
-    if ascends {
-        Ok(map)
-    } else {
-        Err(from.invalid())
-    }
+    key: fn(&T) -> &K,
+) -> Result<IntoIter<T>, DecodeError> {
+    let items: Vec<T> = from.get()?;
+    from.check(items.is_sorted_by(|a, b| key(a) < key(b)), "order")?;
+    Ok(items.into_iter())
 }
 
-/// A list as a set. The elements must be ascending.
-fn read_set<T: Coded + Ord>(from: &mut Reader<'_>) -> Result<BTreeSet<T>, DecodeError> {
-    let mut set = BTreeSet::new();
-    let mut ascends = true;
-    from.list(|element| {
-        ascends &= set.last().is_none_or(|last| *last < element);
-        set.insert(element);
-    })?;
-    if ascends {
-        Ok(set)
-    } else {
-        Err(from.invalid())
-    }
+fn read_map<K: Coded<Compact> + Ord, V: Coded<Compact>>(
+    from: &mut Reader<'_>,
+) -> Result<IntoIter<(K, V)>, DecodeError> {
+    ascending(from, |(key, _)| key)
+}
+
+fn read_set<T: Coded<Compact> + Ord>(from: &mut Reader<'_>) -> Result<IntoIter<T>, DecodeError> {
+    ascending(from, |item| item)
 }

@@ -1,157 +1,128 @@
-//! The primitives of the record format.
+//! Records to bytes and back.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::str::FromStr;
 use core::time::Duration;
 
 use bytes::Bytes;
-use model::TopicId;
+use model::{PartitionId, PartitionIndex, TopicId};
+use wire::codec::{Coded, DecodeError, Format};
+use wire::coded;
 
-use super::DecodeError;
+use super::{Assigner, Membership, StateRecord, StoredMember};
+use crate::{Assignment, Assigns, Commit, GroupName, InstanceId, MemberId};
 
-#[derive(Default)]
-pub(super) struct Writer(Vec<u8>);
+const KEY_COMMIT: u8 = 1;
+const KEY_MEMBERSHIP: u8 = 2;
+const VERSION: u8 = 1;
 
-impl Writer {
-    pub(super) fn finish(self) -> Bytes {
-        Bytes::from(self.0)
-    }
+/// The format of the records.
+#[derive(Debug)]
+struct Stored;
 
-    pub(super) fn u8(&mut self, value: u8) {
-        self.0.push(value);
-    }
+impl Format for Stored {
+    const NAME: &str = "the records of groups";
+}
 
-    pub(super) fn u32(&mut self, value: u32) {
-        self.0.extend_from_slice(&value.to_be_bytes());
-    }
+type Reader<'a> = wire::codec::Reader<'a, Stored>;
+type Writer = wire::codec::Writer<Stored>;
 
-    pub(super) fn u64(&mut self, value: u64) {
-        self.0.extend_from_slice(&value.to_be_bytes());
-    }
+pub(super) fn key(record: &StateRecord) -> Bytes {
+    let mut to = Writer::default();
+    match record {
+        StateRecord::Commit {
+            group, partition, ..
+        } => to.u8(KEY_COMMIT).put(group).put(partition),
+        StateRecord::Membership { group, .. } => to.u8(KEY_MEMBERSHIP).put(group),
+    };
+    to.finish().into()
+}
 
-    pub(super) fn topic(&mut self, topic: TopicId) {
-        self.0.extend_from_slice(topic.as_bytes());
-    }
+pub(super) fn value(record: &StateRecord) -> Option<Bytes> {
+    let mut to = Writer::default();
+    match record {
+        StateRecord::Commit { value, .. } => to.u8(VERSION).put(value.as_ref()?),
+        StateRecord::Membership { value, .. } => to.u8(VERSION).put(value.as_ref()?),
+    };
+    Some(to.finish().into())
+}
 
-    pub(super) fn millis(&mut self, duration: Duration) {
-        // Both timeouts are bounded by about an hour, far below the 49 days that fit.
-        self.u32(u32::try_from(duration.as_millis()).unwrap_or(u32::MAX));
-    }
-
-    /// A length or count. Everything stored is bounded by `GROUP_BYTES_MAX`.
-    pub(super) fn count(&mut self, count: usize) {
-        assert!(
-            u32::try_from(count).is_ok(),
-            "a stored length is over 4 GiB"
-        );
-        self.u32(count as u32);
-    }
-
-    pub(super) fn bytes(&mut self, bytes: &[u8]) {
-        self.count(bytes.len());
-        self.0.extend_from_slice(bytes);
-    }
-
-    pub(super) fn text(&mut self, text: &str) {
-        self.bytes(text.as_bytes());
-    }
-
-    pub(super) fn option<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut Self, T)) {
-        self.u8(value.is_some().into());
-        if let Some(value) = value {
-            write(self, value);
-        }
+pub(super) fn record(key: &[u8], value: Option<&[u8]>) -> Result<StateRecord, DecodeError> {
+    let mut key = Reader::new(key);
+    match key.u8()? {
+        KEY_COMMIT => Ok(StateRecord::Commit {
+            group: key.get()?,
+            partition: key.last()?,
+            value: value.map(versioned).transpose()?,
+        }),
+        KEY_MEMBERSHIP => Ok(StateRecord::Membership {
+            group: key.last()?,
+            value: value.map(versioned).transpose()?,
+        }),
+        tag => Err(key.unknown("StateRecord", tag)),
     }
 }
 
-/// Reads what [`Writer`] wrote, and never beyond the end.
-pub(super) struct Reader<'a>(&'a [u8]);
+fn versioned<T: Coded<Stored>>(value: &[u8]) -> Result<T, DecodeError> {
+    Reader::new(value).version(VERSION)?.last()
+}
 
-impl<'a> Reader<'a> {
-    pub(super) const fn new(bytes: &'a [u8]) -> Self {
-        Self(bytes)
+coded! { Stored:
+    struct Commit { offset, leader_epoch, metadata }
+    struct Membership { generation, assigner, protocol_type, protocol, leader, members }
+    enum Assigner { 0 => Nobody, 1 => Leader, 2 => Coordinator }
+    struct StoredMember {
+        member, instance, client, host, session_timeout, rebalance_timeout, assigns, assignment,
+    }
+    enum Assigns { 1 => ByClient { protocol_type, protocols, topics }, 2 => ByServer { topics } }
+    enum Assignment { 0 => None, 1 => Opaque(bytes), 2 => Partitions(partitions) }
+}
+
+macro_rules! name {
+    ($($name:ty),+) => { $(
+        impl Coded<Stored> for $name {
+            fn write(&self, to: &mut Writer) {
+                to.sized(self.as_str().as_bytes());
+            }
+
+            fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+                from.name()
+            }
+        }
+    )+ };
+}
+name!(GroupName, InstanceId, MemberId);
+
+/// Milliseconds. Timeouts are bounded by about an hour, far below the 49 days that fit.
+impl Coded<Stored> for Duration {
+    fn write(&self, to: &mut Writer) {
+        to.put(&u32::try_from(self.as_millis()).unwrap_or(u32::MAX));
     }
 
-    pub(super) const fn finish(self) -> Result<(), DecodeError> {
-        if self.0.is_empty() {
-            Ok(())
-        } else {
-            Err(DecodeError::LeftOver)
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.get().map(|ms: u32| Self::from_millis(ms.into()))
+    }
+}
+
+/// Neighbouring partitions of one topic share the 16 bytes of its id.
+impl Coded<Stored> for Arc<[PartitionId]> {
+    fn write(&self, to: &mut Writer) {
+        let shares = || self.chunk_by(|a, b| a.topic == b.topic);
+        to.count(shares().count());
+        for share in shares() {
+            let Some(first) = share.first() else { continue };
+            to.put(&first.topic).list(share.iter().map(|it| &it.index));
         }
     }
 
-    fn take(&mut self, length: usize) -> Result<&'a [u8], DecodeError> {
-        let (taken, rest) = self
-            .0
-            .split_at_checked(length)
-            .ok_or(DecodeError::Truncated)?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(DecodeError::Truncated)?;
-        self.0 = rest;
-        Ok(*taken)
-    }
-
-    pub(super) fn u8(&mut self) -> Result<u8, DecodeError> {
-        self.array().map(u8::from_be_bytes)
-    }
-
-    pub(super) fn u32(&mut self) -> Result<u32, DecodeError> {
-        self.array().map(u32::from_be_bytes)
-    }
-
-    pub(super) fn u64(&mut self) -> Result<u64, DecodeError> {
-        self.array().map(u64::from_be_bytes)
-    }
-
-    pub(super) fn topic(&mut self) -> Result<TopicId, DecodeError> {
-        self.array().map(TopicId::from_bytes)
-    }
-
-    pub(super) fn millis(&mut self) -> Result<Duration, DecodeError> {
-        Ok(Duration::from_millis(self.u32()?.into()))
-    }
-
-    pub(super) fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
-        let length = self.u32()?;
-        self.take(usize::try_from(length).map_err(|_| DecodeError::Truncated)?)
-    }
-
-    fn str(&mut self) -> Result<&'a str, DecodeError> {
-        core::str::from_utf8(self.bytes()?).map_err(|_| DecodeError::Invalid("text"))
-    }
-
-    pub(super) fn text(&mut self) -> Result<Arc<str>, DecodeError> {
-        self.str().map(Arc::from)
-    }
-
-    pub(super) fn name<T: FromStr>(&mut self) -> Result<T, DecodeError> {
-        self.str()?
-            .parse()
-            .map_err(|_| DecodeError::Invalid("name"))
-    }
-
-    pub(super) fn option<T>(
-        &mut self,
-        read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
-    ) -> Result<Option<T>, DecodeError> {
-        match self.u8()? {
-            0 => Ok(None),
-            1 => read(self).map(Some),
-            _ => Err(DecodeError::Invalid("option")),
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut all = Vec::new();
+        for (topic, indexes) in from.get::<Vec<(TopicId, Vec<PartitionIndex>)>>()? {
+            all.extend(indexes.iter().map(|&index| PartitionId { topic, index }));
         }
-    }
-
-    /// A list. Nothing is allocated for a count alone: each element must be there.
-    pub(super) fn list<T, C: FromIterator<T>>(
-        &mut self,
-        mut read: impl FnMut(&mut Self) -> Result<T, DecodeError>,
-    ) -> Result<C, DecodeError> {
-        let count = self.u32()?;
-        (0..count).map(|_| read(self)).collect()
+        // An owner is looked up by binary search.
+        all.sort_unstable();
+        all.dedup();
+        Ok(all.into())
     }
 }

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use expect_test::expect;
-use groups::{
-    Assigner, Assignment, Assigns, Commit, DecodeError, Membership, StateRecord, StoredMember,
-};
+use groups::{Assigner, Assignment, Assigns, Commit, Membership, StateRecord, StoredMember};
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use proptest::collection::{btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
+use wire::codec::Fault;
 
 fn partition() -> impl Strategy<Value = PartitionId> {
     let topic = prop_oneof![Just([0; 16]), any::<[u8; 16]>()].prop_map(TopicId::from_bytes);
@@ -132,7 +131,7 @@ proptest! {
         if let Some(value) = value {
             prop_assert!(StateRecord::decode(&key, Some(&value[..cut.index(value.len())])).is_err());
             let long = [&value[..], &[0]].concat();
-            prop_assert_eq!(StateRecord::decode(&key, Some(&long)), Err(DecodeError::LeftOver));
+            prop_assert_eq!(StateRecord::decode(&key, Some(&long)).map_err(|it| it.fault), Err(Fault::TrailingBytes(1)));
         }
     }
 
@@ -194,8 +193,8 @@ fn a_count_without_its_elements_is_cut_short() {
     // version, generation, assigner, protocol type, no protocol, no leader, four billion members
     let value = [&[1][..], &[0; 4], &[0], &[0; 4], &[0], &[0], &[0xff; 4]].concat();
     assert_eq!(
-        StateRecord::decode(&record.key(), Some(&value)),
-        Err(DecodeError::Truncated)
+        StateRecord::decode(&record.key(), Some(&value)).map_err(|it| it.fault),
+        Err(Fault::Truncated)
     );
 }
 
@@ -206,12 +205,15 @@ fn another_version_is_not_guessed_at() {
         value: None,
     };
     assert_eq!(
-        StateRecord::decode(&record.key(), Some(&[2])),
-        Err(DecodeError::UnknownKind)
+        StateRecord::decode(&record.key(), Some(&[2])).map_err(|it| it.fault),
+        Err(Fault::Version("the records of groups", 2))
     );
     assert_eq!(
-        StateRecord::decode(&[9], None),
-        Err(DecodeError::UnknownKind)
+        StateRecord::decode(&[9], None).map_err(|it| it.fault),
+        Err(Fault::Tag("StateRecord", 9))
     );
-    assert_eq!(StateRecord::decode(&[], None), Err(DecodeError::Truncated));
+    assert_eq!(
+        StateRecord::decode(&[], None).map_err(|it| it.fault),
+        Err(Fault::Truncated)
+    );
 }

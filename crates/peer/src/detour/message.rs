@@ -10,13 +10,13 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use catalog::Claim;
 use model::NodeId;
 
 use crate::Service;
 use crate::error::{CallError, Delivery};
-use crate::protocol::claim;
+use crate::protocol::{Reader, Writer};
 
 /// A call that another node is to pass on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,25 +54,21 @@ impl Relayed {
     /// The bytes of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::with_capacity(7 + self.body.len());
-        bytes.put_u16(self.to.0);
-        bytes.put_u8(self.service as u8);
-        bytes.put_u32(u32::try_from(self.patience.as_millis()).unwrap_or(u32::MAX));
-        bytes.put_slice(&self.body);
-        bytes.freeze()
+        let millis = u32::try_from(self.patience.as_millis()).unwrap_or(u32::MAX);
+        let mut to = Writer::with_capacity(7 + self.body.len());
+        to.put(&self.to).u8(self.service as u8).put(&millis);
+        to.raw(&self.body).finish().into()
     }
 
     /// Reads a message; `None` if it is invalid or may not be passed on.
     #[must_use]
-    pub fn decode(mut bytes: Bytes) -> Option<Self> {
-        let to = NodeId(bytes.try_get_u16().ok()?);
-        let service = Service::from_number(bytes.try_get_u8().ok()?);
-        let patience = Duration::from_millis(bytes.try_get_u32().ok()?.into());
+    pub fn decode(bytes: Bytes) -> Option<Self> {
+        let mut from = Reader::shared(&bytes);
         Some(Self {
-            to,
-            service: service.filter(|service| may_be_passed(*service))?,
-            patience,
-            body: bytes,
+            to: from.get().ok()?,
+            service: Service::from_number(from.u8().ok()?).filter(|it| may_be_passed(*it))?,
+            patience: Duration::from_millis(from.get::<u32>().ok()?.into()),
+            body: from.rest(),
         })
     }
 }
@@ -81,36 +77,27 @@ impl Passed {
     /// The bytes of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::with_capacity(128 + self.body.len());
-        claim::write(&self.from, &mut bytes);
-        bytes.put_u8(self.service as u8);
-        bytes.put_slice(&self.body);
-        bytes.freeze()
+        let mut to = Writer::with_capacity(128 + self.body.len());
+        to.put(&self.from).u8(self.service as u8);
+        to.raw(&self.body).finish().into()
     }
 
     /// Reads a message; `None` if it is invalid or may not be passed on.
     #[must_use]
-    pub fn decode(mut bytes: Bytes) -> Option<Self> {
-        let mut rest = &bytes[..];
-        // A process without a cluster and an id is not a member, and nobody speaks for it.
-        let from = claim::read(&mut rest, true, true)?;
-        let length = bytes.len() - rest.len();
-        bytes.advance(length);
-        let service = Service::from_number(bytes.try_get_u8().ok()?);
+    pub fn decode(bytes: Bytes) -> Option<Self> {
+        let mut from = Reader::shared(&bytes);
         Some(Self {
-            from,
-            service: service.filter(|service| may_be_passed(*service))?,
-            body: bytes,
+            // Only calls of members are passed on, so there is a cluster and an id.
+            from: from.get().ok()?,
+            service: Service::from_number(from.u8().ok()?).filter(|it| may_be_passed(*it))?,
+            body: from.rest(),
         })
     }
 }
 
 /// The answer of the service.
 pub(super) fn answered(answer: &Bytes) -> Bytes {
-    let mut bytes = BytesMut::with_capacity(1 + answer.len());
-    bytes.put_u8(0);
-    bytes.put_slice(answer);
-    bytes.freeze()
+    [&[0], &answer[..]].concat().into()
 }
 
 /// Why there is none.
@@ -119,10 +106,7 @@ pub(super) fn failed(delivery: Delivery, why: &str) -> Bytes {
         Delivery::NotSent => 1,
         Delivery::Unknown => 2,
     };
-    let mut bytes = BytesMut::with_capacity(1 + why.len());
-    bytes.put_u8(code);
-    bytes.put_slice(why.as_bytes());
-    bytes.freeze()
+    [&[code], why.as_bytes()].concat().into()
 }
 
 /// The answer that came from `to` through `relay`.

@@ -24,13 +24,15 @@
 //! The counter of a member grows when it objects to a suspicion. A claim of *down* with the counter 65,535 was
 //! made by the member itself, when it left.
 
+use std::net::SocketAddr;
+
 use bytes::{Buf, BufMut};
 use foca::{Codec, Header, Member, Message, State};
-use model::{BootId, Incarnation, NodeId};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use thiserror::Error;
+use wire::codec::{Coded, DecodeError};
 
 use super::MemberId;
+use crate::protocol::{Protocol, Reader, Writer};
 
 const PROTOCOL: u8 = 1;
 const SUPERSEDED: u8 = 2;
@@ -44,63 +46,52 @@ pub(super) enum Received {
     Superseded { you: MemberId, by: MemberId },
 }
 
-/// The bytes are not a message.
+/// Why the engine could not read or write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(super) enum CodecError {
-    #[error("too short")]
-    TooShort,
+    #[error(transparent)]
+    Malformed(#[from] DecodeError),
     #[error("too long")]
     TooLong,
-    #[error("an unknown kind, state or family")]
-    Unknown,
 }
 
 /// Reads a whole message.
-pub(super) fn read(mut bytes: &[u8]) -> Result<Received, CodecError> {
-    if bytes.first() == Some(&SUPERSEDED) {
-        bytes.advance(1);
-        let (you, by) = (get_member_id(&mut bytes)?, get_member_id(&mut bytes)?);
-        return end(bytes, Received::Superseded { you, by });
+pub(super) fn read(bytes: &[u8]) -> Result<Received, CodecError> {
+    if let [SUPERSEDED, members @ ..] = bytes {
+        let (you, by) = Reader::new(members).last()?;
+        return Ok(Received::Superseded { you, by });
     }
-    let header = WireCodec.decode_header(&mut bytes)?;
-    if header.message == Message::Announce {
-        // Zeros, so that there is no second way to say anything here.
-        let is_padding = bytes.iter().all(|byte| *byte == 0);
+    let mut from = Reader::new(bytes).version(PROTOCOL)?;
+    let header: Header<MemberId> = from.get()?;
+    if header.message == Message::Announce || from.remaining().is_empty() {
+        // Only zeros, so that a message has one encoding.
+        let is_padding = from.remaining().iter().all(|byte| *byte == 0);
         let received = Received::Protocol(header, Vec::new());
         return is_padding.then_some(received).ok_or(CodecError::TooLong);
     }
-    let mut claims = Vec::new();
-    if !bytes.is_empty() {
-        // Pushed one by one: the count alone makes no memory be taken.
-        for _ in 0..get_u16(&mut bytes)? {
-            claims.push(WireCodec.decode_member(&mut bytes)?);
-        }
-    }
-    end(bytes, Received::Protocol(header, claims))
+    let count: u16 = from.get()?;
+    let claims = from.items(count.into())?;
+    from.finish()?;
+    Ok(Received::Protocol(header, claims))
 }
 
 /// A message of the protocol. It fits if it was read from a message, or has no claims.
 pub(super) fn write(header: &Header<MemberId>, claims: &[Member<MemberId>]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    put_header(header, &mut bytes);
+    let mut to = Writer::default();
+    to.u8(PROTOCOL).put(header);
     if !claims.is_empty() {
-        bytes.put_u16(u16::try_from(claims.len()).unwrap_or(u16::MAX));
-        for claim in claims.iter().take(usize::from(u16::MAX)) {
-            put_member(claim, &mut bytes);
-        }
+        let count = u16::try_from(claims.len()).unwrap_or(u16::MAX);
+        to.put(&count).items(claims.iter().take(count.into()));
     }
-    bytes
+    to.finish()
 }
 
-/// Tells a process that another has its place.
+/// Tells a process that another has replaced it.
 pub(super) fn write_superseded(you: &MemberId, by: &MemberId) -> Vec<u8> {
-    let mut bytes = vec![SUPERSEDED];
-    put_member_id(you, &mut bytes);
-    put_member_id(by, &mut bytes);
-    bytes
+    Writer::default().u8(SUPERSEDED).put(you).put(by).finish()
 }
 
-/// How the protocol engine reads and writes.
+/// How the protocol engine reads and writes. It reads from slices, so one chunk is the whole input.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WireCodec;
 
@@ -112,21 +103,14 @@ impl Codec<MemberId> for WireCodec {
         header: &Header<MemberId>,
         to: impl BufMut,
     ) -> Result<(), CodecError> {
-        let mut bytes = Vec::new();
-        put_header(header, &mut bytes);
-        put_all(&bytes, to)
+        put_all(&write(header, &[]), to)
     }
 
-    fn decode_header(&mut self, mut from: impl Buf) -> Result<Header<MemberId>, CodecError> {
-        if get_u8(&mut from)? != PROTOCOL {
-            return Err(CodecError::Unknown);
-        }
-        Ok(Header {
-            src: get_member_id(&mut from)?,
-            src_incarnation: get_u16(&mut from)?,
-            dst: get_member_id(&mut from)?,
-            message: get_kind(&mut from)?,
-        })
+    fn decode_header(&mut self, mut bytes: impl Buf) -> Result<Header<MemberId>, CodecError> {
+        let mut from = Reader::new(bytes.chunk()).version(PROTOCOL)?;
+        let header = from.get()?;
+        bytes.advance(from.position());
+        Ok(header)
     }
 
     fn encode_member(
@@ -134,21 +118,14 @@ impl Codec<MemberId> for WireCodec {
         member: &Member<MemberId>,
         to: impl BufMut,
     ) -> Result<(), CodecError> {
-        let mut bytes = Vec::new();
-        put_member(member, &mut bytes);
-        put_all(&bytes, to)
+        put_all(&Writer::encode(member), to)
     }
 
-    fn decode_member(&mut self, mut from: impl Buf) -> Result<Member<MemberId>, CodecError> {
-        let id = get_member_id(&mut from)?;
-        let counter = get_u16(&mut from)?;
-        let state = match get_u8(&mut from)? {
-            0 => State::Alive,
-            1 => State::Suspect,
-            2 => State::Down,
-            _ => return Err(CodecError::Unknown),
-        };
-        Ok(Member::new(id, counter, state))
+    fn decode_member(&mut self, mut bytes: impl Buf) -> Result<Member<MemberId>, CodecError> {
+        let mut from = Reader::new(bytes.chunk());
+        let member = from.get()?;
+        bytes.advance(from.position());
+        Ok(member)
     }
 }
 
@@ -160,140 +137,53 @@ fn put_all(bytes: &[u8], mut to: impl BufMut) -> Result<(), CodecError> {
     Ok(())
 }
 
-fn end(rest: &[u8], received: Received) -> Result<Received, CodecError> {
-    rest.is_empty()
-        .then_some(received)
-        .ok_or(CodecError::TooLong)
-}
-
-fn put_header(header: &Header<MemberId>, to: &mut Vec<u8>) {
-    to.put_u8(PROTOCOL);
-    put_member_id(&header.src, to);
-    to.put_u16(header.src_incarnation);
-    put_member_id(&header.dst, to);
-    let (kind, third, number) = match &header.message {
-        Message::Ping(number) => (1, None, Some(number)),
-        Message::Ack(number) => (2, None, Some(number)),
-        Message::PingReq {
-            target,
-            probe_number,
-        } => (3, Some(target), Some(probe_number)),
-        Message::IndirectPing {
-            origin,
-            probe_number,
-        } => (4, Some(origin), Some(probe_number)),
-        Message::IndirectAck {
-            target,
-            probe_number,
-        } => (5, Some(target), Some(probe_number)),
-        Message::ForwardedAck {
-            origin,
-            probe_number,
-        } => (6, Some(origin), Some(probe_number)),
-        Message::Announce => (7, None, None),
-        Message::Feed => (8, None, None),
-        // A broadcast is gossip without claims, and none is ever asked for.
-        Message::Gossip | Message::Broadcast => (9, None, None),
-        Message::TurnUndead => (10, None, None),
-    };
-    to.put_u8(kind);
-    if let Some(third) = third {
-        put_member_id(third, to);
-    }
-    if let Some(number) = number {
-        to.put_u8(*number);
+wire::coded! { Protocol:
+    struct Header<MemberId> { src, src_incarnation, dst, message => |it| it.message != Message::Broadcast }
+    struct MemberId { node, incarnation, boot, renewals, address }
+    enum State { 0 => Alive, 1 => Suspect, 2 => Down }
+    enum Message<MemberId> {
+        // Never sent, because the engine is never asked to broadcast; a header with it is refused.
+        0 => Broadcast,
+        1 => Ping(number),
+        2 => Ack(number),
+        3 => PingReq { target, probe_number },
+        4 => IndirectPing { origin, probe_number },
+        5 => IndirectAck { target, probe_number },
+        6 => ForwardedAck { origin, probe_number },
+        7 => Announce,
+        8 => Feed,
+        9 => Gossip,
+        10 => TurnUndead,
     }
 }
 
-fn get_kind(from: &mut impl Buf) -> Result<Message<MemberId>, CodecError> {
-    Ok(match get_u8(from)? {
-        1 => Message::Ping(get_u8(from)?),
-        2 => Message::Ack(get_u8(from)?),
-        3 => Message::PingReq {
-            target: get_member_id(from)?,
-            probe_number: get_u8(from)?,
-        },
-        4 => Message::IndirectPing {
-            origin: get_member_id(from)?,
-            probe_number: get_u8(from)?,
-        },
-        5 => Message::IndirectAck {
-            target: get_member_id(from)?,
-            probe_number: get_u8(from)?,
-        },
-        6 => Message::ForwardedAck {
-            origin: get_member_id(from)?,
-            probe_number: get_u8(from)?,
-        },
-        7 => Message::Announce,
-        8 => Message::Feed,
-        9 => Message::Gossip,
-        10 => Message::TurnUndead,
-        _ => return Err(CodecError::Unknown),
-    })
+impl Coded<Protocol> for Member<MemberId> {
+    fn write(&self, to: &mut Writer) {
+        to.put(self.id())
+            .put(&self.incarnation())
+            .put(&self.state());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self::new(from.get()?, from.get()?, from.get()?))
+    }
 }
 
-/// Writes a claim.
-pub(super) fn put_member(member: &Member<MemberId>, to: &mut Vec<u8>) {
-    put_member_id(member.id(), to);
-    to.put_u16(member.incarnation());
-    to.put_u8(match member.state() {
-        State::Alive => 0,
-        State::Suspect => 1,
-        State::Down => 2,
-    });
-}
+impl Coded<Protocol> for SocketAddr {
+    fn write(&self, to: &mut Writer) {
+        match self {
+            Self::V4(it) => to.u8(4).put(&(it.ip().octets(), it.port())),
+            Self::V6(it) => to.u8(6).put(&(it.ip().octets(), it.port())),
+        };
+    }
 
-fn put_member_id(id: &MemberId, to: &mut Vec<u8>) {
-    to.put_u16(id.node.0);
-    to.put_u64(id.incarnation.0);
-    to.put_slice(id.boot.as_bytes());
-    to.put_u32(id.renewals);
-    match id.address.ip() {
-        IpAddr::V4(ip) => {
-            to.put_u8(4);
-            to.put_slice(&ip.octets());
-        }
-        IpAddr::V6(ip) => {
-            to.put_u8(6);
-            to.put_slice(&ip.octets());
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        match from.u8()? {
+            4 => from.get::<([u8; 4], u16)>().map(Self::from),
+            6 => from.get::<([u8; 16], u16)>().map(Self::from),
+            family => Err(from.unknown("SocketAddr", family)),
         }
     }
-    to.put_u16(id.address.port());
-}
-
-fn get_member_id(from: &mut impl Buf) -> Result<MemberId, CodecError> {
-    let node = NodeId(get_u16(from)?);
-    let incarnation = Incarnation(from.try_get_u64().map_err(|_| CodecError::TooShort)?);
-    let boot = BootId::from_bytes(get_array(from)?);
-    let renewals = from.try_get_u32().map_err(|_| CodecError::TooShort)?;
-    let ip = match get_u8(from)? {
-        4 => IpAddr::V4(Ipv4Addr::from(get_array::<4>(from)?)),
-        6 => IpAddr::V6(Ipv6Addr::from(get_array::<16>(from)?)),
-        _ => return Err(CodecError::Unknown),
-    };
-    Ok(MemberId {
-        node,
-        incarnation,
-        boot,
-        renewals,
-        address: SocketAddr::new(ip, get_u16(from)?),
-    })
-}
-
-fn get_u8(from: &mut impl Buf) -> Result<u8, CodecError> {
-    from.try_get_u8().map_err(|_| CodecError::TooShort)
-}
-
-fn get_u16(from: &mut impl Buf) -> Result<u16, CodecError> {
-    from.try_get_u16().map_err(|_| CodecError::TooShort)
-}
-
-fn get_array<const N: usize>(from: &mut impl Buf) -> Result<[u8; N], CodecError> {
-    let mut array = [0; N];
-    from.try_copy_to_slice(&mut array)
-        .map_err(|_| CodecError::TooShort)?;
-    Ok(array)
 }
 
 #[cfg(test)]

@@ -31,13 +31,14 @@
 //! a random nonce of 24, a tag of 16. A welcome is the version that both will speak, 1 byte. A refusal is
 //! the code, 1 byte, and the reason in UTF-8.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use catalog::Claim;
 use model::limits;
 use thiserror::Error;
+use wire::codec::DecodeError;
 
-use super::claim::{self, CLAIM_BYTES, take};
 use super::frame::shortened;
+use super::{Reader, Writer};
 use crate::error::RejectionCode;
 use crate::{Lane, Release};
 
@@ -53,8 +54,6 @@ pub const NONCE_BYTES: usize = 32;
 pub const PROOF_BYTES: usize = 40;
 
 const MAGIC: &[u8; 8] = b"HARKPEER";
-/// Of a hello without earlier boots.
-const HELLO_BYTES: usize = 36 + CLAIM_BYTES;
 const HAS_CLUSTER: u8 = 1;
 const HAS_ID: u8 = 2;
 const HAS_KEY: u8 = 4;
@@ -106,23 +105,16 @@ impl Message {
     pub fn encode(&self) -> Bytes {
         let (kind, body) = match self {
             Self::Hello(hello) => (1, hello.encode()),
-            Self::Proof(None) => (2, Bytes::new()),
-            Self::Proof(Some(proof)) => (2, Bytes::copy_from_slice(proof)),
-            Self::Welcome { version } => (3, Bytes::copy_from_slice(&[*version])),
+            Self::Proof(proof) => (2, proof.map(Vec::from).unwrap_or_default()),
+            Self::Welcome { version } => (3, vec![*version]),
             Self::Refusal { code, reason } => {
-                let reason = shortened(reason.clone());
-                let mut body = BytesMut::with_capacity(1 + reason.len());
-                body.put_u8(*code as u8);
-                body.put(reason);
-                (4, body.freeze())
+                (4, [&[*code as u8], &*shortened(reason.clone())].concat())
             }
         };
-        let mut bytes = BytesMut::with_capacity(MESSAGE_HEADER_BYTES + body.len());
-        bytes.put_slice(MAGIC);
-        bytes.put_u8(kind);
-        bytes.put_u16(u16::try_from(body.len()).unwrap_or(u16::MAX));
-        bytes.put(body);
-        bytes.freeze()
+        let length = u16::try_from(body.len()).unwrap_or(u16::MAX);
+        let mut to = Writer::with_capacity(MESSAGE_HEADER_BYTES + body.len());
+        to.raw(MAGIC).u8(kind).put(&length).raw(&body);
+        to.finish().into()
     }
 
     /// Reads one whole message, as [`body_bytes`] told its length.
@@ -169,45 +161,33 @@ pub fn body_bytes(header: &[u8; MESSAGE_HEADER_BYTES]) -> Result<usize, MessageE
 }
 
 impl Hello {
-    fn encode(&self) -> Bytes {
+    fn encode(&self) -> Vec<u8> {
         let claim = &self.claim;
         let flag = |set: bool, bit: u8| if set { bit } else { 0 };
-        let mut bytes = BytesMut::with_capacity(HELLO_BYTES);
-        bytes.put_slice(&[self.newest, self.oldest, self.lane as u8]);
-        bytes.put_u8(
-            flag(claim.cluster.is_some(), HAS_CLUSTER)
-                | flag(claim.id.is_some(), HAS_ID)
-                | flag(self.has_key, HAS_KEY),
-        );
-        bytes.put_slice(&self.nonce);
-        claim::write(claim, &mut bytes);
-        if let Some(release) = &self.release {
-            release.write(&mut bytes);
-        }
-        bytes.freeze()
+        let flags = flag(claim.cluster.is_some(), HAS_CLUSTER)
+            | flag(claim.id.is_some(), HAS_ID)
+            | flag(self.has_key, HAS_KEY);
+        Writer::default()
+            .raw(&[self.newest, self.oldest, self.lane as u8, flags])
+            .raw(&self.nonce)
+            .put(claim)
+            .items(&self.release)
+            .finish()
     }
 
-    fn decode(mut bytes: &[u8]) -> Result<Self, MessageError> {
-        let [newest, oldest, ..] = *bytes else {
-            return Err(MessageError::Malformed);
-        };
+    fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
+        let mut from = Reader::new(bytes);
+        let [newest, oldest]: [u8; 2] = from.get()?;
         if oldest > VERSION || newest < VERSION || oldest > newest {
             return Err(MessageError::Version { newest, oldest });
         }
-        if bytes.len() < HELLO_BYTES {
-            return Err(MessageError::Malformed);
-        }
-        bytes.advance(2);
-        let lane = Lane::from_number(bytes.get_u8()).ok_or(MessageError::Malformed)?;
-        let flags = bytes.get_u8();
-        let nonce = take(&mut bytes);
-        let claim = claim::read(&mut bytes, flags & HAS_CLUSTER != 0, flags & HAS_ID != 0);
-        let claim = claim.ok_or(MessageError::Malformed)?;
-        let release = match newest {
-            VERSION => None,
-            _ => Some(Release::read(&mut bytes).ok_or(MessageError::Malformed)?),
-        };
-        let has_unknown = flags & !KNOWN_FLAGS != 0 || !bytes.is_empty();
+        let lane = Lane::from_number(from.u8()?).ok_or(MessageError::Malformed)?;
+        let flags = from.u8()?;
+        let (nonce, mut claim): (_, Claim) = from.get()?;
+        claim.cluster = claim.cluster.filter(|_| flags & HAS_CLUSTER != 0);
+        claim.id = claim.id.filter(|_| flags & HAS_ID != 0);
+        let release = (newest != VERSION).then(|| from.get()).transpose()?;
+        let has_unknown = flags & !KNOWN_FLAGS != 0 || from.finish().is_err();
         if newest <= NEWEST_VERSION && has_unknown {
             return Err(MessageError::Malformed);
         }
@@ -245,4 +225,10 @@ pub enum MessageError {
     /// Neither.
     #[error("a malformed message")]
     Malformed,
+}
+
+impl From<DecodeError> for MessageError {
+    fn from(_: DecodeError) -> Self {
+        Self::Malformed
+    }
 }

@@ -8,16 +8,25 @@
 //! | a run | producer id 8, epoch 2, log 4, first sequence 4, one past the last 4 |
 //! | a pair | log 4, offset 8, log 4, offset 8 |
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::{Buf, BufMut};
-use model::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
 use parking_lot::Mutex;
+use wire::codec::Format;
 
 use super::{Known, Run, Spot, Twins};
 
 const VERSION: u8 = 1;
+
+/// The format above.
+#[derive(Debug)]
+struct Saved;
+
+impl Format for Saved {
+    const NAME: &str = "the table of duplicates";
+}
+
+type Reader<'a> = wire::codec::Reader<'a, Saved>;
+type Writer = wire::codec::Writer<Saved>;
 
 impl Twins {
     /// Its bytes, if anything has changed since the last time.
@@ -30,76 +39,40 @@ impl Twins {
     pub(crate) fn encode(&self, ends: impl Iterator<Item = Spot>) -> Vec<u8> {
         let ends: Vec<Spot> = ends.collect();
         let known = self.known.lock();
-        let mut out = vec![VERSION];
-        count(ends.len(), &mut out);
-        ends.iter().for_each(|end| spot(*end, &mut out));
-        count(known.runs.values().map(Vec::len).sum(), &mut out);
-        for ((id, epoch), runs) in &known.runs {
+        let mut to = Writer::default();
+        to.u8(VERSION).put(&ends);
+        to.count(known.runs.values().map(Vec::len).sum());
+        for (producer, runs) in &known.runs {
             for run in runs {
-                out.put_u64(id.0);
-                out.put_u16(epoch.0);
-                out.put_u32(run.log.0);
-                out.put_u32(run.from);
-                out.put_u32(run.to);
+                to.put(producer).put(run);
             }
         }
-        // Each stands there twice.
+        // The map has each pair in both directions.
         let pairs = || known.pairs.iter().filter(|(a, b)| a < b);
-        count(pairs().count(), &mut out);
+        to.count(pairs().count());
         for (a, b) in pairs() {
-            spot(*a, &mut out);
-            spot(*b, &mut out);
+            to.put(a).put(b);
         }
-        out
+        to.finish()
     }
 
     /// Reads them back; `None` when they are anything else.
-    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let from = &mut bytes;
-        if from.try_get_u8().ok()? != VERSION {
-            return None;
-        }
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut from = Reader::new(bytes).version(VERSION).ok()?;
         let mut known = Known::default();
-        for _ in 0..from.try_get_u32().ok()? {
-            let (log, end) = take_spot(from)?;
-            known.ends.insert(log, end);
+        known.ends.extend(from.get::<Vec<Spot>>().ok()?);
+        for (producer, run) in from.get::<Vec<_>>().ok()? {
+            known.runs.entry(producer).or_default().push(run);
         }
-        for _ in 0..from.try_get_u32().ok()? {
-            let id = ProducerId(from.try_get_u64().ok()?);
-            let epoch = ProducerEpoch(from.try_get_u16().ok()?);
-            let run = Run {
-                log: PartitionIndex(from.try_get_u32().ok()?),
-                from: from.try_get_u32().ok()?,
-                to: from.try_get_u32().ok()?,
-            };
-            known.runs.entry((id, epoch)).or_default().push(run);
+        for (a, b) in from.last::<Vec<(Spot, Spot)>>().ok()? {
+            known.pairs.extend([(a, b), (b, a)]);
         }
-        let mut pairs = BTreeMap::new();
-        for _ in 0..from.try_get_u32().ok()? {
-            let (a, b) = (take_spot(from)?, take_spot(from)?);
-            pairs.insert(a, b);
-            pairs.insert(b, a);
-        }
-        known.pairs = pairs;
-        let has_pairs = !known.pairs.is_empty();
-        from.is_empty().then(|| Self {
+        Some(Self {
+            has_pairs: AtomicBool::new(!known.pairs.is_empty()),
             known: Mutex::new(known),
-            has_pairs: AtomicBool::new(has_pairs),
             is_changed: AtomicBool::new(false),
         })
     }
 }
 
-fn count(count: usize, out: &mut Vec<u8>) {
-    out.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
-}
-
-fn spot((log, offset): Spot, out: &mut Vec<u8>) {
-    out.put_u32(log.0);
-    out.put_u64(offset.get());
-}
-
-fn take_spot(from: &mut &[u8]) -> Option<Spot> {
-    let log = PartitionIndex(from.try_get_u32().ok()?);
-    Some((log, Offset::new(from.try_get_u64().ok()?)?))
-}
+wire::coded! { Saved: struct Run { log, from, to } }

@@ -2,225 +2,64 @@
 
 use std::time::Duration;
 
-use model::{LeaderEpoch, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use model::{Header, Offset, PartitionIndex, Record};
 use seglog::DiskSpace;
-use wire::Batch;
+use wire::codec::{Coded, DecodeError};
 use wire::cursor::Cursor;
+use wire::{Batch, coded};
 
-use super::{Coded, Malformed, Reader, Writer, coded};
+use super::{Reader, Rpc, Writer};
 use crate::api::{
     Acks, Assignment, Commit, Delivered, Extent, FetchedPartition, Gap, GapReason, GroupCommit,
     GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe, Poll, Polled, Publisher,
     Start,
 };
-use crate::error::FetchError;
 use crate::group::Visit;
 use crate::health::{Condition, NodeHealth};
 use crate::partition::Place;
 
-type Held = Vec<(TopicName, Vec<PartitionIndex>)>;
+coded! { Rpc:
+    enum Acks {
+        0 => None,
+        1 => Leader,
+        2 => All,
+        3 => Usual,
+        4 => Copies(count),
+    }
+    enum Condition { 0 => Ok, 1 => DiskFull, 2 => Stopped }
+    struct DiskSpace { used_bytes, free_bytes }
+    struct NodeHealth { condition, disk }
+    enum Start {
+        0 => Earliest,
+        1 => Latest,
+        2 => Offset(at),
+        3 => Time(time),
+        4 => Cursor(cursor),
+    }
+    struct Delivered { partition, offset, record }
+    enum GapReason { 0 => Deleted, 1 => Damaged }
+    struct Gap { partition, from, to, reason }
+    struct Extent { start, end, bytes }
+    struct FetchedPartition { index, start, end, batches }
+    struct GroupSubscribe { group, consumer, topics, session_timeout }
+    struct GroupPoll { group, consumer, topic, done, start, auto_commit, max_records, wait, session_timeout }
+    struct Poll { topic, partitions, start, max_records, wait }
+    struct Commit { group, consumer, cursor }
+    struct Assignment { generation, partitions }
+    struct GroupPolled { polled, assignment }
+    struct Publisher { client, agent, producer, silent, records }
+    struct Visit { consumer, client, heard, committed }
+    struct Header { name, value }
+    struct Record { key, value, headers, timestamp }
 
-/// Offset, leader epoch, timestamp, whether it is a duplicate. On how many disks it is stands beside it, in
-/// [`Response::Published`](crate::remote::message::Response::Published).
-impl Coded for Place {
-    const BYTES_MIN: usize = 8 + 4 + 8 + 1;
-    fn put(&self, out: &mut Writer) {
-        self.offset.put(out);
-        self.leader_epoch.put(out);
-        self.timestamp.put(out);
-        self.duplicate.put(out);
-    }
-    fn take(from: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Self {
-            offset: Offset::take(from)?,
-            leader_epoch: LeaderEpoch::take(from)?,
-            timestamp: Timestamp::take(from)?,
-            duplicate: bool::take(from)?,
-            copies: 1,
-        })
-    }
-}
-coded!(enum Acks {
-    0 => None,
-    1 => Leader,
-    2 => All,
-    3 => Usual,
-    4 => Copies(count: u16),
-});
-coded!(enum Condition { 0 => Ok, 1 => DiskFull, 2 => Stopped, });
-coded!(
-    struct DiskSpace {
-        used_bytes: u64,
-        free_bytes: u64,
-    }
-);
-coded!(
-    struct NodeHealth {
-        condition: Condition,
-        disk: Option<DiskSpace>,
-    }
-);
-coded!(enum Start {
-    0 => Earliest,
-    1 => Latest,
-    2 => Offset(at: Offset),
-    3 => Time(time: Timestamp),
-    4 => Cursor(cursor: Cursor),
-});
-coded!(
-    struct Delivered {
-        partition: PartitionIndex,
-        offset: Offset,
-        record: Record,
-    }
-);
-coded!(enum GapReason { 0 => Deleted, 1 => Damaged, });
-coded!(
-    struct Gap {
-        partition: PartitionIndex,
-        from: Offset,
-        to: Offset,
-        reason: GapReason,
-    }
-);
-/// Records, gaps, cursor. Which partitions are missing is found out by the node that the client asks.
-impl Coded for Polled {
-    const BYTES_MIN: usize = 4 + 4 + Cursor::BYTES_MIN;
-    fn put(&self, out: &mut Writer) {
-        self.records.put(out);
-        self.gaps.put(out);
-        self.cursor.put(out);
-    }
-    fn take(from: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Self {
-            records: Vec::take(from)?,
-            gaps: Vec::take(from)?,
-            unavailable: Vec::new(),
-            cursor: Cursor::take(from)?,
-        })
-    }
-}
-coded!(
-    struct Extent {
-        start: Offset,
-        end: Offset,
-        bytes: u64,
-    }
-);
-coded!(
-    struct FetchedPartition {
-        index: PartitionIndex,
-        start: Offset,
-        end: Offset,
-        batches: Result<Vec<Batch>, FetchError>,
-    }
-);
+    // The number of copies travels beside it, in `Response::Published`.
+    struct Place { offset, leader_epoch, timestamp, duplicate; copies: 1 }
 
-coded!(
-    struct GroupSubscribe {
-        group: String,
-        consumer: String,
-        topics: Vec<TopicName>,
-        session_timeout: Duration,
-    }
-);
-coded!(
-    struct GroupPoll {
-        group: String,
-        consumer: String,
-        topic: TopicName,
-        done: Option<Cursor>,
-        start: Start,
-        auto_commit: bool,
-        max_records: usize,
-        wait: Duration,
-        session_timeout: Duration,
-    }
-);
-coded!(
-    struct Poll {
-        topic: TopicName,
-        partitions: Option<Vec<PartitionIndex>>,
-        start: Start,
-        max_records: usize,
-        wait: Duration,
-    }
-);
-coded!(
-    struct Commit {
-        group: String,
-        consumer: Option<String>,
-        cursor: Cursor,
-    }
-);
-coded!(
-    struct Assignment {
-        generation: u32,
-        partitions: Held,
-    }
-);
-coded!(
-    struct GroupPolled {
-        polled: Polled,
-        assignment: Assignment,
-    }
-);
-/// Id, name, partitions. The rest is found out by the node that is asked.
-impl Coded for GroupMember {
-    const BYTES_MIN: usize = 4 + 1 + 4;
-    fn put(&self, out: &mut Writer) {
-        self.member_id.put(out);
-        self.consumer.put(out);
-        self.partitions.put(out);
-    }
-    fn take(from: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Self {
-            member_id: String::take(from)?,
-            consumer: <Option<String> as Coded>::take(from)?,
-            partitions: Held::take(from)?,
-            client: None,
-            heard: None,
-            is_shared: false,
-        })
-    }
+    // The node that the client asked fills in the rest of these.
+    struct Polled { records, gaps, cursor; unavailable: Vec::new() }
+    struct GroupMember { member_id, consumer, partitions; client: None, heard: None, is_shared: false }
+    struct GroupCommit { topic, partition, offset, lag; end: None, reason: None }
 }
-/// Topic, partition, offset, lag. The rest is found out by the node that is asked.
-impl Coded for GroupCommit {
-    const BYTES_MIN: usize = 4 + 4 + 8 + 1;
-    fn put(&self, out: &mut Writer) {
-        self.topic.put(out);
-        self.partition.put(out);
-        self.offset.put(out);
-        self.lag.put(out);
-    }
-    fn take(from: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Self {
-            topic: TopicName::take(from)?,
-            partition: PartitionIndex::take(from)?,
-            offset: Offset::take(from)?,
-            end: None,
-            lag: <Option<u64> as Coded>::take(from)?,
-            reason: None,
-        })
-    }
-}
-coded!(
-    struct Publisher {
-        client: String,
-        agent: Option<String>,
-        producer: Option<u64>,
-        silent: Duration,
-        records: u64,
-    }
-);
-coded!(
-    struct Visit {
-        consumer: String,
-        client: Option<String>,
-        heard: Timestamp,
-        committed: Option<Timestamp>,
-    }
-);
 
 /// The states of a group, by their numbers on the wire.
 const STATES: [&str; 4] = [
@@ -230,30 +69,62 @@ const STATES: [&str; 4] = [
     "stable",
 ];
 
-/// Name; state, one byte; generation, members, commits.
-impl Coded for GroupDescription {
-    const BYTES_MIN: usize = 4 + 1 + 4 + 4 + 4;
-    fn put(&self, out: &mut Writer) {
-        self.name.put(out);
+impl Coded<Rpc> for GroupDescription {
+    fn write(&self, to: &mut Writer) {
         let state = STATES.iter().position(|state| *state == self.state);
-        u8::try_from(state.unwrap_or(0)).unwrap_or(0).put(out);
-        self.generation.put(out);
-        self.members.put(out);
-        self.commits.put(out);
+        to.put(&self.name)
+            .u8(state.unwrap_or(0) as u8)
+            .put(&self.generation)
+            .put(&self.members)
+            .put(&self.commits);
     }
-    fn take(from: &mut Reader) -> Result<Self, Malformed> {
-        let name = String::take(from)?;
-        let state = u8::take(from)?;
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (name, tag) = (from.get()?, from.u8()?);
+        let state = STATES.get(usize::from(tag));
         Ok(Self {
             name,
-            state: STATES
-                .get(usize::from(state))
-                .ok_or(Malformed::Tag("GroupState", state))?,
-            generation: u32::take(from)?,
-            members: Vec::take(from)?,
-            commits: Vec::take(from)?,
+            state: state.ok_or_else(|| from.unknown("GroupState", tag))?,
+            generation: from.get()?,
+            members: from.get()?,
+            commits: from.get()?,
             uncommitted: Vec::new(),
             committed: None,
         })
+    }
+}
+
+/// Microseconds.
+impl Coded<Rpc> for Duration {
+    fn write(&self, to: &mut Writer) {
+        to.put(&u64::try_from(self.as_micros()).unwrap_or(u64::MAX));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.get().map(Self::from_micros)
+    }
+}
+
+/// Its bytes, as on disk; checked again when they are read.
+impl Coded<Rpc> for Batch {
+    fn write(&self, to: &mut Writer) {
+        to.sized(self.bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::parse(from.get()?).map_err(|_| from.invalid("batch"))
+    }
+}
+
+/// The topic, and the positions by ascending partition.
+impl Coded<Rpc> for Cursor {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.topic()).list(self.positions().iter());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (topic, positions): (_, Vec<(PartitionIndex, Offset)>) = from.get()?;
+        from.check(positions.is_sorted_by(|a, b| a.0 < b.0), "cursor")?;
+        Ok(Self::new(topic, positions))
     }
 }

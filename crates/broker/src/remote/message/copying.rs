@@ -6,7 +6,7 @@ use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 use replica::{Joint, Tip};
 use wire::Batch;
 
-use super::super::codec::{Coded, Malformed, Reader, Writer, coded};
+use super::super::codec::Rpc;
 use super::Led;
 
 /// A run of requests that build on each other. Of each lane of a follower the leader keeps the last.
@@ -115,46 +115,12 @@ impl Next {
     }
 }
 
-coded!(
-    struct Session {
-        lane: Lane,
-        number: u64,
-    }
-);
-coded!(enum Lane {
-    0 => Live,
-    1 => CatchUp,
-});
-coded!(
-    struct Following {
-        topic: TopicId,
-        partition: Led,
-        extent: Copied,
-    }
-);
-coded!(
-    struct Copied {
-        start: Offset,
-        end: Offset,
-        last_epoch: Option<LeaderEpoch>,
-    }
-);
-coded!(
-    struct Moved {
-        place: u32,
-        extent: Copied,
-    }
-);
-coded!(
-    struct Followed {
-        place: u32,
-        start: Offset,
-        committed: Offset,
-        next: Next,
-    }
-);
-coded!(enum Next {
-    0 => Batches(batches: Vec<Batch>),
-    1 => Parts { end: Offset, epoch: LeaderEpoch },
-    2 => Begins { at: Offset },
-});
+wire::coded! { Rpc:
+    struct Session { lane, number }
+    enum Lane { 0 => Live, 1 => CatchUp }
+    struct Following { topic, partition, extent }
+    struct Copied { start, end, last_epoch }
+    struct Moved { place, extent }
+    struct Followed { place, start, committed, next }
+    enum Next { 0 => Batches(batches), 1 => Parts { end, epoch }, 2 => Begins { at } }
+}

@@ -10,7 +10,7 @@ use crate::api::{
     Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, Start,
 };
 use crate::error::GroupError;
-use crate::remote::codec::{Coded, Malformed, Reader, Writer, coded};
+use crate::remote::codec::Rpc;
 
 /// What is asked of a group's coordinator: the calls of the API, whole.
 #[derive(Debug, Clone, PartialEq)]
@@ -136,19 +136,21 @@ fn wrong_answer() -> GroupError {
     GroupError::CoordinatorUnavailable("it answered another question".to_owned())
 }
 
-coded!(enum GroupAsk {
-    1 => Subscribe(subscribe: GroupSubscribe),
-    2 => Unsubscribe { group: String, consumer: String },
-    3 => Poll(poll: GroupPoll),
-    4 => Commit(commit: Commit),
-    5 => Describe { group: String },
-    6 => Reset { group: String, topic: TopicName, start: Start },
-    7 => Delete { group: String },
-    8 => PollAfter(poll: GroupPoll, after: Cursor),
-});
-coded!(enum GroupAnswer {
-    1 => Done,
-    2 => Assigned(assignment: Assignment),
-    3 => Polled(polled: GroupPolled),
-    4 => Described(description: GroupDescription),
-});
+wire::coded! { Rpc:
+    enum GroupAsk {
+        1 => Subscribe(subscribe),
+        2 => Unsubscribe { group, consumer },
+        3 => Poll(poll),
+        4 => Commit(commit),
+        5 => Describe { group },
+        6 => Reset { group, topic, start },
+        7 => Delete { group },
+        8 => PollAfter(poll, after),
+    }
+    enum GroupAnswer {
+        1 => Done,
+        2 => Assigned(assignment),
+        3 => Polled(polled),
+        4 => Described(description),
+    }
+}

@@ -1,10 +1,9 @@
 //! Origin logs, as nodes tell each other of them.
 
-use model::{Offset, PartitionId, PartitionIndex};
+use model::{Offset, PartitionId};
 use wire::Batch;
 
-use super::super::codec::{Coded, Malformed, Reader, Writer, coded};
-use crate::api::Extent;
+use super::super::codec::Rpc;
 use crate::gossip::LogExtent;
 
 /// What comes next of an origin log.
@@ -18,18 +17,7 @@ pub(crate) struct Pushed {
     pub(crate) batches: Vec<Batch>,
 }
 
-coded!(
-    struct LogExtent {
-        index: PartitionIndex,
-        extent: Extent,
-        left_out: Vec<(Offset, Offset)>,
-    }
-);
-coded!(
-    struct Pushed {
-        log: PartitionId,
-        scope: u8,
-        start: Offset,
-        batches: Vec<Batch>,
-    }
-);
+wire::coded! { Rpc:
+    struct LogExtent { index, extent, left_out }
+    struct Pushed { log, scope, start, batches }
+}

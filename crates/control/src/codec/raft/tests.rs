@@ -1,4 +1,5 @@
 use bytes::Bytes;
+use openraft::vote::RaftLeaderId;
 use proptest::prelude::*;
 
 use super::*;
@@ -14,7 +15,7 @@ fn position() -> impl Strategy<Value = Position> {
 pub(crate) fn entry() -> impl Strategy<Value = Entry> {
     let command = proptest::collection::vec(any::<u8>(), 0..40);
     let normal = (any::<[u8; 16]>(), command).prop_map(|(id, command)| {
-        EntryPayload::Normal(Proposal {
+        Payload::Normal(Proposal {
             id,
             command: command.into(),
         })
@@ -23,20 +24,20 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
     let members = (set(), set(), set()).prop_map(|(one, two, learners)| {
         let all = one.iter().chain(&two).chain(&learners);
         let nodes: BTreeMap<u64, EmptyNode> = all.map(|n| (*n, EmptyNode::new())).collect();
-        EntryPayload::Membership(Membership::new(vec![one, two], nodes).unwrap())
+        Payload::Membership(Membership::new(vec![one, two], nodes).unwrap())
     });
-    let payload = prop_oneof![Just(EntryPayload::Blank), normal, members];
+    let payload = prop_oneof![Just(Payload::Blank), normal, members];
     (position(), payload).prop_map(|(log_id, payload)| Entry { log_id, payload })
 }
 
 proptest! {
     #[test]
     fn entries_read_back(entry in entry()) {
-        let bytes = Writer::one(|w| { w.entry(&entry); });
-        prop_assert_eq!(Reader::one(bytes.clone().into(), Reader::entry), Ok(entry));
+        let bytes = Writer::encode(&entry);
+        prop_assert_eq!(Reader::new(&bytes).last::<Entry>(), Ok(entry));
         for cut in 0..bytes.len() {
             let cut = Bytes::copy_from_slice(&bytes[..cut]);
-            prop_assert!(Reader::one(cut, Reader::entry).is_err());
+            prop_assert!(Reader::new(&cut).last::<Entry>().is_err());
         }
     }
 
@@ -48,18 +49,18 @@ proptest! {
         committed in any::<bool>(),
     ) {
         let vote = Vote { leader_id: LeaderId::new(term, node), committed };
-        let bytes = Writer::one(|w| { w.vote(&vote); });
-        prop_assert_eq!(Reader::one(bytes.into(), Reader::vote), Ok(vote));
+        let bytes = Writer::encode(&vote);
+        prop_assert_eq!(Reader::new(&bytes).last::<Vote>(), Ok(vote));
         let stored = StoredMembership::new(position, Membership::default());
-        let bytes = Writer::one(|w| { w.stored_membership(&stored); });
-        prop_assert_eq!(Reader::one(bytes.into(), Reader::stored_membership), Ok(stored));
+        let bytes = Writer::encode(&stored);
+        prop_assert_eq!(Reader::new(&bytes).last::<StoredMembership>(), Ok(stored));
     }
 
     #[test]
     fn any_bytes_are_read_without_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let bytes = Bytes::from(bytes);
-        let _ = Reader::one(bytes.clone(), Reader::entry);
-        let _ = Reader::one(bytes.clone(), Reader::stored_membership);
+        let _ = Reader::new(&bytes).last::<Entry>();
+        let _ = Reader::new(&bytes).last::<StoredMembership>();
         let _ = unseal(bytes.to_vec());
     }
 }
@@ -68,20 +69,16 @@ proptest! {
 fn a_count_is_never_believed_beyond_the_bytes_there_are() {
     let mut bytes = vec![2; 25];
     bytes.extend([1, 0xFF, 0xFF, 0, 0, 0, 0]);
-    assert!(Reader::one(bytes.into(), Reader::entry).is_err());
+    assert!(Reader::new(&bytes).last::<Entry>().is_err());
     let impossible = Position {
         leader_id: LeaderId::new(1, 1),
         index: limits::LOG_POSITION_MAX + 1,
     };
-    let impossible = Writer::one(|w| {
-        w.position(&impossible);
+    let impossible = Writer::encode(&impossible);
+    assert!(Reader::new(&impossible).last::<Position>().is_err());
+    let long = Writer::encode(&Proposal {
+        id: [0; 16],
+        command: vec![0; limits::COMMAND_BYTES_MAX + 1].into(),
     });
-    assert!(Reader::one(impossible.into(), Reader::position).is_err());
-    let long = Writer::one(|w| {
-        w.proposal(&Proposal {
-            id: [0; 16],
-            command: vec![0; limits::COMMAND_BYTES_MAX + 1].into(),
-        });
-    });
-    assert!(Reader::one(long.into(), Reader::proposal).is_err());
+    assert!(Reader::new(&long).last::<Proposal>().is_err());
 }

@@ -1,3 +1,4 @@
+use model::{BootId, Incarnation, NodeId};
 use proptest::prelude::*;
 
 use super::*;
@@ -119,7 +120,7 @@ proptest! {
             && WireCodec.encode_member(&claim, &mut bytes).is_ok();
         prop_assert!(bytes.get_ref().len() <= room);
         let mut whole = write(&header, &[]);
-        put_member(&claim, &mut whole);
+        whole.extend(Writer::encode(&claim));
         prop_assert_eq!(is_written, whole.len() <= room);
     }
 }

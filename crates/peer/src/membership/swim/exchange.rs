@@ -19,15 +19,15 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
-use foca::{Codec, Member, State};
+use bytes::Bytes;
+use foca::{Member, State};
 use model::limits::MEMBERS_PER_EXCHANGE_MAX;
 use model::{Instant, NodeId, mix};
 
 use super::timers::Due;
 use super::{Output, Swim};
 use crate::membership::MemberId;
-use crate::membership::codec::{WireCodec, put_member};
+use crate::protocol::{Reader, Writer};
 
 const ASK: u8 = 1;
 const TELL: u8 = 2;
@@ -173,11 +173,10 @@ fn fingerprint(claims: &[Member<MemberId>], except: [NodeId; 2]) -> u64 {
         .iter()
         .filter(|claim| !except.contains(&claim.id().node));
     counted.fold(0, |sum: u64, claim| {
-        let mut bytes = Vec::with_capacity(64);
-        match claim.state() {
-            State::Down => put_member(&Member::down(*claim.id()), &mut bytes),
-            _ => put_member(claim, &mut bytes),
-        }
+        let bytes = match claim.state() {
+            State::Down => Writer::encode(&Member::down(*claim.id())),
+            _ => Writer::encode(claim),
+        };
         let hash = bytes
             .iter()
             .fold(0, |hash, byte| mix(hash ^ u64::from(*byte)).wrapping_add(1));
@@ -186,78 +185,58 @@ fn fingerprint(claims: &[Member<MemberId>], except: [NodeId; 2]) -> u64 {
 }
 
 pub(super) fn write(body: &Body) -> Bytes {
-    let mut bytes = Vec::new();
+    let mut to = Writer::default();
     match body {
-        Body::Ask { from, fingerprint } => {
-            bytes.put_u8(ASK);
-            bytes.put_u16(from.0);
-            bytes.put_u64(*fingerprint);
-        }
-        Body::Tell(claims) => put_claims(TELL, claims, &mut bytes),
-        Body::Same => bytes.put_u8(SAME),
-        Body::Known(claims) => put_claims(KNOWN, claims, &mut bytes),
-        Body::Message(message) => {
-            bytes.put_u8(MESSAGE);
-            bytes.put_slice(message);
-        }
-        Body::Messages(messages) => {
-            bytes.put_u8(MESSAGES);
-            for message in messages {
-                bytes.put_u16(u16::try_from(message.len()).unwrap_or(u16::MAX));
-                bytes.put_slice(message);
-            }
-        }
-    }
-    Bytes::from(bytes)
+        Body::Ask { from, fingerprint } => to.u8(ASK).put(from).put(fingerprint),
+        Body::Tell(claims) => to.u8(TELL).put(claims),
+        Body::Same => to.u8(SAME),
+        Body::Known(claims) => to.u8(KNOWN).put(claims),
+        Body::Message(message) => to.u8(MESSAGE).raw(message),
+        Body::Messages(messages) => messages.iter().fold(to.u8(MESSAGES), |to, message| {
+            let length = u16::try_from(message.len()).unwrap_or(u16::MAX);
+            to.put(&length).raw(message)
+        }),
+    };
+    to.finish().into()
 }
 
-fn put_claims(kind: u8, claims: &[Member<MemberId>], to: &mut Vec<u8>) {
-    to.put_u8(kind);
-    to.put_u32(u32::try_from(claims.len()).unwrap_or(u32::MAX));
-    for claim in claims {
-        put_member(claim, to);
-    }
-}
-
-fn read(mut bytes: &[u8]) -> Option<Body> {
-    let body = match bytes.try_get_u8().ok()? {
+fn read(bytes: &[u8]) -> Option<Body> {
+    let mut from = Reader::new(bytes);
+    let body = match from.u8().ok()? {
         ASK => Body::Ask {
-            from: NodeId(bytes.try_get_u16().ok()?),
-            fingerprint: bytes.try_get_u64().ok()?,
+            from: from.get().ok()?,
+            fingerprint: from.get().ok()?,
         },
-        TELL => Body::Tell(get_claims(&mut bytes)?),
+        TELL => Body::Tell(read_claims(&mut from)?),
         SAME => Body::Same,
-        KNOWN => Body::Known(get_claims(&mut bytes)?),
-        MESSAGE => Body::Message(Bytes::copy_from_slice(std::mem::take(&mut bytes))),
-        MESSAGES => Body::Messages(get_messages(&mut bytes)?),
+        KNOWN => Body::Known(read_claims(&mut from)?),
+        MESSAGE => Body::Message(from.rest()),
+        MESSAGES => Body::Messages(read_messages(&mut from)?),
         _ => return None,
     };
-    bytes.is_empty().then_some(body)
+    from.finish().is_ok().then_some(body)
 }
 
-fn get_claims(from: &mut &[u8]) -> Option<Vec<Member<MemberId>>> {
-    let count = usize::try_from(from.try_get_u32().ok()?).ok()?;
-    if count > MEMBERS_PER_EXCHANGE_MAX || count > from.len() / CLAIM_BYTES_MIN {
+fn read_claims(from: &mut Reader<'_>) -> Option<Vec<Member<MemberId>>> {
+    let count = from.count().ok()?;
+    if count > MEMBERS_PER_EXCHANGE_MAX || count > from.remaining().len() / CLAIM_BYTES_MIN {
         return None;
     }
-    (0..count)
-        .map(|_| WireCodec.decode_member(&mut *from).ok())
-        .collect()
+    from.items(count).ok()
 }
 
-fn get_messages(from: &mut &[u8]) -> Option<Vec<Bytes>> {
+fn read_messages(from: &mut Reader<'_>) -> Option<Vec<Bytes>> {
     let mut messages = Vec::new();
-    while !from.is_empty() {
-        let length = usize::from(from.try_get_u16().ok()?);
-        let (message, rest) = from.split_at_checked(length)?;
-        messages.push(Bytes::copy_from_slice(message));
-        *from = rest;
+    while !from.remaining().is_empty() {
+        let length: u16 = from.get().ok()?;
+        messages.push(from.bytes(length.into()).ok()?);
     }
     Some(messages)
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::BufMut;
     use model::{BootId, Incarnation};
     use proptest::prelude::*;
 
@@ -294,8 +273,7 @@ mod tests {
 
     #[test]
     fn the_shortest_claim_is_as_long_as_assumed() {
-        let mut bytes = Vec::new();
-        put_member(&claims(&[(1, 0)])[0], &mut bytes);
+        let bytes = Writer::encode(&claims(&[(1, 0)])[0]);
         assert_eq!(bytes.len(), CLAIM_BYTES_MIN);
     }
 

@@ -1,13 +1,14 @@
 //! The exchange of everything.
 
 use super::*;
+use crate::protocol::Writer;
 
 #[test]
 fn a_call_brings_nobody_back() {
     let mut swim = swim();
     meet(&mut swim, &[1]);
     let mut tell = vec![2, 0, 0, 0, 1];
-    codec::put_member(&Member::down(swim.me()), &mut tell);
+    tell.extend(Writer::encode(&Member::down(swim.me())));
     let body = Bytes::from(tell);
     swim.handle(at(2), Input::Asked { ticket: 1, body });
     assert_eq!(swim.me().renewals, 0);
@@ -107,7 +108,7 @@ fn one_that_believes_all_others_to_be_down_asks_on() {
     assert!(at.since(now) < Duration::from_secs(31));
     // What the other knows is not added to what was concluded alone.
     let mut known = vec![4, 0, 0, 0, 1];
-    codec::put_member(&Member::alive(id(2, 1)), &mut known);
+    known.extend(Writer::encode(&Member::alive(id(2, 1))));
     let answer = Some(Bytes::from(known));
     swim.handle(at, Input::Exchanged { with, answer });
     assert_eq!(liveness(&swim, 2), Liveness::NeverSeen);

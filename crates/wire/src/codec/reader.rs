@@ -1,0 +1,189 @@
+//! Decoding. Every length is compared with the remaining bytes before anything is allocated.
+
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+use core::str::FromStr;
+
+use bytes::Bytes;
+
+use super::{Coded, DecodeError, Fault, Format};
+use crate::{reader, varint};
+
+/// Most items for which memory is reserved before the first one is read.
+const RESERVE_MAX: usize = 1024;
+
+/// Takes values from the front of untrusted bytes.
+#[derive(Debug)]
+pub struct Reader<'a, F> {
+    rest: &'a [u8],
+    length: usize,
+    shared: Option<&'a Bytes>,
+    format: PhantomData<F>,
+}
+
+impl<'a, F: Format> Reader<'a, F> {
+    /// A reader that copies values of type [`Bytes`].
+    #[must_use]
+    pub const fn new(bytes: &'a [u8]) -> Self {
+        Self {
+            rest: bytes,
+            length: bytes.len(),
+            shared: None,
+            format: PhantomData,
+        }
+    }
+
+    /// A reader whose values of type [`Bytes`] point into `bytes`.
+    #[must_use]
+    pub fn shared(bytes: &'a Bytes) -> Self {
+        Self {
+            shared: Some(bytes),
+            ..Self::new(bytes)
+        }
+    }
+
+    /// Skips a byte, which must be this version.
+    pub fn version(mut self, version: u8) -> Result<Self, DecodeError> {
+        let at = self.position();
+        let found = self.u8()?;
+        let fault = Fault::Version(F::NAME, found);
+        (found == version)
+            .then_some(self)
+            .ok_or(DecodeError { at, fault })
+    }
+
+    /// Reads a value.
+    pub fn get<T: Coded<F>>(&mut self) -> Result<T, DecodeError> {
+        T::read(self)
+    }
+
+    /// Reads a value that nothing may follow.
+    pub fn last<T: Coded<F>>(mut self) -> Result<T, DecodeError> {
+        let value = self.get()?;
+        self.finish().map(|()| value)
+    }
+
+    /// Checks that nothing is left.
+    pub const fn finish(self) -> Result<(), DecodeError> {
+        match self.rest.len() {
+            0 => Ok(()),
+            left => Err(self.error(Fault::TrailingBytes(left))),
+        }
+    }
+
+    /// Reads one byte, such as a tag.
+    pub fn u8(&mut self) -> Result<u8, DecodeError> {
+        self.array().map(|[byte]| byte)
+    }
+
+    /// Reads `length` bytes.
+    pub fn raw(&mut self, length: usize) -> Result<&'a [u8], DecodeError> {
+        let taken = self.rest.split_off(..length);
+        taken.ok_or_else(|| self.error(Fault::Truncated))
+    }
+
+    /// Reads `length` bytes to keep.
+    pub fn bytes(&mut self, length: usize) -> Result<Bytes, DecodeError> {
+        self.raw(length).map(|taken| self.keep(taken))
+    }
+
+    /// Reads all that is left.
+    pub fn rest(&mut self) -> Bytes {
+        let rest = core::mem::take(&mut self.rest);
+        self.keep(rest)
+    }
+
+    /// Reads a length and that many bytes.
+    pub fn sized(&mut self) -> Result<&'a [u8], DecodeError> {
+        let length = self.count()?;
+        self.raw(length)
+    }
+
+    /// Reads a text.
+    pub fn text(&mut self) -> Result<&'a str, DecodeError> {
+        str::from_utf8(self.sized()?).map_err(|_| self.invalid("text"))
+    }
+
+    /// Reads a text and parses it.
+    pub fn name<T: FromStr>(&mut self) -> Result<T, DecodeError> {
+        self.text()?.parse().map_err(|_| self.invalid("name"))
+    }
+
+    /// Reads a length or a count.
+    pub fn count(&mut self) -> Result<usize, DecodeError> {
+        self.get().map(|count: u32| count as usize)
+    }
+
+    /// Reads `count` items.
+    pub fn items<T: Coded<F>>(&mut self, count: usize) -> Result<Vec<T>, DecodeError> {
+        if count > self.rest.len() {
+            return Err(self.error(Fault::Truncated));
+        }
+        self.check(count <= F::LIST_MAX, "list")?;
+        let mut items = Vec::with_capacity(count.min(RESERVE_MAX));
+        for _ in 0..count {
+            items.push(self.get()?);
+        }
+        Ok(items)
+    }
+
+    /// The bytes that are not read yet.
+    #[must_use]
+    pub const fn remaining(&self) -> &'a [u8] {
+        self.rest
+    }
+
+    /// How many bytes were read.
+    #[must_use]
+    pub const fn position(&self) -> usize {
+        self.length - self.rest.len()
+    }
+
+    /// Refuses the `what` that was just read, unless it is valid.
+    pub const fn check(&self, is_valid: bool, what: &'static str) -> Result<(), DecodeError> {
+        if is_valid {
+            Ok(())
+        } else {
+            Err(self.invalid(what))
+        }
+    }
+
+    /// The error for an invalid `what` at this position.
+    #[must_use]
+    pub const fn invalid(&self, what: &'static str) -> DecodeError {
+        self.error(Fault::Invalid(what))
+    }
+
+    /// The error for an unknown variant of `what` at this position.
+    #[must_use]
+    pub const fn unknown(&self, what: &'static str, tag: u8) -> DecodeError {
+        self.error(Fault::Tag(what, tag))
+    }
+
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+        let split = self.rest.split_first_chunk();
+        let (taken, rest) = split.ok_or_else(|| self.error(Fault::Truncated))?;
+        self.rest = rest;
+        Ok(*taken)
+    }
+
+    pub(super) fn varint(&mut self) -> Result<u64, DecodeError> {
+        let mut digits = reader::Reader::new(self.rest, 0);
+        let value = digits.unsigned().ok();
+        let size = self.raw(digits.position())?.len();
+        let shortest = value.filter(|value| varint::size(*value) == size);
+        shortest.ok_or_else(|| self.invalid("number"))
+    }
+
+    fn keep(&self, taken: &[u8]) -> Bytes {
+        match self.shared {
+            Some(all) => all.slice_ref(taken),
+            None => Bytes::copy_from_slice(taken),
+        }
+    }
+
+    const fn error(&self, fault: Fault) -> DecodeError {
+        let at = self.position();
+        DecodeError { at, fault }
+    }
+}
