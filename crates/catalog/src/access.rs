@@ -63,7 +63,7 @@ pub enum Effect {
 
 impl Catalog {
     /// Whether somebody may do something to something. A rule that forbids wins; without any rule that
-    /// allows, they may not. Each operation stands for itself: who may `Admin` may not thereby read.
+    /// allows, they may not. Each operation stands for itself: a user who may `Admin` may not thereby read.
     #[must_use]
     pub fn authorize(&self, principal: &str, operation: Operation, resource: &Resource) -> bool {
         let of_them = |rule: &&AclEntry| rule.principal == principal || rule.principal == EVERYBODY;

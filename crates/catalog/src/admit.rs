@@ -43,7 +43,7 @@ impl Catalog {
         if let Some(theirs) = claim.cluster.filter(|theirs| *theirs != ours) {
             return Err(Refusal::OtherCluster { theirs, ours });
         }
-        // Whoever names an id is judged by it, even if it names no cluster.
+        // A node that names an id is judged by it, even if it names no cluster.
         let Some(id) = claim.id else {
             return Ok(());
         };

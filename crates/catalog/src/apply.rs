@@ -16,7 +16,7 @@ use model::{ClusterId, TopicId};
 
 use crate::{Catalog, Command, Outcome, Refusal, Set};
 use switching::Next;
-use topics::{NewTopic, Places};
+use topics::{NewTopic, Placement};
 
 impl Catalog {
     /// Applies one command, all or nothing. The revision grows by one if anything changed.
@@ -68,8 +68,8 @@ impl Catalog {
                 settings,
                 created: *created,
                 places: match home {
-                    Some(home) => Places::AllOn(*home),
-                    None => Places::Drawn,
+                    Some(home) => Placement::AllOn(*home),
+                    None => Placement::Drawn,
                 },
                 fixed: None,
             }),
@@ -89,7 +89,7 @@ impl Catalog {
                 mode: *mode,
                 settings,
                 created: *created,
-                places: Places::Chosen(places),
+                places: Placement::Chosen(places),
                 fixed: *copies,
             }),
             Command::ChangePartitions { changes } => Ok(self.change_partitions(changes)),

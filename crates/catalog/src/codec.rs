@@ -63,7 +63,7 @@ impl Command {
         encode(self)
     }
 
-    /// Reads what `encode` wrote. Who puts commands of others into the log reads them first, so that all
+    /// Reads what `encode` wrote. A node that puts commands of others into the log reads them first, so that all
     /// who apply them can.
     ///
     /// # Errors

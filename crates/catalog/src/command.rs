@@ -20,13 +20,13 @@ use crate::{
 pub enum Command {
     /// Begins a cluster. Only ever the first command.
     Found {
-        /// Its name for ever.
+        /// Its permanent id.
         cluster: ClusterId,
     },
     /// A node has started, for the first time or again.
     Register(Registration),
     /// The controller believes a node to be down, or up again. Refused when the node has been
-    /// registered anew since.
+    /// registered again since.
     Fence {
         /// Which.
         id: NodeId,
@@ -51,13 +51,13 @@ pub enum Command {
         lose_partitions: bool,
     },
     /// The data directory of a node is lost: the next registration of its id may bring another one.
-    /// Refused when the node has been registered anew since.
+    /// Refused when the node has been registered again since.
     ForgetDisk {
         /// Which.
         id: NodeId,
         /// The last start from that directory.
         incarnation: Incarnation,
-        /// Partitions that only it holds may be lost: they begin anew, empty, on the new disk.
+        /// Partitions that only it holds may be lost: they start over, empty, on the new disk.
         lose_partitions: bool,
     },
     /// Makes a topic; its partitions are placed on active, unfenced nodes.
@@ -79,7 +79,7 @@ pub enum Command {
         /// All partitions on this node: for records that lie there already.
         home: Option<NodeId>,
     },
-    /// Removes a topic for ever.
+    /// Removes a topic permanently.
     DeleteTopic {
         /// Which: another of the same name is left alone.
         id: TopicId,

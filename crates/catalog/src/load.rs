@@ -1,4 +1,4 @@
-//! How much each node has: counted with each change, because counting anew would visit every partition
+//! How much each node has: counted with each change, because counting again would visit every partition
 //! of the cluster for each topic that is made.
 
 use alloc::collections::BTreeMap;

@@ -7,7 +7,7 @@ use model::{BootId, Incarnation, NodeId, Slot, StorageId, Timestamp};
 /// A node as registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Its number, and corner.
+    /// Its id.
     pub id: NodeId,
     /// Its dense number.
     pub slot: Slot,

@@ -43,7 +43,7 @@ impl Catalog {
         self.nodes.values().find(|node| node.storage == storage)
     }
 
-    /// Whether this id was removed for ever.
+    /// Whether this id was removed permanently.
     #[must_use]
     pub fn is_removed(&self, id: NodeId) -> bool {
         self.removed.contains_key(&id)

@@ -59,7 +59,7 @@ pub enum Refusal {
     AlreadyRunning(NodeId, String),
     /// The id was removed.
     #[error(
-        "node id {0} was removed from the cluster for ever; choose another --id and an empty directory for --data, and another --cluster-dir if its certificate names the id"
+        "node id {0} was removed from the cluster permanently; choose another --id and an empty directory for --data, and another --cluster-dir if its certificate names the id"
     )]
     Removed(NodeId),
     /// The data directory was given up: another one takes its place.

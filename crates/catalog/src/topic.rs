@@ -37,11 +37,11 @@ pub struct Topic {
 /// Who holds a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionState {
-    /// Who keeps copies; the first is the home.
+    /// The nodes with copies; the first is the home.
     pub replicas: Vec<NodeId>,
     /// Who is known to have everything that was acknowledged. Never empty.
     pub isr: Vec<NodeId>,
-    /// Who takes appends, if anybody may.
+    /// The leader, if there is one.
     pub leader: Option<NodeId>,
     /// Grows with every change of the leader.
     pub leader_epoch: LeaderEpoch,

@@ -48,7 +48,7 @@ pub fn build(builder: BatchBuilder, compression: Compression) -> Option<Batch> {
     builder.build_with(compression, |payload| compress(compression, payload))
 }
 
-/// Why records could not be decompressed: always the fault of whoever compressed them.
+/// Why records could not be decompressed: always the fault of their producer.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecompressError {
     /// They expand to more than the cap.

@@ -39,7 +39,7 @@ pub(crate) fn unsealed<T: Coded<Consensus>>(bytes: Vec<u8>) -> Result<T, DecodeE
     Reader::shared(&unseal(bytes)?).last()
 }
 
-/// The bytes with their checksum behind, as they lie on disk.
+/// The bytes with their checksum behind, as stored.
 pub(crate) fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
     let sum = crc32c::crc32c(&bytes);
     bytes.extend_from_slice(&sum.to_be_bytes());

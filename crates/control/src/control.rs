@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use self::loaded::{Loaded, Observer};
+use crate::duplicate::Duplicates;
 use crate::engine::{self, Raft};
 use crate::identity::{Identity, Member};
 use crate::incoming::Incoming;
@@ -22,10 +23,9 @@ use crate::network::{Gate, Ways};
 use crate::pace::Pace;
 use crate::quiet::Roster;
 use crate::runtime::Scope;
-use crate::twin::Twins;
 use crate::writer::Writer;
 use crate::{Entropy, OpenError, Seams, Store, StoreError, Timings};
-use crate::{Status, steward};
+use crate::{Status, controller};
 
 /// How long a node that closes waits for what is under way.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
@@ -65,7 +65,7 @@ pub(crate) struct Inner {
     pub(crate) gate: Gate,
     pub(crate) engine: OnceLock<Running>,
     pub(crate) incoming: Mutex<Option<Incoming>>,
-    pub(crate) twins: Twins,
+    pub(crate) duplicates: Duplicates,
     /// When a leader last said that it hands over.
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
     /// When this node last led a quorum, or heard a controller.
@@ -120,7 +120,7 @@ impl Control {
         self.inner.views.catalog.borrow().clone()
     }
 
-    /// The same, and a bell for the next.
+    /// The same, and a notification of the next.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<Catalog>> {
         self.inner.views.catalog.subscribe()
@@ -178,7 +178,7 @@ impl Control {
     }
 
     /// What stops everything that this node does by itself for a while, as `SIGSTOP` does with a process.
-    /// Whoever calls its methods meanwhile must be stopped by another one.
+    /// A task that calls its methods meanwhile must be stopped by another one.
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
     pub fn pause(&self) -> crate::testing::Pause {
@@ -206,7 +206,7 @@ impl Control {
         let raft = raft.map_err(|error| OpenError::Engine(error.to_string()))?;
         roster.set(raft.server_metrics());
         let _ = inner.engine.set(Running { raft, me });
-        inner.scope.spawn(steward::run(Arc::downgrade(inner)));
+        inner.scope.spawn(controller::run(Arc::downgrade(inner)));
         Ok(())
     }
 }

@@ -43,10 +43,10 @@ pub struct Facts {
     pub members: BTreeMap<NodeId, Liveliness>,
     /// Who votes; in a change of them, who did or will.
     pub voters: BTreeSet<RaftId>,
-    /// Who follows the log without a vote.
+    /// The nodes that follow the log without a vote.
     pub learners: BTreeSet<RaftId>,
     /// The last change of these is agreed on, and nothing is half done.
-    pub settled: bool,
+    pub stable: bool,
     /// The first half of a change is agreed on, and the leader that began it may be gone.
     pub half_done: bool,
     /// When this node last heard a leader say that it hands over.
@@ -103,7 +103,7 @@ pub enum Action {
     },
     /// Let these follow the log.
     Follow(BTreeSet<RaftId>),
-    /// These follow no more.
+    /// These no longer follow.
     Forget(BTreeSet<RaftId>),
     /// Exactly these vote.
     Vote(BTreeSet<RaftId>),

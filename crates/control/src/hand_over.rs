@@ -47,8 +47,8 @@ impl Control {
         }
     }
 
-    /// The best of those that could lead instead; nobody when this node does not. Who answers goes before
-    /// who has more, for membership sees some that cannot be told anything, and overlooks some that can.
+    /// The best of those that could lead instead; nobody when this node does not. A node that answers goes before
+    /// one that has more, for membership sees some that cannot be told anything, and overlooks some that can.
     fn heir(&self, metrics: &Metrics) -> Option<RaftId> {
         if !metrics.state.is_leader() {
             return None;

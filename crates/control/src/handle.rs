@@ -71,14 +71,14 @@ impl Inner {
             return Some(impossible);
         }
         let (theirs, ours) = futures_util::join!(
-            self.is_twin(from, boot),
-            self.is_twin(running.me, self.boot)
+            self.is_duplicate(from, boot),
+            self.is_duplicate(running.me, self.boot)
         );
-        let twin = [(theirs, from), (ours, running.me)]
+        let duplicate = [(theirs, from), (ours, running.me)]
             .into_iter()
-            .find_map(|(is_twin, node)| is_twin.then_some(node.node()))?;
+            .find_map(|(is_duplicate, node)| is_duplicate.then_some(node.node()))?;
         Some(format!(
-            "node {twin} runs already, and this is another process on a copy of its data directory"
+            "node {duplicate} runs already, and this is another process on a copy of its data directory"
         ))
     }
 

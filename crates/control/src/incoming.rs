@@ -31,7 +31,7 @@ pub(crate) enum Progress {
 }
 
 impl Incoming {
-    /// Takes a part. One that does not go on where the last ended is asked for anew.
+    /// Takes a part. One that does not go on where the last ended is asked for again.
     pub(crate) fn take(
         held: &mut Option<Self>,
         now: Instant,

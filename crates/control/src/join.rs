@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::{Control, ProposeError};
 
-/// Who asks, as its connection has proven it.
+/// The caller, as its connection has proven it.
 #[derive(Debug)]
 pub struct Newcomer<'a> {
     /// What the process says of itself.
@@ -49,7 +49,7 @@ impl Control {
         }
     }
 
-    /// Whether the catalog that is here holds this node. Before that it may be a founder, and whoever it
+    /// Whether the catalog that is here holds this node. Before that it may be a founder, and any node that it
     /// let in could be given its id.
     fn is_registered(&self) -> bool {
         let identity = self.identity();

@@ -4,7 +4,7 @@
 //! A node that stands alone is a cluster of one and takes the same path as any other.
 //!
 //! Where to start: [`Control`] is what a node holds; [`seams`] is what it takes from the world;
-//! `steward` is the loop that, on the controller, keeps voters, fences and leadership in order, after
+//! `controller` is the loop that, on the controller, keeps voters, fences and leadership in order, after
 //! the pure rules in `decide`.
 //!
 //! **Invariant**: nothing here knows a socket, a wall clock or a random source but through [`seams`].
@@ -12,7 +12,9 @@
 
 mod codec;
 mod control;
+mod controller;
 pub mod decide;
+mod duplicate;
 mod engine;
 mod error;
 mod hand_over;
@@ -35,13 +37,11 @@ mod runtime;
 pub mod seams;
 mod snapshot;
 mod status;
-mod steward;
 mod store;
 mod succeed;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod timings;
-mod twin;
 mod writer;
 
 pub use control::{Control, ControlOptions, Loaded, Observer};

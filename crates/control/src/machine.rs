@@ -151,7 +151,7 @@ impl RaftStateMachine<Engine> for Machine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    /// Who waits for an answer gets it when the catalog that holds it can be seen.
+    /// A caller gets its answer when the catalog that holds it can be seen.
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Engine>>> + Unpin + OptionalSend,

@@ -159,7 +159,7 @@ impl Way {
     ) -> Result<SnapshotResponse<Engine>, RPCError<Engine>> {
         let checksum = crc32c::crc32c(&snapshot.snapshot);
         let mut offset = 0;
-        // Every part twice and a few more: the other node may have to begin again, but not for ever.
+        // Every part twice and a few more: the other node may have to begin again, but not forever.
         let parts = snapshot.snapshot.len() / limits::SNAPSHOT_CHUNK_BYTES;
         for _ in 0..2 * parts + 8 {
             self.pass_gate()?;

@@ -17,7 +17,7 @@ use crate::rpc::{Request, Response};
 use crate::{Control, ProposeError, Status};
 
 impl Control {
-    /// Gets a command agreed on, whoever leads, and returns when the catalog of this node holds it.
+    /// Gets a command agreed on by the current leader, and returns when the catalog of this node holds it.
     ///
     /// The command takes effect once, however often it had to be sent. After
     /// [`ProposeError::Unavailable`] it may still take effect.
@@ -71,7 +71,7 @@ impl Control {
 }
 
 impl Inner {
-    /// Asks whoever leads, until one answers or the time is over.
+    /// Asks the leader, until one answers or the time is over.
     async fn ask_leader(self: &Arc<Self>, request: Request) -> Result<Response, ProposeError> {
         let Some(running) = self.engine.get() else {
             let why = "this node has not joined a cluster yet".to_owned();

@@ -1,7 +1,7 @@
 //! Fewer signs of life for those who do not vote.
 //!
 //! The engine sends one to everybody all the time, and one more for each read. A voter needs them: without
-//! them it elects. Who only learns needs to hear what is new, which comes as entries do; to it the same sign
+//! them it elects. A learner only needs to hear what is new, which comes as entries do; to it the same sign
 //! is sent again only now and then, so that both sides see that the other is there.
 
 use std::fmt;

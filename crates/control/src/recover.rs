@@ -1,4 +1,4 @@
-//! Restarts the agreement from one survivor when a majority of the voters is lost for ever.
+//! Restarts the agreement from one survivor when a majority of the voters is lost permanently.
 //!
 //! Works on the store of a node that does not run. The survivor goes on with everything that its log
 //! holds, agreed on or not: what it has acknowledged may be known as agreed on only to those that are

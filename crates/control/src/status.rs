@@ -28,10 +28,10 @@ pub struct Status {
     pub controller: Option<RaftId>,
     /// Who votes.
     pub voters: BTreeSet<RaftId>,
-    /// Who follows without a vote.
+    /// The nodes that follow without a vote.
     pub learners: BTreeSet<RaftId>,
     /// The last change of these is agreed on, and none is under way.
-    pub settled: bool,
+    pub stable: bool,
     /// Position of the last entry of the log.
     pub last: Option<u64>,
     /// Position of the last entry known to be agreed on.
@@ -78,7 +78,7 @@ impl Status {
             controller: None,
             voters: BTreeSet::new(),
             learners: BTreeSet::new(),
-            settled: false,
+            stable: false,
             last: None,
             committed: None,
             applied: *inner.views.applied.borrow(),
@@ -105,7 +105,7 @@ impl Status {
         self.controller = metrics.current_leader.filter(|_| !unheard).map(RaftId);
         self.voters = membership.voter_ids().map(RaftId).collect();
         self.learners = membership.learner_ids().map(RaftId).collect();
-        self.settled = is_settled(&metrics);
+        self.stable = is_stable(&metrics);
         self.last = metrics.last_log_index;
         self.committed = metrics.local_committed.map(|position| position.index);
         self.snapshot = metrics.snapshot.map(|position| position.index);
@@ -128,7 +128,7 @@ impl Coded<Consensus> for Status {
             .put(&self.controller)
             .put(&self.voters)
             .put(&self.learners)
-            .put(&self.settled)
+            .put(&self.stable)
             .put(&self.last)
             .put(&self.committed)
             .put(&self.applied)
@@ -147,7 +147,7 @@ impl Coded<Consensus> for Status {
             controller: from.get()?,
             voters: from.get()?,
             learners: from.get()?,
-            settled: from.get()?,
+            stable: from.get()?,
             last: from.get()?,
             committed: from.get()?,
             applied: from.get()?,
@@ -188,7 +188,7 @@ pub(crate) fn answering(metrics: &Metrics, lately: Duration) -> BTreeSet<RaftId>
 }
 
 /// Whether no change of the voters is under way.
-pub(crate) fn is_settled(metrics: &Metrics) -> bool {
+pub(crate) fn is_stable(metrics: &Metrics) -> bool {
     !is_joint(metrics) && metrics.membership_config == metrics.committed_membership_config
 }
 

@@ -62,7 +62,7 @@ impl MemoryDisk {
     }
 
     /// The power fails. The transaction that is on its way is on the disk afterwards, or is not, as
-    /// `keep_pending` says. Whoever has the disk open can do nothing more with it.
+    /// `keep_pending` says. A process that has the disk open can do nothing more with it.
     pub fn crash(&self, keep_pending: bool) {
         let mut disk = self.0.lock();
         disk.openings += 1;

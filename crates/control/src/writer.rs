@@ -145,7 +145,7 @@ impl Health {
     }
 }
 
-/// The job and those that stand in line behind it.
+/// The job and those that are queued behind it.
 fn gather(first: Job, inbox: &mut mpsc::UnboundedReceiver<Job>) -> Vec<Job> {
     let mut count = first.changes.len();
     let mut jobs = vec![first];

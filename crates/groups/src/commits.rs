@@ -42,7 +42,7 @@ impl<T> Slot<T> {
     }
 
     /// The next write is on disk.
-    pub(crate) fn settle(&mut self, value: Option<T>) {
+    pub(crate) fn confirm(&mut self, value: Option<T>) {
         self.abandon();
         self.value = value;
     }
@@ -115,8 +115,8 @@ impl Commits {
         self.0.entry(partition).or_insert(Slot::new(None)).propose();
     }
 
-    pub(crate) fn settle(&mut self, partition: PartitionId, value: Option<Commit>) {
-        self.end(partition, |slot| slot.settle(value));
+    pub(crate) fn confirm(&mut self, partition: PartitionId, value: Option<Commit>) {
+        self.end(partition, |slot| slot.confirm(value));
     }
 
     pub(crate) fn abandon(&mut self, partition: PartitionId) {
@@ -151,10 +151,10 @@ mod tests {
     fn a_failed_write_leaves_the_value() {
         let mut slot = Slot::new(None);
         (0..3).for_each(|_| slot.propose());
-        slot.settle(Some('a'));
+        slot.confirm(Some('a'));
         slot.abandon();
         assert_eq!(slot.value(), Some(&'a'));
-        slot.settle(None);
+        slot.confirm(None);
         assert!(slot.is_vacant());
     }
 
@@ -171,9 +171,9 @@ mod tests {
         assert!(commits.has_room_for(a, 1) && !commits.has_room_for(b, 1));
         assert_eq!(commits.get(a), None);
         commits.propose(a);
-        commits.settle(a, Some(commit(5)));
+        commits.confirm(a, Some(commit(5)));
         assert_eq!(commits.get(a), Some(&commit(5)));
-        commits.settle(a, None);
+        commits.confirm(a, None);
         assert!(commits.is_vacant());
     }
 }

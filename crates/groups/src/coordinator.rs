@@ -89,7 +89,7 @@ impl Coordinator {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Everything that is known to be on disk, for writing the internal topic anew. Writes on
+    /// Everything that is known to be on disk, for writing the internal topic again. Writes on
     /// their way are not in it: append them behind.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         self.groups.values().flat_map(Group::live_records)

@@ -60,7 +60,7 @@ pub enum Request {
     Heartbeat {
         /// The group.
         group: GroupName,
-        /// Who lives.
+        /// The member that is alive.
         fence: Fence,
     },
     /// Stop being a member: [`Answer::Left`](crate::Answer::Left).
@@ -199,7 +199,7 @@ impl Assigns {
     }
 }
 
-/// Who speaks, and of which generation.
+/// The member that asks, and its generation.
 #[derive(Debug, Clone)]
 pub struct Fence {
     /// The member.
@@ -215,7 +215,7 @@ pub struct Fence {
 pub struct Sync {
     /// The group.
     pub group: GroupName,
-    /// Who speaks.
+    /// The member that asks.
     pub fence: Fence,
     /// Protocol type and name that the member believes in, if it says.
     pub protocol: Option<(Arc<str>, Arc<str>)>,
@@ -228,7 +228,7 @@ pub struct Sync {
 pub struct Leave {
     /// The group.
     pub group: GroupName,
-    /// Who leaves; the answer has one result for each, in this order.
+    /// The members that leave; the answer has one result for each, in this order.
     pub members: Vec<Departure>,
 }
 

@@ -1,4 +1,4 @@
-//! The members of one group, and the sums over them that must not be counted anew each time.
+//! The members of one group, and the sums over them that must not be recounted each time.
 
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;

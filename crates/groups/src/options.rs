@@ -7,7 +7,7 @@ use model::limits;
 /// The coordinator's settings; `default()` is what a node uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// How long the first rebalance of an empty group waits for more members, counted anew with
+    /// How long the first rebalance of an empty group waits for more members, recounted with
     /// each member that comes, up to the rebalance timeout. Zero in `default()`.
     pub initial_rebalance_delay: Duration,
     /// Shortest session timeout that a member may ask for.

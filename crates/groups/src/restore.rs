@@ -61,7 +61,7 @@ impl Restoring {
 
     /// The coordinator that goes on from here. Members have a whole session timeout from `now` to
     /// report; groups whose `topics` (id, name, partitions) have changed meanwhile rebalance, and
-    /// commits in topics that are none of these are erased: their deletion came through no more.
+    /// commits in topics that are none of these are erased: their deletion was never stored.
     ///
     /// `seed` makes the ids of new members differ from those of every earlier process: draw it at
     /// random.
@@ -80,7 +80,7 @@ impl Restoring {
     }
 
     /// The same for a host that may not know every topic yet: commits are erased in those topics only
-    /// of which `is_lost` says that they are gone for ever.
+    /// of which `is_lost` says that they are gone permanently.
     #[must_use]
     pub fn start_keeping(
         self,

@@ -68,7 +68,7 @@ impl Plan {
             appends_afar: part(limits::PEER_APPEND_BYTES_IN_FLIGHT_MAX, 17 * MIB),
             answers_afar: part(limits::PEER_ANSWER_BYTES_IN_FLIGHT_MAX, 32 * MIB),
             requests_afar: part(limits::PEER_REQUEST_BYTES_MAX, 64 * MIB),
-            unsettled: part(limits::UNSETTLED_BYTES_MAX, 17 * MIB),
+            unsettled: part(limits::UNFLUSHED_BYTES_MAX, 17 * MIB),
             disk_reads: part(limits::DISK_READS_MAX, 2),
             connections: part(limits::HTTP_CONNECTIONS_MAX, 500),
             unsent: part(limits::HTTP_SOCKET_UNSENT_BYTES_MAX, 32 * 1024),

@@ -1,4 +1,4 @@
-//! Sixteen random bytes that name one thing for ever; written as 32 lower-case hexadecimal digits.
+//! Sixteen random bytes that name one thing forever; written as 32 lower-case hexadecimal digits.
 
 use core::fmt;
 use core::str::FromStr;

@@ -28,7 +28,7 @@ mod topic;
 pub use epoch::{OFFSETS_PER_EPOCH, OriginEpoch};
 pub use identity::{BootId, ClusterId, IdentityError, StorageId, TopicId, TopicIdError};
 pub use lineage::Lineage;
-pub use node::{Argument, Corner, Incarnation, NodeId, NodeIdError, Site, SiteError, Slot};
+pub use node::{Argument, Binary, Incarnation, NodeId, NodeIdError, Site, SiteError, Slot};
 pub use offset::{LeaderEpoch, Offset};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::{Entropy, Rng, mix};

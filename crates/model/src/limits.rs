@@ -64,14 +64,14 @@ pub const TOPICS_AWAITED_MAX: usize = 1_000;
 pub const SEGMENT_FILES_OPEN_MAX: usize = 16_384;
 /// Size of one journal file.
 pub const JOURNAL_FILE_BYTES: u64 = 32 << 20;
-/// Most journal files; appends wait when all of them hold unsettled records.
+/// Most journal files; appends wait when all of them hold unflushed records.
 pub const JOURNAL_FILES_MAX: usize = 24;
 /// Most bytes of one group commit.
 pub const GROUP_COMMIT_BYTES_MAX: usize = 4 * MIB;
 /// Most bytes accepted but not yet on disk, over all partitions that a node leads.
 pub const APPEND_BYTES_IN_FLIGHT_MAX: usize = 64 * MIB;
 /// Most bytes on disk in the journal but not yet written to segments.
-pub const UNSETTLED_BYTES_MAX: usize = 64 * MIB;
+pub const UNFLUSHED_BYTES_MAX: usize = 64 * MIB;
 
 // -- encryption at rest -------------------------------------------------------
 
@@ -96,7 +96,7 @@ pub const FRESH_BYTES_PER_PARTITION_MAX: usize = 2 * MIB;
 pub const UNFINISHED_BYTES_MAX: usize = 32 * MIB;
 /// Most bytes of decompressed batches that are in use.
 pub const EXPANDED_BYTES_MAX: usize = 256 * MIB;
-/// Most reads of a node that wait for the disk at once; the others stand in line.
+/// Most reads of a node that wait for the disk at once; the others are queued.
 pub const DISK_READS_MAX: usize = 32;
 /// Longest wait of a long poll.
 pub const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(300);
@@ -132,14 +132,14 @@ pub const GROUP_MEMBER_BYTES_MAX: usize = 256 * KIB;
 pub const GROUP_BYTES_MAX: usize = 8 * MIB;
 /// Most partitions that one group keeps commits of.
 pub const GROUP_COMMITS_MAX: usize = 200_000;
-/// Most positions of commits that a node takes before earlier ones are on disk; whoever commits more
+/// Most positions of commits that a node takes before earlier ones are on disk; a client that commits more
 /// waits.
 pub const COMMIT_POSITIONS_IN_FLIGHT_MAX: usize = 100_000;
 /// Longest time between two signs of life of a member that waits for records.
 pub const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
 /// Longest note kept with a commit.
 pub const COMMIT_METADATA_BYTES_MAX: usize = 4 * KIB;
-/// The log of groups is written anew when it holds more bytes than this, and four times what lives.
+/// The log of groups is rewritten when it holds more bytes than this, and four times what lives.
 pub const GROUPS_LOG_BYTES_MAX: u64 = 16 << 20;
 /// Size of its segments.
 pub const GROUPS_LOG_SEGMENT_BYTES: u64 = 4 << 20;
@@ -159,7 +159,7 @@ pub const PEER_APPEND_BYTES_PER_NODE_MAX: usize = 16 * MIB;
 pub const PEER_FETCH_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Largest answer of one broker to another.
 pub const PEER_ANSWER_BYTES_MAX: usize = 60 * MIB;
-/// Most bytes of answers to the brokers of other nodes that are being read, or wait to be sent; whoever
+/// Most bytes of answers to the brokers of other nodes that are being read, or wait to be sent; a node that
 /// would answer with more waits.
 pub const PEER_ANSWER_BYTES_IN_FLIGHT_MAX: usize = 128 * MIB;
 /// The same, for those to one other node.
@@ -238,7 +238,7 @@ pub const CATALOG_BYTES_MAX: usize = 128 * MIB;
 
 /// Most nodes that vote.
 pub const VOTERS_MAX: usize = 5;
-/// How many of so many nodes vote: the largest odd number, for of an even one no more may be lost.
+/// How many of these nodes vote: the largest odd number, because one more voter tolerates no further failure.
 #[must_use]
 pub const fn voters_among(nodes: usize) -> usize {
     let most = if nodes < VOTERS_MAX {
@@ -267,7 +267,7 @@ pub const TERM_AHEAD_MAX: u64 = 1 << 32;
 
 /// Largest frame of a connection between nodes, its header included.
 pub const PEER_FRAME_BYTES_MAX: usize = 64 * MIB;
-/// Most calls that wait for their answers on one connection; more stand in line.
+/// Most calls that wait for their answers on one connection; more are queued.
 pub const PEER_CALLS_IN_FLIGHT_MAX: usize = 16_384;
 /// Calls between two other nodes, which do not reach each other, that a node passes on at once.
 pub const PEER_CALLS_PASSED_ON_MAX: usize = 1_024;
@@ -277,9 +277,9 @@ pub const PEER_REQUEST_BYTES_PER_CONNECTION_MAX: usize = PEER_FRAME_BYTES_MAX;
 pub const PEER_REQUEST_BYTES_MAX: usize = 4 * PEER_FRAME_BYTES_MAX;
 /// Largest frame from a process that has no id yet.
 pub const PEER_GUEST_FRAME_BYTES_MAX: usize = 64 * KIB;
-/// Bytes that stand in line on one connection; while there are more, no further request is read.
+/// Bytes that are queued on one connection; while there are more, no further request is read.
 pub const PEER_ANSWER_BYTES_QUEUED_MAX: usize = PEER_FRAME_BYTES_MAX;
-/// Bytes that stand in line on one connection; while there are more, only small answers find a place, and
+/// Bytes that are queued on one connection; while there are more, only small answers find a place, and
 /// others are dropped.
 pub const PEER_ANSWER_BYTES_KEPT_MAX: usize = 2 * PEER_FRAME_BYTES_MAX;
 /// Most connections from other nodes at once.

@@ -1,6 +1,6 @@
 //! How the identity of a cluster tells of its recoveries.
 //!
-//! A cluster that was restarted from one survivor is another one than before: whoever still belongs to
+//! A cluster that was restarted from one survivor is another one than before: a node that still belongs to
 //! the old one must not be heard. Its new identity keeps the first 8 bytes; the next 4 count the
 //! recoveries, from the random number that the founder drew; the last 4 are random, so that two
 //! recoveries of one cluster differ.
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recovered_cluster_is_told_from_the_one_before_and_from_its_twin() {
+    fn a_recovered_cluster_is_told_from_the_one_before_and_from_its_sibling() {
         for first in [[7; 16], [0xFF; 16]].map(ClusterId::from_bytes) {
             let (one, other) = (first.recovered([1; 4]), first.recovered([2; 4]));
             let twice = one.recovered([1; 4]);

@@ -5,15 +5,15 @@ use core::str::FromStr;
 
 use thiserror::Error;
 
-/// The number of a node. In binary it is the node's corner of the hypercube.
+/// The number of a node. In binary it is the node's position in the hypercube.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
 impl NodeId {
-    /// The corner in binary, at least `width` digits wide.
+    /// The id in binary, at least `width` digits wide.
     #[must_use]
-    pub const fn corner(self, width: usize) -> Corner {
-        Corner { id: self, width }
+    pub const fn binary(self, width: usize) -> Binary {
+        Binary { id: self, width }
     }
 
     /// The number as it is typed: what is shown parses to the same id again. `100` does not, which is four.
@@ -30,14 +30,14 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A node's number in binary, as [`NodeId::corner`] gives it.
+/// A node's number in binary, as [`NodeId::binary`] gives it.
 #[derive(Debug, Clone, Copy)]
-pub struct Corner {
+pub struct Binary {
     id: NodeId,
     width: usize,
 }
 
-impl fmt::Display for Corner {
+impl fmt::Display for Binary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:0width$b}", self.id.0, width = self.width)
     }
@@ -90,7 +90,7 @@ impl FromStr for NodeId {
 #[error("a node id is a number from 0 to 65535, in decimal ('3') or in binary ('011' or '0b11')")]
 pub struct NodeIdError;
 
-/// A part of the hypercube: all corners that begin with the same binary digits. Written with an `x` for
+/// A part of the hypercube: all ids that begin with the same binary digits. Written with an `x` for
 /// each digit that is free: `01xx` holds 4 to 7.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Site {
@@ -105,13 +105,13 @@ impl Site {
         free_bits: 16,
     };
 
-    /// Whether a corner lies in it.
+    /// Whether an id lies in it.
     #[must_use]
     pub fn contains(self, id: NodeId) -> bool {
         self.ids().contains(&id.0)
     }
 
-    /// Its corners, from the lowest.
+    /// Its ids, from the lowest.
     #[must_use]
     pub fn ids(self) -> core::ops::RangeInclusive<u16> {
         let free = u16::MAX.checked_shr(16 - u32::from(self.free_bits));
@@ -209,8 +209,8 @@ mod tests {
         for (text, expected) in cases {
             assert_eq!(text.parse(), expected.map(NodeId), "{text:?}");
         }
-        assert_eq!(NodeId(3).corner(4).to_string(), "0011");
-        assert_eq!(NodeId(9).corner(2).to_string(), "1001");
+        assert_eq!(NodeId(3).binary(4).to_string(), "0011");
+        assert_eq!(NodeId(9).binary(2).to_string(), "1001");
     }
 
     #[test]

@@ -77,7 +77,7 @@ impl fmt::Display for Offset {
     }
 }
 
-/// The reign of one leader over one partition; grows with every change of leader.
+/// The term of one leader over one partition; grows with every change of leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LeaderEpoch(pub u32);
 

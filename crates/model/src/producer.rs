@@ -45,7 +45,7 @@ impl Sequence {
     }
 
     /// Whether this number comes later than `other`. The two are of batches that are under way together, so
-    /// they lie close to each other even when the count has begun anew in between.
+    /// they lie close to each other even when the count has started over in between.
     #[must_use]
     pub const fn is_after(self, other: Self) -> bool {
         let distance = self.0.wrapping_sub(other.0) & i32::MAX.cast_unsigned();

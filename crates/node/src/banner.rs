@@ -136,7 +136,7 @@ Try it from another terminal:
             data = self.data.display(),
             store = self.store,
             id = self.id,
-            binary = NodeId(self.id).corner(CORNER_DIGITS_MIN),
+            binary = NodeId(self.id).binary(CORNER_DIGITS_MIN),
             cluster = self.cluster.get(..CLUSTER_DIGITS).unwrap_or(&self.cluster),
             entry = self.entry_text(),
             peer = self.peer,

@@ -162,7 +162,7 @@ impl Cluster for NodeCluster {
             controller,
             term: status.term,
             revision: catalog.revision(),
-            voters_changing: !status.settled,
+            voters_changing: !status.stable,
             has_majority: majority.answers,
             silent_voters: majority.silent,
             nodes: catalog.nodes().map(|it| node(it)).collect(),

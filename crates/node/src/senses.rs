@@ -1,6 +1,6 @@
 //! Clocks and chance: the same for all parts of a node.
 
-use broker::seams::{Clock as _, Entropy as _, OsEntropy, SystemClock};
+use broker::seams::{Entropy as _, OsEntropy, SystemClock};
 use model::{Instant, Timestamp};
 
 /// The clocks and the random source of this machine, for control and for gossip. The broker takes the

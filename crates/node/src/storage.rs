@@ -184,7 +184,7 @@ fn open(
         Engine::Log => {
             let options = LogOptions {
                 open_files_max: Shares::now().segments,
-                unsettled_bytes_max: Plan::now().unsettled,
+                unflushed_bytes_max: Plan::now().unsettled,
                 ..LogOptions::default()
             };
             let store = LogStore::open(disk, options, sealer);

@@ -1,4 +1,4 @@
-//! One hash, fixed for ever: what was placed by it must be placed the same way when a log is replayed.
+//! One hash, fixed forever: what was placed by it must be placed the same way when a log is replayed.
 
 use model::{NodeId, PartitionId, mix};
 

@@ -8,7 +8,7 @@ use model::{NodeId, PartitionId, PartitionIndex, TopicId};
 use crate::hash;
 
 /// The homes of a topic among these nodes, the best first. Every node finds the same ones by itself, and one node more or
-/// less changes no more than one of them.
+/// less changes at most one of them.
 #[must_use]
 pub fn homes(topic: TopicId, nodes: impl IntoIterator<Item = NodeId>, count: usize) -> Vec<NodeId> {
     let index = PartitionIndex(0);
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_node_more_moves_no_more_than_one_home() {
+    fn one_node_more_moves_at_most_one_home() {
         let mut led = [0_usize; 10];
         for number in 0..200_u8 {
             let topic = TopicId::from_bytes([number; 16]);

@@ -1,4 +1,4 @@
-//! The hypercube: which corner each node is, who its neighbours are, and where replicas are placed.
+//! The hypercube: where each node is, who its neighbours are, and where replicas are placed.
 //!
 //! Pure: no clock, no randomness, no input or output.
 //!
@@ -21,4 +21,4 @@ pub mod swarm;
 pub use cube::{Cube, distance, nearness};
 pub use hash::draw;
 pub use homes::homes;
-pub use members::{Across, Members, Peer, Place};
+pub use members::{Across, Members, Peer, Route};

@@ -1,14 +1,14 @@
 //! Who takes part in a topic, and the tree in which each of them gets a record.
 //!
 //! A node that covers a part of the cube hands each smaller part across from it to one member there, and that one does
-//! the same. So everybody gets one copy, over at most as many hops as ids have binary digits. Corners that are
+//! the same. So everybody gets one copy, over at most as many hops as ids have binary digits. Ids that are
 //! empty, down or not interested make no difference: any member of a part will do.
 
 use alloc::vec::Vec;
 
 use model::NodeId;
 
-/// A node as the tree sees it: in binary, its corner. Wider than an id, for simulations of more nodes than there are
+/// A node as the tree sees it: its id in binary. Wider than an id, for simulations of more nodes than there are
 /// ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer(pub u32);
@@ -20,14 +20,14 @@ impl From<NodeId> for Peer {
 }
 
 impl Peer {
-    /// The node with this corner, if there can be one.
+    /// The node with this id, if there can be one.
     #[must_use]
     pub fn node(self) -> Option<NodeId> {
         u16::try_from(self.0).ok().map(NodeId)
     }
 }
 
-/// The highest binary digit in which two corners differ, counted from 1; 0 for the same corner. Across it lies the
+/// The highest binary digit in which two ids differ, counted from 1; 0 for the same id. Across it lies the
 /// smallest part of the cube that holds one and not the other.
 pub(crate) const fn level_between(a: Peer, b: Peer) -> u32 {
     u32::BITS - (a.0 ^ b.0).leading_zeros()
@@ -39,7 +39,7 @@ pub struct Members(Vec<Peer>);
 
 /// How a record gets from one member to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct Route {
     /// From whom.
     pub parent: Peer,
     /// Up to which level the receiver hands it on.
@@ -58,7 +58,7 @@ impl FromIterator<Peer> for Members {
 }
 
 impl Members {
-    /// All of them, from the lowest corner.
+    /// All of them, from the lowest id.
     pub fn iter(&self) -> impl Iterator<Item = Peer> {
         self.0.iter().copied()
     }
@@ -81,7 +81,7 @@ impl Members {
         self.0.binary_search(&peer).is_ok()
     }
 
-    /// The highest level at which there is anybody across from this corner.
+    /// The highest level at which there is anybody across from this id.
     #[must_use]
     pub fn levels(&self, from: Peer) -> u32 {
         let ends = self.0.first().into_iter().chain(self.0.last());
@@ -89,7 +89,7 @@ impl Members {
         levels.max().unwrap_or(0)
     }
 
-    /// The members in the part of the cube across from this corner at a level, the nearest to the opposite corner
+    /// The members in the part of the cube across from this id at a level, the nearest to the opposite id
     /// first. Levels count from 1.
     #[must_use]
     pub fn across(&self, from: Peer, level: u32) -> Across<'_> {
@@ -107,14 +107,14 @@ impl Members {
 
     /// How a record of `root` gets to `to`, if all members answer.
     #[must_use]
-    pub fn place(&self, root: Peer, to: Peer) -> Option<Place> {
+    pub fn place(&self, root: Peer, to: Peer) -> Option<Route> {
         let (mut parent, mut depth) = (root, 1);
         loop {
             let level = level_between(parent, to);
             let next = self.across(parent, level).next().filter(|_| level > 0)?;
             if next == to {
                 let scope = level - 1;
-                return Some(Place {
+                return Some(Route {
                     parent,
                     scope,
                     depth,
@@ -125,7 +125,7 @@ impl Members {
     }
 }
 
-/// Members of a part of the cube, the nearest to one corner first.
+/// Members of a part of the cube, the nearest to one id first.
 #[derive(Debug)]
 pub struct Across<'a> {
     opposite: u32,

@@ -38,7 +38,7 @@ pub use plan::{Move, plan};
 /// A node on which copies can lie.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member<'a> {
-    /// Its corner.
+    /// Its id.
     pub id: NodeId,
     /// What breaks together: two copies of a partition avoid sharing one. A node without is alone in its
     /// own.

@@ -3,7 +3,7 @@
 //! A pure machine. The host tells what is on this node's disk and what others say; the machine says what to send.
 //!
 //! - **Push**: a record that is new here goes to one member of each part of the cube that is this node's to cover,
-//!   see [`Members`]. An answer acknowledges that it is on the other disk. Who does not answer is passed over, and
+//!   see [`Members`]. An answer acknowledges that it is on the other disk. A node that does not answer is passed over, and
 //!   another member of the same part gets the same scope, and is told where in it nobody answered.
 //! - **Tell**: while a log grows, neighbours hear every moment how far it is here. What the tree has missed is
 //!   found that way.
@@ -38,7 +38,7 @@ pub type Heads = Vec<(PartitionIndex, Offset)>;
 /// How patient a node is.
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
-    /// Who has not acknowledged for so long is passed over.
+    /// A node that has not acknowledged for this long is passed over.
     pub patience: Duration,
     /// For so long.
     pub suspicion: Duration,
@@ -303,7 +303,7 @@ impl Spread {
         let before = core::mem::replace(&mut topic.members, members);
         let members = Arc::clone(&topic.members);
         let is_new = |peer: Peer| peer != me && !before.contains(peer);
-        topic.telling.begin_anew(now, members.iter().any(is_new));
+        topic.telling.start_over(now, members.iter().any(is_new));
         // Only nodes that this one has dealt with: it knows nothing of the others.
         for (peer, link) in &mut self.links {
             if is_new(*peer) && members.contains(*peer) {

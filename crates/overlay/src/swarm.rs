@@ -72,7 +72,7 @@ struct Node {
 
 /// A node lengthens the pause between its comparisons up to a maximum. After this many maximum pauses it has
 /// reached it.
-const SETTLING: u32 = 4;
+const WARM_UP: u32 = 4;
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
 impl Swarm {
@@ -84,9 +84,9 @@ impl Swarm {
         // Each started at another moment, so that they do not all talk at once.
         let mut started =
             || Instant::ZERO.after(options.timings.tell_interval_max.mul_f64(random.fraction()));
-        let settled = Instant::ZERO.after(options.timings.tell_interval_max * SETTLING);
+        let warmed_up = Instant::ZERO.after(options.timings.tell_interval_max * WARM_UP);
         let nodes = (0..options.nodes).map(|id| Node {
-            machine: quiet_machine(Peer(id), &options.timings, &members, (started(), settled)),
+            machine: quiet_machine(Peer(id), &options.timings, &members, (started(), warmed_up)),
             is_up: true,
             wakes: None,
             sends: 0,
@@ -95,10 +95,10 @@ impl Swarm {
         let mut swarm = Self {
             nodes: nodes.collect(),
             random,
-            now: settled,
+            now: warmed_up,
             events: Queue::new(),
             outcome: Outcome::default(),
-            written: settled,
+            written: warmed_up,
             options,
         };
         for id in 0..options.nodes {
@@ -208,7 +208,7 @@ fn quiet_machine(
     me: Peer,
     timings: &Timings,
     members: &Arc<Members>,
-    (started, settled): (Instant, Instant),
+    (started, warmed_up): (Instant, Instant),
 ) -> Spread {
     let mut machine = Spread::new(me, *timings);
     let members = Input::Members {
@@ -216,7 +216,7 @@ fn quiet_machine(
         members: Arc::clone(members),
     };
     machine.handle(started, members);
-    while let Some(next) = machine.deadline().filter(|next| *next <= settled) {
+    while let Some(next) = machine.deadline().filter(|next| *next <= warmed_up) {
         machine.handle(next, Input::Tick);
         while machine.poll().is_some() {}
     }

@@ -11,7 +11,7 @@
 //!
 //! Sealed with XChaCha20-Poly1305; bytes 0..7 and the id of the cluster are associated data, so a
 //! datagram of another cluster does not open even under the same key. The nonce is long enough to be
-//! drawn at random for ever.
+//! drawn at random forever.
 //!
 //! Whatever does not open is dropped without a word and counted. A datagram opens once: each sender
 //! counts, and each receiver remembers the last 1,024 numbers of every sender.

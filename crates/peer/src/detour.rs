@@ -70,7 +70,7 @@ pub struct Detours(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     choice: Mutex<Choice>,
-    /// Rings when a look has ended.
+    /// Notified when a look has ended.
     looked: Notify,
     /// For calls that are passed on.
     places: Semaphore,

@@ -309,7 +309,7 @@ pub(crate) async fn farewell<S: Duplex>(stream: &mut S) {
         let mut rest = stream.take(limits::PEER_HANDSHAKE_BYTES_MAX as u64);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
-    // Whoever does not read in time goes without.
+    // A peer that does not read in time misses it.
     let _late = timeout(FAREWELL_TIMEOUT, close).await;
 }
 

@@ -97,7 +97,7 @@ pub(crate) async fn listen(listener: TcpListener, door: Arc<Door>) {
         };
         match event {
             Event::Arrived(Ok((stream, address))) => {
-                if let Some(place) = Place::take(&door, address) {
+                if let Some(place) = ConnectionPermit::take(&door, address) {
                     connections.spawn(welcome(stream, address, Arc::clone(&door), place));
                 }
             }
@@ -114,12 +114,12 @@ pub(crate) async fn listen(listener: TcpListener, door: Arc<Door>) {
 }
 
 /// A connection's place among all of them, and among those of strangers.
-struct Place {
+struct ConnectionPermit {
     _connection: OwnedSemaphorePermit,
     stranger: Stranger,
 }
 
-impl Place {
+impl ConnectionPermit {
     /// None when there are too many; they are closed unheard.
     fn take(door: &Door, address: SocketAddr) -> Option<Self> {
         let Ok(connection) = Arc::clone(&door.connections).try_acquire_owned() else {
@@ -140,7 +140,12 @@ impl Place {
     }
 }
 
-async fn welcome(stream: TcpStream, address: SocketAddr, door: Arc<Door>, mut place: Place) {
+async fn welcome(
+    stream: TcpStream,
+    address: SocketAddr,
+    door: Arc<Door>,
+    mut place: ConnectionPermit,
+) {
     let mut closing = door.closing.clone();
     let met = tokio::select! {
         met = timeout(door.shared.timings.handshake, meet(stream, &door)) => met,

@@ -6,7 +6,7 @@ use model::limits;
 use thiserror::Error;
 use zeroize::Zeroize;
 
-/// 32 random bytes, written as 64 lower-case hexadecimal digits. Who has them may talk to the cluster.
+/// 32 random bytes, written as 64 lower-case hexadecimal digits. Anyone who has them may talk to the cluster.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterKey([u8; 32]);
 

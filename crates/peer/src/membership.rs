@@ -1,7 +1,7 @@
 //! Who is alive: gossip among the nodes of a cluster.
 //!
 //! Membership suggests, the catalog decides. What a node learns here (somebody does not answer, somebody
-//! is back) is passed to whoever decides; nobody is fenced, moved, replaced or stopped by gossip alone. A removed
+//! is back) is passed to the controller; nobody is fenced, moved, replaced or stopped by gossip alone. A removed
 //! node still has the cluster key, so anything may be written in a datagram that opens.
 //!
 //! Absent by design: state of nodes other than their liveness, and any topic.
@@ -39,7 +39,7 @@ pub struct Registered {
     pub id: NodeId,
     /// Where other nodes reach it: `host:port`.
     pub address: String,
-    /// Its last start. Whoever claims to be a later one is not believed.
+    /// Its last start. A process that claims to be a later one is not believed.
     pub process: (Incarnation, BootId),
 }
 
@@ -48,7 +48,7 @@ pub trait Membership: Debug + Send + Sync + 'static {
     /// What is seen now.
     fn view(&self) -> Arc<MemberView>;
 
-    /// Rings when a node comes, goes or is suspected; not when only a round trip changed.
+    /// Notified when a node comes, goes or is suspected; not when only a round trip changed.
     fn watch(&self) -> watch::Receiver<Arc<MemberView>>;
 
     /// The nodes of the cluster, this one among them or not. Nobody else is heard, or counted.

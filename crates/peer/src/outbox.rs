@@ -1,4 +1,4 @@
-//! What stands in line to be written on a connection.
+//! What is queued to be written on a connection.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -29,7 +29,7 @@ const SMALL_BYTES_MAX: usize = 4 * 1024;
 /// What a frame takes in memory besides its bytes.
 const ITEM_BYTES: usize = size_of::<Item>();
 
-/// The end into which frames are put. Never waits. What may stand in line is bounded by what a frame belongs
+/// The end into which frames are put. Never waits. What may are queued is bounded by what a frame belongs
 /// to, a call; and for answers, whose length who asks does not say, by [`Self::offer`].
 #[derive(Debug, Clone)]
 pub(crate) struct Outbox {
@@ -76,7 +76,7 @@ impl Outbox {
         is_taken.is_ok()
     }
 
-    /// Whether so much stands in line that no more should be asked for.
+    /// Whether the queue is too long for further requests.
     pub(crate) fn is_congested(&self) -> bool {
         self.queue.bytes.load(Ordering::Relaxed) > limits::PEER_ANSWER_BYTES_QUEUED_MAX
     }
@@ -118,7 +118,7 @@ impl Lines {
         Writer(tokio::spawn(self.write_to(io, activity, stall)))
     }
 
-    /// Writes what stands in line until every [`Outbox`] is gone, then closes the stream. A piece that
+    /// Writes what is queued until every [`Outbox`] is gone, then closes the stream. A piece that
     /// does not move for `stall` ends it.
     async fn write_to<W>(
         mut self,
@@ -255,7 +255,7 @@ async fn step(
 }
 
 /// Where a request is: still in line, on its way, or given up. Holds what the call takes of the
-/// connection's limits, for as long as it waits or its frame stands in line.
+/// connection's limits, for as long as it waits or its frame is queued.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     state: AtomicU8,

@@ -91,7 +91,7 @@ impl Outgoing {
         link?.open_connection()?.distance()
     }
 
-    /// No more calls; those that wait for their answers still get them.
+    /// Refuses new calls; those that wait for their answers still get them.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.links.lock().clear();

@@ -97,7 +97,7 @@ impl Target {
         }
     }
 
-    /// Whoever answers there.
+    /// Any node that answers there.
     #[must_use]
     pub fn anybody(address: impl Into<String>) -> Self {
         Self {
@@ -266,7 +266,7 @@ impl Peers {
         self.0.shared.releases.lock().get(&node).cloned()
     }
 
-    /// Stops: takes no more calls and makes none, gives those that others wait for `grace` to end, then
+    /// Stops: takes no new calls and makes none, gives those that others wait for `grace` to end, then
     /// closes every connection.
     pub async fn close(&self, grace: Duration) {
         self.0.outgoing.close();

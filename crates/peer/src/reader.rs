@@ -30,22 +30,22 @@ pub(crate) struct Received {
     pub(crate) held: Option<Held>,
 }
 
-/// Room for the bytes of a request; given back when dropped.
+/// Space for the bytes of a request; given back when dropped.
 pub(crate) type Held = [OwnedSemaphorePermit; 2];
 
 /// What the requests of one connection may take.
 pub(crate) struct Intake {
-    /// For the bytes of this connection. Taken first: who waits for itself takes nothing from others.
+    /// For the bytes of this connection. Taken first: a connection that waits for itself takes nothing from others.
     pub(crate) own: Arc<Semaphore>,
     /// For the bytes of all connections.
     pub(crate) shared: Arc<Semaphore>,
-    /// While too much stands in line here, no frame is begun.
+    /// While too much is queued here, no frame is begun.
     pub(crate) outbox: Outbox,
     /// Longest frame, header and all.
     pub(crate) frame_bytes_max: usize,
 }
 
-/// Why no more frames come.
+/// Why the stream of frames has ended.
 #[derive(Debug, Error)]
 pub(crate) enum ReadError {
     #[error("closed by the other side")]

@@ -33,7 +33,7 @@ pub trait Admission: Send + Sync + 'static {
     fn admit(&self, claim: &Claim) -> Result<(), Refusal>;
 }
 
-/// Who calls.
+/// The caller.
 #[derive(Debug, Clone)]
 pub struct Caller {
     /// Who they are. Proven as far as there is a certificate and a cluster key.

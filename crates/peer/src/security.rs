@@ -54,7 +54,7 @@ impl Security {
         }
     }
 
-    /// Plain connections to anywhere. Who can reach the port can read, and become, a node; with a
+    /// Plain connections to anywhere. Anyone who can reach the port can read, and become, a node; with a
     /// cluster key, only read and change what passes.
     #[must_use]
     pub const fn plain_anywhere() -> Self {
@@ -163,7 +163,7 @@ impl Tls {
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(Arc::clone(&nodes))
             .with_single_cert(chain.clone(), key)?;
-        // Every connection shows its certificate anew.
+        // Every connection shows its certificate again.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.alpn_protocols = vec![PROTOCOL.to_vec()];

@@ -124,7 +124,7 @@ impl Transport {
 }
 
 impl Stream {
-    /// After the handshake: no more cap on what is read, and two ends for two tasks.
+    /// After the handshake: no cap on what is read, and two ends for two tasks.
     pub(crate) fn into_halves(self) -> (ReadHalf, WriteHalf) {
         match self {
             Self::Plain(stream) => {

@@ -47,7 +47,7 @@ pub enum Joint {
         /// The epoch of that record.
         epoch: LeaderEpoch,
     },
-    /// The leader keeps nothing that the follower has: it begins anew here.
+    /// The leader keeps nothing that the follower has: it starts over here.
     Begins(Offset),
 }
 

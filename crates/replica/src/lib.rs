@@ -2,7 +2,7 @@
 //!
 //! The **leader** gives records their offsets. The other nodes of the partition, its **followers**, copy
 //! what it has on disk. A record is **committed** once every copy in the ISR (the in-sync replicas) has
-//! it on disk; only then is it acknowledged and shown to readers. So whoever of the ISR leads next has
+//! it on disk; only then is it acknowledged and shown to readers. So whichever member of the ISR leads next has
 //! everything that was acknowledged.
 //!
 //! ```text
@@ -55,7 +55,7 @@ pub struct Replica {
     end: Offset,
     /// One past the last record that is known to be committed.
     committed: Offset,
-    reign: Option<Reign>,
+    term: Option<Term>,
     epoch: LeaderEpoch,
     /// See [`Self::require`].
     in_sync_min: Option<usize>,
@@ -63,7 +63,7 @@ pub struct Replica {
 
 /// What only a leader knows.
 #[derive(Debug, Clone)]
-struct Reign {
+struct Term {
     began: Instant,
     /// All that it had then must be committed before it serves anybody: readers have seen some of it.
     inherited: Offset,
@@ -86,7 +86,7 @@ impl Replica {
             me,
             end,
             committed: Offset::ZERO,
-            reign: None,
+            term: None,
             epoch: LeaderEpoch(0),
             in_sync_min: None,
         }
@@ -94,14 +94,14 @@ impl Replica {
 
     /// Takes note of what the cluster has agreed on. `reach` is the end with what is on its way to the disk.
     pub fn agree(&mut self, agreed: &PartitionState, reach: Offset, now: Instant) {
-        let is_new = agreed.leader_epoch != self.epoch || self.reign.is_none();
+        let is_new = agreed.leader_epoch != self.epoch || self.term.is_none();
         self.epoch = agreed.leader_epoch;
         if agreed.leader != Some(self.me) {
-            self.reign = None;
+            self.term = None;
             return;
         }
-        let reign = self.reign.take().filter(|_| !is_new);
-        let mut reign = reign.unwrap_or_else(|| Reign {
+        let term = self.term.take().filter(|_| !is_new);
+        let mut term = term.unwrap_or_else(|| Term {
             began: now,
             inherited: reach,
             replicas: Vec::new(),
@@ -111,16 +111,16 @@ impl Replica {
             followers: Followers::default(),
             steady_since: now,
         });
-        if reign.isr != agreed.isr {
-            reign.steady_since = now;
-            reign.asked.clear();
+        if term.isr != agreed.isr {
+            term.steady_since = now;
+            term.asked.clear();
             // One that was put out may come back with another disk.
-            let left = |node: &NodeId| reign.isr.contains(node) && !agreed.isr.contains(node);
-            reign.followers.forget(left);
+            let left = |node: &NodeId| term.isr.contains(node) && !agreed.isr.contains(node);
+            term.followers.forget(left);
         }
-        reign.replicas.clone_from(&agreed.replicas);
-        reign.isr.clone_from(&agreed.isr);
-        self.reign = Some(reign);
+        term.replicas.clone_from(&agreed.replicas);
+        term.isr.clone_from(&agreed.isr);
+        self.term = Some(term);
         self.commit();
     }
 
@@ -145,41 +145,41 @@ impl Replica {
     /// A follower has everything up to here on disk, and agrees with this leader that far.
     pub fn follower_synced(&mut self, node: NodeId, end: Offset, now: Instant) {
         let own_end = self.end;
-        if let Some(reign) = &mut self.reign {
-            reign.followers.note(node, end, own_end, now);
+        if let Some(term) = &mut self.term {
+            term.followers.note(node, end, own_end, now);
             self.commit();
         }
     }
 
     /// The first offset that a follower keeps.
     pub fn follower_begins(&mut self, node: NodeId, start: Offset) {
-        if let Some(reign) = &mut self.reign {
-            reign.followers.begins(node, start);
+        if let Some(term) = &mut self.term {
+            term.followers.begins(node, start);
         }
     }
 
     /// Whether no copy in sync keeps anything before this offset, so that nothing of it can come back.
     #[must_use]
     pub fn is_deleted_before(&self, start: Offset) -> bool {
-        let Some(reign) = &self.reign else {
+        let Some(term) = &self.term else {
             return false;
         };
-        let mut others = reign.isr.iter().filter(|node| **node != self.me);
-        others.all(|node| reign.followers.start(*node) >= start)
+        let mut others = term.isr.iter().filter(|node| **node != self.me);
+        others.all(|node| term.followers.start(*node) >= start)
     }
 
     /// How far the followers are behind, in the order of the replicas; `start` is the first offset that this copy keeps.
     #[must_use]
     pub fn lags(&self, now: Instant, start: Offset) -> Vec<Lag> {
-        let Some(reign) = &self.reign else {
+        let Some(term) = &self.term else {
             return Vec::new();
         };
-        let others = reign.replicas.iter().filter(|node| **node != self.me);
+        let others = term.replicas.iter().filter(|node| **node != self.me);
         let lag = |node: &NodeId| {
-            let records = self.end.since(reign.followers.end(*node).max(start));
+            let records = self.end.since(term.followers.end(*node).max(start));
             let time = match records {
                 0 => Some(Duration::ZERO),
-                _ => reign.followers.caught_up(*node).map(|at| now.since(at)),
+                _ => term.followers.caught_up(*node).map(|at| now.since(at)),
             };
             Lag {
                 node: *node,
@@ -193,13 +193,13 @@ impl Replica {
     /// How long this node has led with the same ISR.
     #[must_use]
     pub fn steady_for(&self, now: Instant) -> Duration {
-        let reign = self.reign.as_ref();
-        reign.map_or(Duration::ZERO, |reign| now.since(reign.steady_since))
+        let term = self.term.as_ref();
+        term.map_or(Duration::ZERO, |term| now.since(term.steady_since))
     }
 
     /// The leader says that everything up to here is committed.
     pub fn heard_committed(&mut self, committed: Offset) {
-        if self.reign.is_none() {
+        if self.term.is_none() {
             self.committed = self.committed.max(committed.min(self.end));
         }
     }
@@ -213,29 +213,29 @@ impl Replica {
     /// Whether this is the leader.
     #[must_use]
     pub const fn leads(&self) -> bool {
-        self.reign.is_some()
+        self.term.is_some()
     }
 
     /// Whether this is the leader, and all that it began with is committed.
     #[must_use]
     pub fn serves(&self) -> bool {
-        let reign = self.reign.as_ref();
-        reign.is_some_and(|reign| self.committed >= reign.inherited)
+        let term = self.term.as_ref();
+        term.is_some_and(|term| self.committed >= term.inherited)
     }
 
     /// How many copies are in sync, and how many have to be before anything is committed, if there are too few.
     #[must_use]
     pub fn lacks_copies(&self) -> Option<(usize, usize)> {
-        let reign = self.reign.as_ref()?;
-        let (there, needed) = (reign.isr.len(), self.needed(reign));
+        let term = self.term.as_ref()?;
+        let (there, needed) = (term.isr.len(), self.needed(term));
         (there < needed).then_some((there, needed))
     }
 
     /// On how many disks everything up to here is, as far as the leader knows.
     #[must_use]
     pub fn copies(&self, end: Offset) -> usize {
-        let reign = self.reign.as_ref();
-        1 + reign.map_or(0, |reign| reign.followers.with(end))
+        let term = self.term.as_ref();
+        1 + term.map_or(0, |term| term.followers.with(end))
     }
 
     /// Whether a follower whose log ends like this can go on without a look at the leader's, which starts
@@ -243,24 +243,24 @@ impl Replica {
     /// this leader. A request may come late, and tell of records that the follower has given up since.
     #[must_use]
     pub fn knows(&self, follower: NodeId, tip: Tip, start: Offset) -> bool {
-        let Some(reign) = &self.reign else {
+        let Some(term) = &self.term else {
             return false;
         };
-        let is_same = reign.followers.end(follower) == tip.end || tip.epoch == Some(self.epoch);
-        tip.end >= start && reign.followers.has(follower) && is_same
+        let is_same = term.followers.end(follower) == tip.end || tip.epoch == Some(self.epoch);
+        tip.end >= start && term.followers.has(follower) && is_same
     }
 
     /// The others in the ISR that this leader has not heard for so long.
     #[must_use]
     pub fn silent(&self, now: Instant, since: Duration) -> Vec<NodeId> {
-        let Some(reign) = &self.reign else {
+        let Some(term) = &self.term else {
             return Vec::new();
         };
         let is_silent = |node: &&NodeId| {
-            let heard = reign.followers.heard(**node).unwrap_or(reign.began);
+            let heard = term.followers.heard(**node).unwrap_or(term.began);
             **node != self.me && now.since(heard) >= since
         };
-        reign.isr.iter().filter(is_silent).copied().collect()
+        term.isr.iter().filter(is_silent).copied().collect()
     }
 
     /// Another ISR to ask the cluster for, if there should be one: without those that are behind for long,
@@ -268,54 +268,49 @@ impl Replica {
     /// as it is agreed on, and this leader may hear that late.
     pub fn next_isr(&mut self, now: Instant) -> Option<Vec<NodeId>> {
         let committed = self.committed;
-        let reign = self.reign.as_mut()?;
+        let term = self.term.as_mut()?;
         let (mut wanted, mut joining) = (Vec::new(), Vec::new());
-        for node in &reign.replicas {
-            let is_in = reign.isr.contains(node);
-            let is_new = is_in && now.since(reign.began) < PATIENCE;
+        for node in &term.replicas {
+            let is_in = term.isr.contains(node);
+            let is_new = is_in && now.since(term.began) < PATIENCE;
             if *node == self.me || is_new {
                 wanted.push(*node);
-            } else if reign.followers.keeps_up(*node, now) {
-                let has_all = is_in || reign.followers.end(*node) >= committed;
+            } else if term.followers.keeps_up(*node, now) {
+                let has_all = is_in || term.followers.end(*node) >= committed;
                 let list = if has_all { &mut wanted } else { &mut joining };
                 list.push(*node);
             }
         }
-        reign.joining = joining;
-        let is_same =
-            wanted.len() == reign.isr.len() && wanted.iter().all(|n| reign.isr.contains(n));
+        term.joining = joining;
+        let is_same = wanted.len() == term.isr.len() && wanted.iter().all(|n| term.isr.contains(n));
         if is_same {
             return None;
         }
         for node in &wanted {
-            if !reign.asked.contains(node) {
-                reign.asked.push(*node);
+            if !term.asked.contains(node) {
+                term.asked.push(*node);
             }
         }
         Some(wanted)
     }
 
     fn commit(&mut self) {
-        let Some(reign) = &self.reign else {
+        let Some(term) = &self.term else {
             return;
         };
         // What the leader began with may have been acknowledged, however few copies are left now.
-        let needed = self.needed(reign);
-        let has_enough = reign.isr.len() >= needed;
-        if !has_enough && reign.isr.len() < half(reign.replicas.len()).min(needed) {
+        let needed = self.needed(term);
+        let has_enough = term.isr.len() >= needed;
+        if !has_enough && term.isr.len() < half(term.replicas.len()).min(needed) {
             return;
         }
-        let most = if has_enough {
-            self.end
-        } else {
-            reign.inherited
-        };
-        let counted = reign.isr.iter().chain(&reign.asked).chain(&reign.joining);
+        let most = if has_enough { self.end } else { term.inherited };
+        let counted = term.isr.iter().chain(&term.asked).chain(&term.joining);
         let ends = counted.map(|node| {
             if *node == self.me {
                 self.end
             } else {
-                reign.followers.end(*node)
+                term.followers.end(*node)
             }
         });
         if let Some(end) = ends.min() {
@@ -324,9 +319,9 @@ impl Replica {
     }
 
     /// How many copies must be in sync before anything new is committed.
-    fn needed(&self, reign: &Reign) -> usize {
+    fn needed(&self, term: &Term) -> usize {
         self.in_sync_min
-            .unwrap_or_else(|| half(reign.replicas.len()))
+            .unwrap_or_else(|| half(term.replicas.len()))
     }
 }
 

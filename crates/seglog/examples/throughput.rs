@@ -221,7 +221,7 @@ fn produce(dir: &Path, what: &str, partitions: u32, kib: usize, total: usize) {
     let batch = batch(kib);
     // Makes the files, which is not what is to be measured.
     fill(&store, partitions, &batch, 1, |_| {});
-    while store.stats().unsettled_bytes > 0 {
+    while store.stats().unflushed_bytes > 0 {
         std::thread::sleep(Duration::from_millis(5));
     }
     let (started, mut last) = (Instant::now(), (0, Instant::now()));
@@ -277,9 +277,9 @@ fn read(dir: &Path, total: usize) {
     let batch = batch(64);
     fill(&store, 1, &batch, total, |_| {});
     for (what, max_bytes) in [
-        ("settled, 8 MiB reads, cold", 8 * MIB),
-        ("settled, 8 MiB reads, again", 8 * MIB),
-        ("settled, 1 MiB reads", MIB),
+        ("flushed, 8 MiB reads, cold", 8 * MIB),
+        ("flushed, 8 MiB reads, again", 8 * MIB),
+        ("flushed, 1 MiB reads", MIB),
     ] {
         let (started, bytes) = (Instant::now(), read_all(&store, max_bytes, Offset::ZERO));
         println!("read: {what}: {:.0} MB/s", rate(bytes, started.elapsed()));

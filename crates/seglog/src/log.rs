@@ -1,21 +1,21 @@
-//! The log engine: one shared journal, segments settled behind it.
+//! The log engine: one shared journal, segments flushed behind it.
 //!
 //! Three steps carry every batch, each one function here, run by a thread each in [`LogStore`] and
 //! in seeded order by the simulator:
 //!
 //! 1. [`Log::commit_step`]: what is queued becomes one group in the journal, one sync makes it
 //!    durable, then it is readable and its `done`s are called.
-//! 2. [`Log::settle_step`]: committed batches are written to their partitions' segments.
+//! 2. [`Log::flush_step`]: committed batches are written to their partitions' segments.
 //! 3. [`Log::checkpoint_step`]: segments are synced, a checkpoint says what they hold, and the
 //!    journal files that it covers are used again.
 //!
 //! A fourth, [`Log::make_journal_step`], makes the ring of journal files larger before it is too small.
 //!
-//! Locks, in the order in which they may be taken: `checkpointing`, `settling`, `making`, `journal`, `queue`,
+//! Locks, in the order in which they may be taken: `checkpointing`, `flushing`, `making`, `journal`, `queue`,
 //! `partitions`, then one partition's state, then `garbage` or one segment's state. The first four
 //! are held across disk I/O, and no reader and no `append` ever takes them.
 //!
-//! Where to start: `commit.rs`, `settle.rs`, `checkpoint.rs` are the steps; `recover.rs` is what a
+//! Where to start: `commit.rs`, `flush.rs`, `checkpoint.rs` are the steps; `recover.rs` is what a
 //! start makes of what they left; `group.rs` and `stored.rs` say what the bytes mean.
 
 mod backlog;
@@ -25,6 +25,7 @@ mod commit;
 mod control;
 mod end;
 mod files;
+mod flush;
 mod full;
 mod group;
 mod index;
@@ -40,7 +41,6 @@ mod restore;
 mod retain;
 mod scan;
 mod segment;
-mod settle;
 mod stats;
 mod stored;
 mod threads;
@@ -63,12 +63,12 @@ use crate::{AppendError, Bounds, Disk, Done, Frame, Health, ReadError, Sealer, S
 use self::backlog::Backlog;
 use self::checkpoint::Checkpointing;
 use self::files::Files;
+use self::flush::Flushing;
 use self::journal::{Journal, Making};
 use self::partition::Partition;
 use self::poison::Poison;
 use self::queue::{Change, Item, Queue};
 use self::retain::Garbage;
-use self::settle::Settling;
 use self::stored::Stored;
 use self::waits::WaitCounts;
 use self::wake::Wakes;
@@ -88,7 +88,7 @@ pub enum Progress {
     Blocked,
 }
 
-/// The log without threads: whoever owns it calls the steps. Errors poison it inside; see
+/// The log without threads: its owner calls the steps. Errors poison it inside; see
 /// [`Log::health`].
 pub struct Log {
     disk: Arc<dyn Disk>,
@@ -100,7 +100,7 @@ pub struct Log {
     making: Mutex<Option<Making>>,
     journal: Mutex<Journal>,
     backlog: Mutex<Backlog>,
-    settling: Mutex<Settling>,
+    flushing: Mutex<Flushing>,
     checkpointing: Mutex<Checkpointing>,
     garbage: Mutex<Garbage>,
     files: Files,
@@ -133,7 +133,7 @@ impl Log {
 
     /// Queues a batch; see [`crate::Store::append`]. Sealing happens here, on the caller's thread.
     ///
-    /// The queue itself has no bound: whoever appends counts its bytes in flight.
+    /// The queue itself has no bound: the caller counts its bytes in flight.
     pub fn append(
         &self,
         partition: PartitionId,

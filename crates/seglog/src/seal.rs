@@ -9,7 +9,7 @@
 //! - Topic ids, partition numbers, offsets, leader epochs, sizes, how many records a batch holds
 //!   and its largest timestamp stand in clear, because recovery and retention work without keys.
 //! - A batch that was compressed before it was sealed shows how well it compressed.
-//! - Whoever can write the disk can bring back an old copy of the whole directory, or cut off the
+//! - Anyone who can write the disk can bring back an old copy of the whole directory, or cut off the
 //!   newest records: nothing outside the disk remembers what was there.
 //! - Memory and network: this is about stolen disks, snapshots and backups.
 //!

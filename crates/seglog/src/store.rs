@@ -37,7 +37,7 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
         settings: PartitionSettings,
     ) -> Result<(), StoreError>;
 
-    /// Removes these partitions and their records for ever. Unknown ones are passed over.
+    /// Removes these partitions and their records permanently. Unknown ones are passed over.
     fn drop_partitions(&self, partitions: &[PartitionId]) -> Result<(), StoreError>;
 
     /// Every partition that exists.
@@ -165,7 +165,7 @@ pub struct Waits {
     /// For the disk: to write a group of batches, and to sync it.
     pub disk: Wait,
     /// For batches before them to reach their segments, because memory held as many as it may.
-    pub settling: Wait,
+    pub flushing: Wait,
     /// For a free journal file.
     pub journal: Wait,
     /// For space on a full disk.
@@ -216,7 +216,7 @@ pub struct Part {
 pub struct PartitionSettings {
     /// Most bytes of a segment; see also [`Self::segment_bytes_max`].
     pub segment_bytes: u64,
-    /// How long records are kept; `None` for ever.
+    /// How long records are kept; `None` forever.
     pub retention: Option<Duration>,
     /// How many bytes are kept; `None` without end.
     pub retention_bytes: Option<u64>,

@@ -167,7 +167,7 @@ fn second_life(driver: &mut Driver, seed: u64) -> Result<(), Violation> {
         records: 2,
         value_bytes: 300,
     });
-    for step in appends.chain([Step::Commit, Step::Settle, Step::Checkpoint]) {
+    for step in appends.chain([Step::Commit, Step::Flush, Step::Checkpoint]) {
         driver.step(step)?;
     }
     driver.step(Step::Append {

@@ -18,7 +18,7 @@ use crate::engine::{self, Log};
 use crate::history::{History, PartitionHistory, Presence};
 use crate::plan::{self, LONG_SLOT, SLOTS, Step};
 
-/// Segments so small that every few settled groups begin a new one.
+/// Segments so small that every few flushed groups begin a new one.
 const SEGMENT_BYTES: u64 = 4 * 1024;
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
@@ -108,7 +108,7 @@ impl Driver {
                 value_bytes,
             } => self.append(slot, records, value_bytes),
             Step::Commit => self.drive(Log::commit_step),
-            Step::Settle => self.drive(Log::settle_step),
+            Step::Flush => self.drive(Log::flush_step),
             Step::Checkpoint => self.drive(Log::checkpoint_step),
             Step::MakeJournal => self.drive(Log::make_journal_step),
             Step::IdleMark => self.drive(Log::mark_durable_end),

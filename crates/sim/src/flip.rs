@@ -65,7 +65,7 @@ fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
     match state {
         State::Closed => driver.step(Step::Reopen)?,
         State::Killed => {
-            driver.step(Step::Settle)?;
+            driver.step(Step::Flush)?;
             for slot in 0..plan::SLOTS {
                 driver.step(Step::Append {
                     slot,
@@ -183,20 +183,20 @@ fn reads_are_exact_or_damaged(log: &Log, expected: &FoundPartition) -> Result<bo
     Ok(told)
 }
 
-/// S3: a start that is refused because of damage leaves the disk as it was: mended, all is there.
+/// S3: a start that is refused because of damage leaves the disk as it was: repaired, all is there.
 fn s3_a_refused_start_changes_nothing(
     disk: &SimDisk,
     error: &StoreError,
     expected: &Found,
-    mend: impl FnOnce(),
+    repair: impl FnOnce(),
 ) -> Result<(), Violation> {
     let honest = matches!(error, StoreError::Damaged(_) | StoreError::Format(_));
     ensure(honest, S3, || {
         format!("refused for the wrong reason: {error}")
     })?;
-    mend();
+    repair();
     let (_, found) = recovery::s3_a_torn_tail_is_cut_without_complaint(disk)
-        .map_err(|violation| violation.at(format!("after mending \"{error}\"")))?;
+        .map_err(|violation| violation.at(format!("after repairing \"{error}\"")))?;
     ensure(found == *expected, S3, || {
         format!("\"{error}\", and then something is missing")
     })

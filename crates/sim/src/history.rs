@@ -2,7 +2,7 @@
 //!
 //! A record is *waiting* until its `done` is called, then *acked*, refused (it must never be seen)
 //! or *unknown* (the store stopped: it may be there or not). A crash makes every waiting record
-//! unknown; what recovery then finds is durable for ever after, because only a disk can tell.
+//! unknown; what recovery then finds is durable forever after, because only a disk can tell.
 
 use std::collections::BTreeSet;
 
@@ -69,11 +69,11 @@ pub(crate) struct Entry {
     pub(crate) base: Offset,
     pub(crate) end: Offset,
     pub(crate) batch: Batch,
-    pub(crate) fate: Fate,
+    pub(crate) outcome: Outcome,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Outcome {
     Waiting,
     Acked,
     Unknown,
@@ -121,9 +121,9 @@ impl History {
             }
             // Retention has gone further meanwhile, so the end has not moved.
             Some(_) => {
-                let leaving = |it: &&mut Entry| it.fate == Fate::Leaving;
+                let leaving = |it: &&mut Entry| it.outcome == Outcome::Leaving;
                 let kept = partition.entries.iter_mut().filter(leaving);
-                kept.for_each(|entry| entry.fate = Fate::Acked);
+                kept.for_each(|entry| entry.outcome = Outcome::Acked);
             }
             None => {}
         }
@@ -131,7 +131,7 @@ impl History {
         let first = leaving.next();
         let new = first.as_ref().map(|entry| entry.base);
         for entry in first.into_iter().chain(leaving) {
-            entry.fate = Fate::Leaving;
+            entry.outcome = Outcome::Leaving;
         }
         let end = new.unwrap_or_else(|| partition.end());
         partition.new_end = Some(end);
@@ -144,7 +144,7 @@ impl History {
         partition.new_end = None;
         let gone = partition
             .entries
-            .extract_if(.., |it| it.fate == Fate::Leaving);
+            .extract_if(.., |it| it.outcome == Outcome::Leaving);
         let gone: Vec<u64> = gone.map(|entry| entry.id).collect();
         self.acks.retain(|ack| !gone.contains(&ack.entry));
     }
@@ -193,7 +193,7 @@ impl History {
             base,
             end,
             batch: batch.clone(),
-            fate: Fate::Waiting,
+            outcome: Outcome::Waiting,
         };
         partition.entries.push(entry);
         (id, batch)
@@ -228,7 +228,7 @@ impl History {
             Ok(()) => self.acked(place, index, op_count),
             Err(AppendError::Stopped(_)) => {
                 self.stopped = true;
-                self.partitions[place].entries[index].fate = Fate::Unknown;
+                self.partitions[place].entries[index].outcome = Outcome::Unknown;
             }
             Err(_) => {
                 self.refused_below = self.next_entry;
@@ -240,10 +240,10 @@ impl History {
     fn acked(&mut self, place: usize, index: usize, op_count: u64) {
         let entries = &mut self.partitions[place].entries;
         let id = entries[index].id;
-        entries[index].fate = Fate::Acked;
+        entries[index].outcome = Outcome::Acked;
         let overtaken = entries[..index]
             .iter()
-            .any(|entry| entry.fate != Fate::Acked);
+            .any(|entry| entry.outcome != Outcome::Acked);
         self.acks.push(Ack {
             entry: id,
             op_count,
@@ -266,7 +266,7 @@ impl History {
     }
 
     fn find(&self, id: u64) -> Option<(usize, usize)> {
-        let open = |entry: &Entry| entry.id == id && entry.fate == Fate::Waiting;
+        let open = |entry: &Entry| entry.id == id && entry.outcome == Outcome::Waiting;
         self.partitions
             .iter()
             .enumerate()
@@ -285,7 +285,7 @@ impl History {
             .partitions
             .iter()
             .flat_map(|partition| &partition.entries);
-        entries.filter(|entry| entry.fate == Fate::Waiting)
+        entries.filter(|entry| entry.outcome == Outcome::Waiting)
     }
 
     fn violated(&mut self, invariant: &'static str, detail: String) {
@@ -330,13 +330,15 @@ impl PartitionHistory {
             .entries
             .iter()
             .rev()
-            .find(|entry| entry.fate == Fate::Acked);
+            .find(|entry| entry.outcome == Outcome::Acked);
         acked.map_or(Offset::ZERO, |entry| entry.end)
     }
 
     /// Whether an append to it is open.
     pub(crate) fn has_waiting(&self) -> bool {
-        self.entries.iter().any(|entry| entry.fate == Fate::Waiting)
+        self.entries
+            .iter()
+            .any(|entry| entry.outcome == Outcome::Waiting)
     }
 
     /// How old its records are at this time.
@@ -390,7 +392,7 @@ impl PartitionHistory {
         self.new_end = None;
         self.entries.retain(|entry| entry.end <= bounds.end);
         for entry in &mut self.entries {
-            entry.fate = Fate::Acked;
+            entry.outcome = Outcome::Acked;
         }
     }
 }

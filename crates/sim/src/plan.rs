@@ -18,7 +18,7 @@ pub(crate) enum Step {
         value_bytes: usize,
     },
     Commit,
-    Settle,
+    Flush,
     Checkpoint,
     /// One more piece of the next journal file.
     MakeJournal,
@@ -40,7 +40,7 @@ pub(crate) enum Step {
         slot: usize,
         percent: u64,
     },
-    /// Writes the finished segments in this share of the partition anew, as compaction does, with the same records.
+    /// Writes the finished segments in this share of the partition again, as compaction does, with the same records.
     Rewrite {
         slot: usize,
         percent: u64,
@@ -84,7 +84,7 @@ fn draw(rng: &mut Rng) -> Step {
             value_bytes: value_bytes(slot, rng),
         },
         450..655 => Step::Commit,
-        655..760 => Step::Settle,
+        655..760 => Step::Flush,
         760..785 => Step::MakeJournal,
         785..835 => Step::Checkpoint,
         835..860 => Step::IdleMark,
@@ -135,7 +135,7 @@ impl fmt::Display for Step {
                 write!(f, "append {slot} {records}x{value_bytes}")
             }
             Self::Commit => f.write_str("commit"),
-            Self::Settle => f.write_str("settle"),
+            Self::Flush => f.write_str("flush"),
             Self::Checkpoint => f.write_str("checkpoint"),
             Self::MakeJournal => f.write_str("make-journal"),
             Self::IdleMark => f.write_str("idle-mark"),

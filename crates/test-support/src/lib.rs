@@ -26,7 +26,7 @@ pub fn eventually(what: &str, deadline: Duration, mut condition: impl FnMut() ->
 }
 
 /// Lets this process, and those it starts, have `wanted` files and connections open: many systems
-/// begin with 1,024 and allow more to whoever asks.
+/// begin with 1,024 and allow more on request.
 ///
 /// # Panics
 /// When the system does not allow it.

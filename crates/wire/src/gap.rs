@@ -18,7 +18,7 @@ const KEY: [u8; 4] = [0, 0, 0, 101];
 pub struct Gap {
     /// The offsets without records.
     pub offsets: Range<Offset>,
-    /// The reign under which all of them were written.
+    /// The leader epoch in which all of them were written.
     pub epoch: LeaderEpoch,
 }
 

@@ -7,7 +7,7 @@ const NODES: &str = "catalog/src/apply/nodes.rs";
 const TOPICS: &str = "catalog/src/apply/topics.rs";
 const LOG: &str = "control/src/log.rs";
 const PROPOSE: &str = "control/src/propose.rs";
-const STEWARD: &str = "control/src/steward.rs";
+const CONTROLLER: &str = "control/src/controller.rs";
 const LOOK: &str = "control/src/decide/look.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
@@ -66,7 +66,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "election-forced-instead-of-handing-over",
-        file: STEWARD,
+        file: CONTROLLER,
         find: "let asked = running.raft.trigger().transfer_leader(to.0).await;",
         replace: "let _ = to; let asked = running.raft.trigger().elect(false).await;",
         caught_by: &["V2", "B2"],
@@ -74,7 +74,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "followers-vote-at-once",
-        file: STEWARD,
+        file: CONTROLLER,
         find: "ChangeMembers::AddNodes(nodes.collect())",
         replace: "ChangeMembers::AddVoters(nodes.collect())",
         caught_by: &["B3", "V1"],

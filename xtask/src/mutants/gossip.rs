@@ -96,7 +96,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "two-epochs-in-one-segment",
-        file: "seglog/src/log/settle.rs",
+        file: "seglog/src/log/flush.rs",
         find: "has_room && first.stored.header.base <= end",
         replace: "has_room || first.stored.header.base > end",
         caught_by: &["G4", "G6", "G7", "S2", "G5"],

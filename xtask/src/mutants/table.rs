@@ -9,7 +9,7 @@ const CHECKPOINT: &str = "seglog/src/log/checkpoint.rs";
 const CONTROL: &str = "seglog/src/log/control.rs";
 const RECOVER: &str = "seglog/src/log/recover.rs";
 const TAIL: &str = "seglog/src/log/recover/tail.rs";
-const SETTLE: &str = "seglog/src/log/settle.rs";
+const FLUSH: &str = "seglog/src/log/flush.rs";
 const QUEUE: &str = "seglog/src/log/queue.rs";
 const REPLACE: &str = "seglog/src/log/replace.rs";
 
@@ -96,9 +96,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "journal-recycled-too-early",
         file: COMMIT,
         find: "journal.make_room(needed, self.covered(), to_the_end)",
-        replace: "journal.make_room(needed, self.settling.lock().sequence + 1, to_the_end)",
+        replace: "journal.make_room(needed, self.flushing.lock().sequence + 1, to_the_end)",
         caught_by: &["S2", "S3"],
-        why: "settled is not synced: the only durable copy is written over",
+        why: "flushed is not synced: the only durable copy is written over",
     },
     Mutant {
         name: "journal-file-made-again",
@@ -110,19 +110,19 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "sent-taken-for-synced",
-        file: SETTLE,
+        file: FLUSH,
         find: "file.begin_sending(unsent);",
-        replace: "file.begin_sending(unsent); settling.dirty.remove(&(partition.id, segment.base));",
+        replace: "file.begin_sending(unsent); flushing.dirty.remove(&(partition.id, segment.base));",
         caught_by: &["S2", "S3"],
         why: "the disk was told to begin, and nobody asks whether it has ended",
     },
     Mutant {
         name: "half-a-round-covered",
-        file: SETTLE,
-        find: "if settled == Progress::Blocked { return Ok(settled); }",
-        replace: "if settled == Progress::Blocked { settling.sequence = round.sequence; return Ok(settled); }",
+        file: FLUSH,
+        find: "if flushed == Progress::Blocked { return Ok(flushed); }",
+        replace: "if flushed == Progress::Blocked { flushing.sequence = round.sequence; return Ok(flushed); }",
         caught_by: &["S2", "S3"],
-        why: "some partitions of a group have settled, and their bytes are free, so the group seems to be done",
+        why: "some partitions of a group are flushed, and their bytes are free, so the group seems to be done",
     },
     Mutant {
         name: "damage-cut-as-a-torn-tail",
@@ -186,8 +186,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "checkpoint-covers-too-much",
         file: CHECKPOINT,
-        find: "let next_sequence = settling.sequence + 1;",
-        replace: "let next_sequence = settling.sequence + 2;",
+        find: "let next_sequence = flushing.sequence + 1;",
+        replace: "let next_sequence = flushing.sequence + 2;",
         caught_by: &["S2", "S3"],
         why: "one off between the last group covered and the first one not",
     },
@@ -217,7 +217,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "failed-segment-write-passed-over",
-        file: SETTLE,
+        file: FLUSH,
         find: "self.fail(reason)",
         replace: "{ let _ = reason; Progress::Blocked }",
         caught_by: &["S4"],
@@ -234,7 +234,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "compacted-segment-name-not-synced",
         file: REPLACE,
-        find: "settling.names.insert(directory(partition.id));",
+        find: "flushing.names.insert(directory(partition.id));",
         replace: "",
         caught_by: &["S2", "S3"],
         why: "the directory was synced when the segment was made, and this is another file",

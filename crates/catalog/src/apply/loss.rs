@@ -42,8 +42,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Forgets what the disk of a node had. Its partitions are led by others, or anew and empty.
-    pub(super) fn begin_anew(&mut self, id: NodeId) {
+    /// Forgets what the disk of a node had. Its partitions are led by others, or again and empty.
+    pub(super) fn start_over(&mut self, id: NodeId) {
         for topic in self.topics_on(id) {
             self.alter_partitions(&topic, |_, state| leave_isr(state, id));
         }
@@ -100,7 +100,7 @@ impl Catalog {
     }
 }
 
-/// What the node had of a partition is gone. If it alone had everything, another copy begins a new reign
+/// What the node had of a partition is gone. If it alone had everything, another copy begins a new leader epoch
 /// with what it has; if there is no other, the same node with nothing.
 fn leave_isr(state: &mut PartitionState, id: NodeId) {
     let was_in = state.isr.contains(&id);

@@ -66,7 +66,7 @@ impl Catalog {
             return Err(Refusal::Running(id));
         }
         self.check_loss(id, lose_partitions)?;
-        self.begin_anew(id);
+        self.start_over(id);
         self.put_node(&node, |node| {
             node.awaits_disk = true;
             node.disk = node.disk.saturating_add(1);

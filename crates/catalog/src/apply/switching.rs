@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionId, Timestamp, TopicId};
 
-use super::topics::{NewTopic, Places};
+use super::topics::{NewTopic, Placement};
 use crate::succession::former_name;
 use crate::{Catalog, Outcome, Refusal, Succession, Topic};
 
@@ -56,7 +56,7 @@ impl Catalog {
             mode: next.mode,
             settings: &topic.settings,
             created: next.at,
-            places: Places::Chosen(next.places),
+            places: Placement::Chosen(next.places),
             fixed: copies.copies,
         })?;
         if self.is_compacted(id) {

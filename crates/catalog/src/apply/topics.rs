@@ -34,14 +34,14 @@ pub(super) struct NewTopic<'a> {
     pub(super) mode: Mode,
     pub(super) settings: &'a TopicSettings,
     pub(super) created: Timestamp,
-    pub(super) places: Places<'a>,
+    pub(super) places: Placement<'a>,
     /// How many copies it is to have, if that was said.
     pub(super) fixed: Option<u16>,
 }
 
 /// Where the partitions of a new topic go.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Places<'a> {
+pub(super) enum Placement<'a> {
     /// All to this node.
     AllOn(NodeId),
     /// Where there is least, by the rules of `overlay`.
@@ -83,12 +83,12 @@ impl Catalog {
         new.check(self.version)?;
         self.check_room(new.partitions)?;
         let places = match new.places {
-            Places::AllOn(home) if self.node(home).is_none() => {
+            Placement::AllOn(home) if self.node(home).is_none() => {
                 return Err(Refusal::UnknownNode(home));
             }
-            Places::AllOn(home) => (0..new.partitions).map(|_| vec![home]).collect(),
-            Places::Drawn => self.preview(new.id, new.partitions, new.copies)?,
-            Places::Chosen(places) => {
+            Placement::AllOn(home) => (0..new.partitions).map(|_| vec![home]).collect(),
+            Placement::Drawn => self.preview(new.id, new.partitions, new.copies)?,
+            Placement::Chosen(places) => {
                 places
                     .iter()
                     .try_for_each(|place| self.check_place(place))?;

@@ -106,7 +106,7 @@ fn every_result_reads_back() {
     }
 }
 
-/// What was written once is read for ever.
+/// What was written once is read forever.
 #[test]
 fn bytes_of_a_command() {
     let hex = |command: &Command| -> String {

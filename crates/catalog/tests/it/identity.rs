@@ -46,7 +46,7 @@ fn ids_and_slots_of_new_nodes() {
         (start(3, 103), registered(1, 0, 2, 1)),
         (site("10x", start(4, 104)), registered(4, 0, 3, 1)),
         (site("01xx", start(5, 105)), registered(6, 0, 4, 1)),
-        // Whoever names an id gets it, wherever it lies.
+        // A node that names an id gets it, wherever it lies.
         (
             site("01xx", with_id(9, start(6, 106))),
             registered(9, 0, 5, 1),
@@ -233,7 +233,7 @@ fn refusals() {
             |catalog| remove(catalog, 1),
             with_id(1, again(2, 202, &[102])),
             expect![
-                "a node that was removed: node id 1 was removed from the cluster for ever; choose another --id and an empty directory for --data, and another --cluster-dir if its certificate names the id"
+                "a node that was removed: node id 1 was removed from the cluster permanently; choose another --id and an empty directory for --data, and another --cluster-dir if its certificate names the id"
             ],
         ),
         (
@@ -241,7 +241,7 @@ fn refusals() {
             |catalog| remove(catalog, 1),
             with_id(1, start(50, 150)),
             expect![
-                "a new directory with the id of a node that was removed: node id 1 was removed from the cluster for ever; choose another --id and an empty directory for --data, and another --cluster-dir if its certificate names the id"
+                "a new directory with the id of a node that was removed: node id 1 was removed from the cluster permanently; choose another --id and an empty directory for --data, and another --cluster-dir if its certificate names the id"
             ],
         ),
         (

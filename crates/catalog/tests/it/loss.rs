@@ -92,7 +92,7 @@ fn nothing_is_lost_where_there_is_no_new_home() {
 }
 
 #[test]
-fn partitions_begin_anew_on_a_new_disk() {
+fn partitions_start_over_on_a_new_disk() {
     let mut catalog = loaded();
     let before = states(&catalog);
     let held = catalog.held_by(NodeId(2)).count();

@@ -56,7 +56,7 @@ fn new_partitions_go_to_nodes_that_are_active_and_up() {
 }
 
 #[test]
-fn a_node_without_partitions_is_removed_for_ever() {
+fn a_node_without_partitions_is_removed_permanently() {
     let mut catalog = cluster(2);
     let remove = |id| Command::RemoveNode {
         id: NodeId(id),

@@ -64,8 +64,8 @@ fn who_missed_a_recovery_is_told_what_to_do() {
     let rejoin = format!("recover --rejoin {recovered}");
     assert!(told(CLUSTER, recovered).contains(&rejoin));
     assert_eq!(told(CLUSTER, recovered), told(recovered, CLUSTER));
-    let twin = CLUSTER.recovered([8; 4]);
-    assert!(told(twin, recovered).contains("keep one of the two"));
+    let sibling = CLUSTER.recovered([8; 4]);
+    assert!(told(sibling, recovered).contains("keep one of the two"));
     let stranger = ClusterId::from_bytes([1; 16]);
     assert!(told(stranger, CLUSTER).contains("peers of its own cluster"));
 }

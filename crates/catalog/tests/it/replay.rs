@@ -66,7 +66,7 @@ impl Watched {
         }
     }
 
-    /// Who follows looks at the topics that have changed, and at no others.
+    /// An observer looks at the topics that have changed, and at no others.
     fn check_touched(&self, before: &Catalog) {
         let topics = before.topics().chain(self.catalog.topics());
         let has_changed = |id: &TopicId| before.topic_by_id(*id) != self.catalog.topic_by_id(*id);

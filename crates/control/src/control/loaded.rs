@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
-    Control, ControlOptions, Gate, Inner, LogStore, Machine, Scope, Twins, Views, Writer, draw,
+    Control, ControlOptions, Duplicates, Gate, Inner, LogStore, Machine, Scope, Views, Writer, draw,
 };
 use crate::{
     Change, Entropy, Identity, Key, Member, OpenError, Saved, Seams, Store, StoreError, Timings,
@@ -78,7 +78,7 @@ impl Loaded {
             gate: Gate::default(),
             engine: OnceLock::new(),
             incoming: Mutex::default(),
-            twins: Twins::default(),
+            duplicates: Duplicates::default(),
             transfer_seen: Mutex::default(),
             led: Mutex::new(tokio::time::Instant::now()),
             snapshot_after: self.snapshot_after,

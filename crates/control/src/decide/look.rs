@@ -73,7 +73,7 @@ impl Look<'_> {
         if self.facts.half_done {
             return Some(Action::Finish);
         }
-        if !self.facts.settled {
+        if !self.facts.stable {
             return None;
         }
         let registered: BTreeSet<RaftId> = self.facts.nodes.iter().map(|n| n.raft_id).collect();
@@ -111,7 +111,7 @@ impl Look<'_> {
         };
         let last = self.memory.last_transfer;
         let is_early = last.is_some_and(|at| self.since(at) < patience);
-        if !self.facts.settled || is_early || !self.can_take_over(heir) {
+        if !self.facts.stable || is_early || !self.can_take_over(heir) {
             return None;
         }
         let is_preferred = heir.node() > me.node() && self.is_steady(heir);
@@ -168,7 +168,7 @@ impl Look<'_> {
         })
     }
 
-    /// Whether a node is to vote no more once another does, whatever its health.
+    /// Whether a node is to stop voting once another does, whatever its health.
     pub(super) fn leaves(&self, voter: RaftId) -> bool {
         let node = self.node(voter);
         node.is_none_or(|node| node.state == NodeState::Draining)

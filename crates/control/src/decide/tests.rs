@@ -39,7 +39,7 @@ impl Scene {
             members: ids().map(|id| (id, alive)).collect(),
             voters: ids().filter(|id| id.0 <= voters).map(raft).collect(),
             learners: ids().filter(|id| id.0 > voters).map(raft).collect(),
-            settled: true,
+            stable: true,
             half_done: false,
             transfer_seen: None,
         };
@@ -243,15 +243,15 @@ fn leadership_goes_to_the_highest_after_it_was_steady() {
         30s: -, transfer 3
     "#]]
     .assert_eq(&back.watch(30));
-    // The highest was started anew before membership has noticed: the same.
-    let mut anew = Scene::new(3, 3, 1);
-    anew.watch(10);
-    anew.node(3).incarnation = Incarnation(2);
+    // The highest was restarted before membership has noticed: the same.
+    let mut again = Scene::new(3, 3, 1);
+    again.watch(10);
+    again.node(3).incarnation = Incarnation(2);
     expect![[r#"
         0ns: -
         30s: -, transfer 3
     "#]]
-    .assert_eq(&anew.watch(30));
+    .assert_eq(&again.watch(30));
     // One that lacks the last entry is not asked.
     let mut behind = Scene::new(3, 3, 1);
     behind.leading().matched.insert(RaftId(3), 99);
@@ -285,7 +285,7 @@ fn a_leader_without_a_quorum_is_silent_for_three_quarters_of_the_time() {
         12 silent
     "#]]
     .assert_eq(&trace);
-    // Who follows is never silent.
+    // A follower is never silent.
     scene.facts.leading = None;
     check(scene, expect!["-"]);
 }

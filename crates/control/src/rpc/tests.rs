@@ -89,7 +89,7 @@ fn status() -> Status {
         controller: Some(RaftId(1)),
         voters: BTreeSet::from([RaftId(1), RaftId(2)]),
         learners: BTreeSet::from([RaftId(3)]),
-        settled: true,
+        stable: true,
         last: Some(10),
         committed: Some(9),
         applied: Some(8),

@@ -68,7 +68,7 @@ impl<T> Sender<T> {
     /// Another value, whether anybody reads it or not.
     pub(crate) fn send_replace(&self, value: T) {
         *self.0.value.write() = value;
-        self.0.ring();
+        self.0.notify();
     }
 
     /// One more reader.
@@ -104,7 +104,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Watch, T> for Sender<T> {
     {
         let modified = modify(&mut self.0.value.write());
         if modified {
-            self.0.ring();
+            self.0.notify();
         }
         modified
     }
@@ -136,7 +136,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<Watch, T> for Receiver<T> {
 
 impl<T> Shared<T> {
     /// The value is another one.
-    fn ring(&self) {
+    fn notify(&self) {
         let waiting = {
             let mut state = self.state.lock();
             state.version += 1;

@@ -151,7 +151,7 @@ async fn a_node_that_was_away_for_long_catches_up_by_a_snapshot() {
     for id in 1..=3 {
         world.start(id).await.unwrap();
     }
-    world.settle(3).await;
+    world.converge(3).await;
     world.kill(3);
     for n in 0..300 {
         world.control(1).propose(topic(n)).await.unwrap();
@@ -192,7 +192,7 @@ async fn a_snapshot_that_is_lost_on_the_way_holds_up_its_node_for_a_moment_only(
     for id in 1..=3 {
         world.start(id).await.unwrap();
     }
-    world.settle(3).await;
+    world.converge(3).await;
     for (from, to) in [(1, 3), (3, 1)] {
         world.cut(from, to, true);
     }

@@ -45,7 +45,7 @@ async fn run(seed: u64) {
         let sync = Duration::from_millis(dice.roll(4) * 5);
         world.nodes[&id].disk.set_sync_time(sync);
     }
-    world.settle(NODES.into()).await;
+    world.converge(NODES.into()).await;
     let mut told = Told::default();
     for n in 0..60 {
         disturb(&mut world, &mut dice).await;
@@ -60,7 +60,7 @@ async fn run(seed: u64) {
         let change = Command::SetNodeState { id, state };
         world.control(1).propose(change).await.unwrap();
     }
-    world.settle(NODES.into()).await;
+    world.converge(NODES.into()).await;
     let view = world.control(1).view();
     for n in &told.topics {
         let name = format!("t{n}");

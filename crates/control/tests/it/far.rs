@@ -14,7 +14,7 @@ async fn spread(round_trip: Duration) -> World {
     for id in 1..=3 {
         world.start(id).await.unwrap();
     }
-    world.settle(3).await;
+    world.converge(3).await;
     world
 }
 

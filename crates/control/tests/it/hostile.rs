@@ -12,7 +12,7 @@ fn speak(kind: u8, term: u64, node: u64) -> Bytes {
     let mut bytes = vec![kind];
     bytes.extend(term.to_be_bytes());
     bytes.extend(node.to_be_bytes());
-    // An append: committed vote, no position before, none agreed on, no entries. A vote: no more.
+    // An append: committed vote, no position before, none agreed on, no entries. A vote: nothing else.
     bytes.extend(if kind == 1 {
         &[1, 0, 0, 0, 0, 0, 0][..]
     } else {

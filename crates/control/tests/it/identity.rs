@@ -21,33 +21,33 @@ async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
     let mut world = World::of(3).await;
     let copy = world.nodes[&3].disk.copy();
     // Beside its original: the copy asks like a node that has just been started again.
-    let twin = world.open_beside(3, copy.open()).await;
-    let error = world.register_from(&twin, 1, 3).await.unwrap_err();
+    let duplicate = world.open_beside(3, copy.open()).await;
+    let error = world.register_from(&duplicate, 1, 3).await.unwrap_err();
     assert!(matches!(
         refusal(error),
         Refusal::AlreadyRunning(NodeId(3), _)
     ));
-    twin.crash();
+    duplicate.crash();
     // After the original has run again: the copy's past ends before that.
     let old = world.nodes[&3].disk.copy();
     world.kill(3);
     world.start(3).await.unwrap();
     world.kill(3);
     world.start(3).await.unwrap();
-    let twin = world.open_beside(3, old.open()).await;
+    let duplicate = world.open_beside(3, old.open()).await;
     assert_eq!(
-        world.control(1).view().admit(&twin.claim()),
+        world.control(1).view().admit(&duplicate.claim()),
         Err(Refusal::OldCopy(NodeId(3)))
     );
     world.kill(3);
-    let error = world.register_from(&twin, 1, 3).await.unwrap_err();
+    let error = world.register_from(&duplicate, 1, 3).await.unwrap_err();
     assert_eq!(refusal(error), Refusal::OldCopy(NodeId(3)));
-    twin.crash();
+    duplicate.crash();
     world.start(3).await.unwrap();
     world.until_equal().await;
 }
 
-/// Whoever is told that a node has started can rely on its directory knowing that.
+/// A caller that is told that a node has started can rely on its directory knowing that.
 #[tokio::test(start_paused = true)]
 async fn a_start_is_on_the_disk_before_it_is_over() {
     let mut world = World::of(3).await;
@@ -142,23 +142,23 @@ async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
 async fn a_holder_that_answers_is_not_replaced_whatever_membership_says() {
     let world = World::of(3).await;
     let copy = world.nodes[&3].disk.copy();
-    let twin = world.open_beside(3, copy.open()).await;
+    let duplicate = world.open_beside(3, copy.open()).await;
     world.note(3, false);
-    let error = world.register_from(&twin, 1, 3).await.unwrap_err();
+    let error = world.register_from(&duplicate, 1, 3).await.unwrap_err();
     assert!(matches!(
         refusal(error),
         Refusal::AlreadyRunning(NodeId(3), _)
     ));
-    twin.crash();
+    duplicate.crash();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_holder_that_membership_has_not_met_is_asked_all_the_same() {
     let mut world = World::of(3).await;
     let copy = world.nodes[&2].disk.copy();
-    let twin = world.open_beside(2, copy.open()).await;
+    let duplicate = world.open_beside(2, copy.open()).await;
     world.forget(2);
-    let error = world.register_from(&twin, 1, 2).await.unwrap_err();
+    let error = world.register_from(&duplicate, 1, 2).await.unwrap_err();
     assert!(matches!(
         refusal(error),
         Refusal::AlreadyRunning(NodeId(2), _)
@@ -166,15 +166,15 @@ async fn a_holder_that_membership_has_not_met_is_asked_all_the_same() {
     // One that has ended, and was never met, is known to have ended when the controller fences it.
     world.kill(2);
     world.forget(2);
-    let early = world.register_from(&twin, 1, 2);
+    let early = world.register_from(&duplicate, 1, 2);
     assert!(
         tokio::time::timeout(Duration::from_secs(5), early)
             .await
             .is_err()
     );
     tokio::time::sleep(Duration::from_secs(10)).await;
-    world.register_from(&twin, 1, 2).await.unwrap();
-    twin.crash();
+    world.register_from(&duplicate, 1, 2).await.unwrap();
+    duplicate.crash();
 }
 
 #[tokio::test(start_paused = true)]
@@ -213,7 +213,7 @@ async fn joining_survives_a_loss_of_power_at_every_step() {
         world.note(3, false);
         disk.heal();
         world.start(3).await.unwrap();
-        world.settle(3).await;
+        world.converge(3).await;
         assert_eq!(world.control(3).identity().node(), Some(NodeId(3)));
     }
 }

@@ -39,7 +39,7 @@ async fn the_highest_live_voter_leads_once_it_is_steady() {
     // Two more come, and vote: the higher waits until a minute has gone by since the last transfer.
     world.start(4).await.unwrap();
     world.start(5).await.unwrap();
-    world.settle(5).await;
+    world.converge(5).await;
     while transferred.elapsed() < Duration::from_secs(58) {
         assert_eq!(world.leader(), Some(3));
         seconds(1).await;
@@ -47,7 +47,7 @@ async fn the_highest_live_voter_leads_once_it_is_steady() {
     world
         .until("5 leads", 10, || world.leader() == Some(5))
         .await;
-    // It dies, and leads again after it came back: elected in between is whoever was quickest.
+    // It dies, and leads again after it came back: the quickest node is elected in between.
     world.kill(5);
     world.until_leader(3).await;
     world.start(5).await.unwrap();
@@ -143,7 +143,7 @@ async fn a_controller_that_leaves_in_good_order_is_replaced_at_once() {
         "{:?}",
         begin.elapsed()
     );
-    // Who does not lead has nothing to hand over.
+    // A node that does not lead has nothing to hand over.
     let follower = (1..=3).find(|id| *id != leader && *id != next).unwrap();
     let begin = tokio::time::Instant::now();
     let patience = Duration::from_secs(5);

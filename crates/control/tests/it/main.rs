@@ -9,6 +9,7 @@
 mod agreement;
 mod chaos;
 mod closing;
+mod duplicates;
 mod far;
 mod hostile;
 mod identity;
@@ -18,6 +19,5 @@ mod pair;
 mod recover;
 mod repeat;
 mod sqlite;
-mod twins;
 mod voters;
 mod world;

@@ -18,7 +18,7 @@ impl World {
     async fn until_alone(&self, id: u16, seconds: u64) {
         self.until("it votes alone, and leads", seconds, || {
             let status = self.control(id).status();
-            self.leader() == Some(id) && status.voters == only(id) && status.settled
+            self.leader() == Some(id) && status.voters == only(id) && status.stable
         })
         .await;
     }

@@ -1,4 +1,4 @@
-//! Going on from one survivor, when a majority of the voters is lost for ever.
+//! Going on from one survivor, when a majority of the voters is lost permanently.
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ async fn one_of_three_goes_on_with_all_that_it_knows_and_takes_new_nodes() {
         for id in [1, 3] {
             replace(&mut world, 2, id).await;
         }
-        world.settle(3).await;
+        world.converge(3).await;
     }
 }
 
@@ -126,7 +126,7 @@ async fn a_survivor_that_knows_more_rejoins_and_follows() {
             Err(RecoverError::Rejoined(cluster))
         );
     }
-    world.settle(4).await;
+    world.converge(4).await;
     let view = world.control(2).view();
     assert!(has(&view, 8) && !has(&view, 7) && !has(&view, 9));
     assert_eq!(view.nodes().count(), 5);

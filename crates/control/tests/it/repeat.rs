@@ -9,7 +9,7 @@ async fn run(seed: u64) -> (u64, u64) {
     for id in 1..=3 {
         world.start(id).await.unwrap();
     }
-    world.settle(3).await;
+    world.converge(3).await;
     for n in 0..20 {
         let dead = 1 + (n % 3) as u16;
         if n % 5 == 0 {

@@ -86,7 +86,7 @@ async fn a_node_that_is_down_is_fenced_after_a_while_and_free_when_it_is_back() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removed_node_follows_no_more_and_never_comes_back() {
+async fn a_removed_node_stops_following_and_never_comes_back() {
     let mut world = World::of(4).await;
     let gone = if world.leader() == Some(2) { 3 } else { 2 };
     let remove = Command::RemoveNode {
@@ -306,7 +306,7 @@ async fn a_change_that_its_leader_did_not_live_to_finish_is_finished() {
             .until("five vote, and nothing is half done", 30, || {
                 world.running().all(|control| {
                     let status = control.status();
-                    status.settled && status.voters.len() == 5
+                    status.stable && status.voters.len() == 5
                 })
             })
             .await;

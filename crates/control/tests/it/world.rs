@@ -67,17 +67,17 @@ impl World {
         for id in 1..=count {
             world.start(id).await.unwrap();
         }
-        world.settle(count.into()).await;
+        world.converge(count.into()).await;
         world
     }
 
     /// Waits until as many vote as are to of so many nodes, and everybody agrees on that.
-    pub(crate) async fn settle(&self, nodes: usize) {
+    pub(crate) async fn converge(&self, nodes: usize) {
         let wanted = model::limits::voters_among(nodes);
         self.until("the voters are chosen", 30, || {
             self.running().all(|control| {
                 let status = control.status();
-                status.settled && status.voters.len() == wanted
+                status.stable && status.voters.len() == wanted
             })
         })
         .await;

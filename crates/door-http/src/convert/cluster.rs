@@ -65,7 +65,7 @@ fn node_answer(node: &NodeOverview, health: Option<NodeHealth>, digits: usize) -
     let micros = |span: std::time::Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     NodeAnswer {
         id: node.id.0,
-        corner: node.id.corner(digits).to_string(),
+        corner: node.id.binary(digits).to_string(),
         liveness: Cow::Borrowed(node.liveness.as_str()),
         since: node.since.as_millis(),
         round_trip_us: node.round_trip.map(micros),

@@ -17,7 +17,7 @@ impl Collector for StoreWaits {
         let waits = self.0.waits();
         let waits = [
             ("disk", waits.disk),
-            ("flush", waits.settling),
+            ("flush", waits.flushing),
             ("journal", waits.journal),
             ("space", waits.space),
         ];

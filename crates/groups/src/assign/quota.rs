@@ -94,16 +94,16 @@ impl Extras {
             ranking: members.iter().map(|member| (0, *member)).collect(),
             counts: members.iter().map(|member| (*member, 0)).collect(),
         };
-        demands.iter().for_each(|demand| extras.seat_keen(demand));
+        demands.iter().for_each(|demand| extras.give_keen(demand));
         for (place, demand) in demands.iter().enumerate() {
-            extras.seat_rest(place, demand);
+            extras.give_rest(place, demand);
         }
         while extras.even_out(demands).is_some() {}
         extras
     }
 
     /// First the keen, those with the fewest extras before others.
-    fn seat_keen(&mut self, demand: &Demand) {
+    fn give_keen(&mut self, demand: &Demand) {
         let ranked = demand
             .keen
             .iter()
@@ -118,18 +118,18 @@ impl Extras {
         self.of_topic.push(lucky);
     }
 
-    /// Then whoever has the fewest.
-    fn seat_rest(&mut self, place: usize, demand: &Demand) {
-        let Some(seated) = self.of_topic.get_mut(place) else {
+    /// Then the members with the fewest.
+    fn give_rest(&mut self, place: usize, demand: &Demand) {
+        let Some(receivers) = self.of_topic.get_mut(place) else {
             return;
         };
-        let missing = demand.extras - seated.len();
+        let missing = demand.extras - receivers.len();
         let free = self.ranking.iter().map(|(_, member)| *member);
         let lucky: Vec<usize> = free
-            .filter(|member| !seated.contains(member))
+            .filter(|member| !receivers.contains(member))
             .take(missing)
             .collect();
-        seated.extend(&lucky);
+        receivers.extend(&lucky);
         lucky.into_iter().for_each(|member| self.change(member, 1));
     }
 

@@ -80,7 +80,7 @@ impl Group {
             .is_some_and(|m| m.assigns == join.assigns);
         let answered_at_once = match self.state {
             State::Completing { .. } => unchanged,
-            // A leader that joins again in peace asks to assign anew.
+            // A leader that joins again in peace asks to assign again.
             State::Stable => unchanged && !self.is_leading_client(id),
             State::Empty { .. } | State::Preparing { .. } => false,
         };
@@ -186,7 +186,7 @@ impl Group {
     }
 
     /// Lets a member wait. A request of its that waited before is told to come again: its client
-    /// has asked anew and does not wait for it any more.
+    /// has asked again and does not wait for it any more.
     pub(super) fn wait(&mut self, cx: &mut Context<'_>, id: &MemberId, waiting: Waiting) {
         if let Some(given_up) = self.members.set_waiting(id, waiting) {
             cx.out.refuse(given_up, Error::RebalanceInProgress);

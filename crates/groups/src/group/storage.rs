@@ -46,7 +46,7 @@ impl Group {
         };
     }
 
-    /// Everything about the group that is on disk, for writing the topic anew.
+    /// Everything about the group that is on disk, for rewriting the topic.
     pub(crate) fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         let membership = self
             .stored
@@ -165,10 +165,10 @@ impl Group {
                 StateRecord::Commit {
                     partition, value, ..
                 } => {
-                    self.commits.settle(partition, value);
+                    self.commits.confirm(partition, value);
                 }
                 StateRecord::Membership { value, .. } => {
-                    self.stored.settle(value);
+                    self.stored.confirm(value);
                     self.release(cx, ticket);
                 }
             }

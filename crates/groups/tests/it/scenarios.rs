@@ -1,5 +1,5 @@
 //! Each scenario is a file: its `> ` lines are the script, all others what must come of it.
-//! `UPDATE_EXPECT=1` writes them anew.
+//! `UPDATE_EXPECT=1` rewrites them.
 
 use expect_test::expect_file;
 

@@ -149,7 +149,7 @@ impl Forever {
     }
 
     fn told(self, args: &ForeverArgs) -> String {
-        let node = format!("node {} ({})", args.id, args.id.corner(CORNER_DIGITS_MIN));
+        let node = format!("node {} ({})", args.id, args.id.binary(CORNER_DIGITS_MIN));
         let loss = match args.lose_partitions {
             true => " Records and commits that only this node has will be lost.",
             false => "",

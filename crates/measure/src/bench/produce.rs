@@ -111,7 +111,7 @@ pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     }
     let waits = [
         ("a write with its sync", waits.disk),
-        ("segments to catch up", waits.settling),
+        ("segments to catch up", waits.flushing),
         ("a free journal file", waits.journal),
         ("space on the disk", waits.space),
     ];

@@ -15,7 +15,7 @@ use model::NodeId;
 use super::Candidate;
 use super::span::spans;
 
-/// Copies that are there already are not moved as long as nodes are off their shares by no more than this
+/// Copies that are there already are not moved as long as nodes are off their shares by at most this
 /// part of them. Where racks are not equally large, exact shares would cost far more moves.
 const TOLERATED: usize = 8;
 
@@ -96,7 +96,7 @@ impl Layout {
     }
 
     /// All copies as yet are there already, and are not moved for the last bit of balance.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn mark_present(&mut self) {
         self.present.clone_from(&self.replicas);
         for node in &mut self.nodes {
             node.slack = node.least / TOLERATED;

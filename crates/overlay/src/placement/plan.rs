@@ -93,7 +93,7 @@ impl Plan {
                 }
             }
         }
-        layout.settle();
+        layout.mark_present();
         let keys = present.iter().map(|(id, _)| hash::of_partition(*id));
         Self {
             keys: keys.collect(),

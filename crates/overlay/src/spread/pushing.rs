@@ -75,11 +75,11 @@ impl Level {
             self.owed = end;
         }
         self.passed = end;
-        self.settle();
+        self.skip_unowed();
     }
 
     /// What is not owed is passed over once everything before it is there.
-    fn settle(&mut self) {
+    fn skip_unowed(&mut self) {
         if !self.is_due() {
             self.covered = self.covered.max(self.passed);
             self.owed = self.covered;
@@ -88,12 +88,12 @@ impl Level {
 
     fn has(&mut self, end: Offset) {
         (self.covered, self.is_sure, self.is_careful) = (end, true, false);
-        self.settle();
+        self.skip_unowed();
     }
 
     fn give_up(&mut self) {
         self.covered = self.owed;
-        self.settle();
+        self.skip_unowed();
     }
 }
 
@@ -286,7 +286,7 @@ impl Spread {
             }
         }
         if probed == 0 {
-            // Whoever is there was silent; perhaps only an answer was lost.
+            // The node there was silent; perhaps only an answer was lost.
             let suspects = members.across(self.me, duty.level).take(PROBED_AT_ONCE);
             for peer in suspects {
                 let link = self.links.entry(peer).or_default();

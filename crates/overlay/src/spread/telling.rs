@@ -71,7 +71,7 @@ impl Telling {
     }
 
     /// Others take part than before.
-    pub(super) fn begin_anew(&mut self, now: Instant, is_larger: bool) {
+    pub(super) fn start_over(&mut self, now: Instant, is_larger: bool) {
         if is_larger {
             self.interval = Duration::ZERO;
             self.next = now;
@@ -253,7 +253,7 @@ impl Spread {
     }
 }
 
-/// Over how many hops records get here from a node; whoever is nearer asks earlier, and hands them on.
+/// Over how many hops records get here from a node; a nearer node asks earlier, and hands them on.
 fn depth(members: &Members, from: Peer, to: Peer) -> u32 {
     members.place(from, to).map_or(1, |place| place.depth)
 }

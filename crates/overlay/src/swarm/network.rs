@@ -183,7 +183,7 @@ impl Swarm {
         }
     }
 
-    /// Nobody takes a message: who has sent it waits in vain.
+    /// Nobody takes a message: its sender waits in vain.
     fn fail(&mut self, event: Event) {
         let What::Message { from, message } = event.what else {
             return;

@@ -25,17 +25,17 @@ impl Numbers {
         (self.0 >> 33) % end
     }
 
-    /// So many corners of a cube of 64, or of 1,024 when the seed is odd; the rest are holes.
-    pub(crate) fn corners(&mut self, count: usize) -> Vec<NodeId> {
+    /// So many ids of a cube of 64, or of 1,024 when the seed is odd; the rest are holes.
+    pub(crate) fn ids(&mut self, count: usize) -> Vec<NodeId> {
         let cube = if self.below(2) == 0 { 64 } else { 1_024 };
-        let mut corners = Vec::new();
-        while corners.len() < count {
-            let corner = NodeId(self.below(cube) as u16);
-            if !corners.contains(&corner) {
-                corners.push(corner);
+        let mut ids = Vec::new();
+        while ids.len() < count {
+            let id = NodeId(self.below(cube) as u16);
+            if !ids.contains(&id) {
+                ids.push(id);
             }
         }
-        corners
+        ids
     }
 
     pub(crate) fn topic(&mut self) -> TopicId {

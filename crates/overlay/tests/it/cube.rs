@@ -1,4 +1,4 @@
-//! Corners, neighbours and the order of distance.
+//! Nodes, neighbours and the order of distance.
 
 use model::NodeId;
 use overlay::{Cube, distance, nearness};
@@ -30,7 +30,7 @@ fn distances() {
 fn cubes_with_and_without_holes() {
     type Row<'a> = (&'a [u16], u32, u16, &'a [u16], &'a [u16]);
     let cases: &[Row<'_>] = &[
-        // corners, dimension, of whom: neighbours, all others from the nearest
+        // nodes, dimension, of whom: neighbours, all others from the nearest
         (&[], 1, 0, &[], &[]),
         (&[0], 1, 0, &[], &[]),
         (&[0, 1], 1, 1, &[0], &[0]),
@@ -41,20 +41,20 @@ fn cubes_with_and_without_holes() {
         (&[1, 2, 4, 7, 8], 4, 7, &[], &[4, 2, 1, 8]),
         (&[0, 0x8000, 0xFFFF], 16, 0, &[0x8000], &[0x8000, 0xFFFF]),
     ];
-    for (corners, dimension, of, neighbours, nearest) in cases {
-        let cube = cube(corners);
-        assert_eq!(cube.dimension(), *dimension, "{corners:?}");
+    for (nodes, dimension, of, neighbours, nearest) in cases {
+        let cube = cube(nodes);
+        assert_eq!(cube.dimension(), *dimension, "{nodes:?}");
         assert_eq!(
             ids(&cube.neighbours(NodeId(*of))),
             *neighbours,
-            "{of} in {corners:?}"
+            "{of} in {nodes:?}"
         );
         assert_eq!(
             ids(&cube.nearest(NodeId(*of))),
             *nearest,
-            "{of} in {corners:?}"
+            "{of} in {nodes:?}"
         );
-        assert_eq!(cube.nodes().count(), corners.len());
+        assert_eq!(cube.nodes().count(), nodes.len());
     }
 }
 
@@ -70,7 +70,7 @@ fn neighbours_are_mutual_and_at_distance_one() {
 }
 
 #[test]
-fn no_two_corners_are_equally_near() {
+fn no_two_nodes_are_equally_near() {
     for from in [0, 5, 63].map(NodeId) {
         let mut seen: Vec<_> = (0..64).map(|id| nearness(from, NodeId(id))).collect();
         seen.sort_unstable();

@@ -126,7 +126,7 @@ fn check(
     comes: bool,
 ) -> Result<(), TestCaseError> {
     let mut numbers = Numbers::new(seed);
-    let all = members(&numbers.corners(nodes + 1), ALL_RACKS[racks].1);
+    let all = members(&numbers.ids(nodes + 1), ALL_RACKS[racks].1);
     let mut now = all[..nodes].to_vec();
     let mut placed = Placed::default();
     placed.add(numbers.topic(), 80, copies, &now);

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use overlay::{Members, Peer};
 
-/// Some sets of corners, with holes of every kind.
+/// Some sets of ids, with holes of every kind.
 fn sets() -> impl Iterator<Item = Members> {
     let small = (1_u32..1 << 9).map(|bits| {
         (0..9)
@@ -36,7 +36,7 @@ fn each_member_gets_one_copy_over_few_hops() {
 }
 
 #[test]
-fn those_across_come_from_the_nearest_to_the_opposite_corner() {
+fn those_across_come_from_the_nearest_to_the_opposite_id() {
     for members in sets() {
         for from in members.iter() {
             let mut seen = BTreeSet::new();

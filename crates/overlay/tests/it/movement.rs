@@ -89,10 +89,10 @@ impl Worst {
     }
 }
 
-/// From so many nodes to so many and back, one at a time. Who leaves is drawn.
+/// From so many nodes to so many and back, one at a time. The node that leaves is drawn.
 fn up_and_down(from: usize, to: usize, partitions: u32, copies: usize, racks: Racks) -> Worst {
     let mut numbers = Numbers::new(copies as u64);
-    let all = members(&numbers.corners(to), racks);
+    let all = members(&numbers.ids(to), racks);
     let mut now = all[..from].to_vec();
     let mut placed = Placed::default();
     placed.add(numbers.topic(), partitions, copies, &now);
@@ -180,7 +180,7 @@ fn copies_of_ten_thousand_partitions_move_little() {
     let mut worst = Worst::default();
     for (nodes, racks) in [(5, NO_RACKS), (16, FOUR), (40, FOUR), (63, NO_RACKS)] {
         let mut numbers = Numbers::new(nodes as u64);
-        let all = members(&numbers.corners(nodes + 1), racks);
+        let all = members(&numbers.ids(nodes + 1), racks);
         let mut placed = Placed::default();
         placed.add(numbers.topic(), PARTITIONS, 3, &all[..nodes]);
         for now in [&all[..], &all[1..nodes]] {
@@ -192,12 +192,12 @@ fn copies_of_ten_thousand_partitions_move_little() {
     expect!["Worst { moved: 1000, homes: 0, copies: 24 }"].assert_eq(&format!("{worst:?}"));
 }
 
-/// Every node of every cube of eight corners comes and goes.
+/// Every node of every cube of eight ids comes and goes.
 #[test]
 fn little_moves_on_all_small_cubes() {
     for taken in 1..256_u32 {
-        let corners = (0..8).filter(|bit| taken & 1 << bit != 0).map(NodeId);
-        let all = members(&corners.collect::<Vec<_>>(), NO_RACKS);
+        let ids = (0..8).filter(|bit| taken & 1 << bit != 0).map(NodeId);
+        let all = members(&ids.collect::<Vec<_>>(), NO_RACKS);
         for (left_out, copies) in (0..all.len()).flat_map(|at| [(at, 1), (at, 2), (at, 3)]) {
             let mut fewer = all.clone();
             fewer.remove(left_out);
@@ -220,7 +220,7 @@ fn little_moves_on_all_small_cubes() {
 }
 
 proptest! {
-    /// Whatever lay wherever, and whoever is there now.
+    /// For any earlier placement and any set of nodes.
     #[test]
     fn a_plan_leaves_nothing_out(
         seed in 0..10_000u64,
@@ -230,7 +230,7 @@ proptest! {
         racks in 0..ALL_RACKS.len(),
     ) {
         let mut numbers = Numbers::new(seed);
-        let all = members(&numbers.corners(24), ALL_RACKS[racks].1);
+        let all = members(&numbers.ids(24), ALL_RACKS[racks].1);
         let then = &all[..before.max(copies)];
         let now = &all[24 - after..];
         let mut placed = Placed::default();

@@ -17,7 +17,7 @@ fn one_large_topic_is_balanced_on_every_cube() {
     let mut worst = (0, 0);
     for nodes in 1..=64 {
         let mut numbers = Numbers::new(nodes as u64);
-        let members = members(&numbers.corners(nodes), NO_RACKS);
+        let members = members(&numbers.ids(nodes), NO_RACKS);
         let mut placed = Placed::default();
         placed.add(numbers.topic(), PARTITIONS, 1, &members);
         worst = worst.max((imbalance(&placed.leads, &members), nodes));
@@ -31,7 +31,7 @@ fn many_small_topics_are_balanced_on_every_cube() {
     let mut worst = (0, 0);
     for nodes in 1..=64 {
         let mut numbers = Numbers::new(nodes as u64 + 100);
-        let members = members(&numbers.corners(nodes), NO_RACKS);
+        let members = members(&numbers.ids(nodes), NO_RACKS);
         let mut placed = Placed::default();
         while placed.partitions.len() < PARTITIONS as usize {
             let partitions = 1 + numbers.below(12) as u32;
@@ -48,7 +48,7 @@ fn worst_of_copies(partitions: u32, racks: Racks, what: &str) -> (usize, usize) 
     let (mut leads, mut holds) = (0, 0);
     for nodes in (3..=64).step_by(3) {
         let mut numbers = Numbers::new(nodes as u64 + 200);
-        let members = members(&numbers.corners(nodes), racks);
+        let members = members(&numbers.ids(nodes), racks);
         let mut placed = Placed::default();
         placed.add(numbers.topic(), partitions, 3, &members);
         assert_spread(&placed, &members, 3, what);
@@ -83,7 +83,7 @@ fn three_copies_are_spread_and_balanced_on_every_cube() {
 fn ten_thousand_partitions_are_spread_and_balanced() {
     for nodes in [3, 5, 12, 33, 64] {
         let mut numbers = Numbers::new(nodes as u64 + 300);
-        let members = members(&numbers.corners(nodes), FOUR);
+        let members = members(&numbers.ids(nodes), FOUR);
         let mut placed = Placed::default();
         placed.add(numbers.topic(), PARTITIONS, 3, &members);
         assert_spread(&placed, &members, 3, "four");
@@ -102,7 +102,7 @@ fn copies_of_many_small_topics_are_balanced() {
         let mut off = 0;
         for nodes in [4, 11, 24, 64] {
             let mut numbers = Numbers::new(nodes as u64 + 400);
-            let members = members(&numbers.corners(nodes), racks);
+            let members = members(&numbers.ids(nodes), racks);
             let mut placed = Placed::default();
             while placed.partitions.len() < 2_000 {
                 let partitions = 1 + numbers.below(12) as u32;
@@ -132,18 +132,18 @@ fn copies_of_many_small_topics_are_balanced() {
     .assert_eq(&worst);
 }
 
-/// All cubes of eight corners with any holes, with racks drawn: shares are exact.
+/// All cubes of eight ids with any holes, with racks drawn: shares are exact.
 #[test]
 fn shares_are_exact_on_all_small_cubes() {
     for taken in 1..256_u32 {
-        let corners: Vec<_> = (0..8)
+        let ids: Vec<_> = (0..8)
             .filter(|bit| taken & 1 << bit != 0)
             .map(NodeId)
             .collect();
         let mut numbers = Numbers::new(u64::from(taken));
-        for copies in 1..=corners.len().min(4) {
+        for copies in 1..=ids.len().min(4) {
             let (_, racks) = ALL_RACKS[numbers.below(ALL_RACKS.len() as u64) as usize];
-            let members = members(&corners, racks);
+            let members = members(&ids, racks);
             let mut placed = Placed::default();
             placed.add(numbers.topic(), 24, copies, &members);
             assert_spread(&placed, &members, copies, "small");
@@ -168,7 +168,7 @@ fn followers_are_the_nearest_where_the_cube_is_whole() {
     expect!["1506"].assert_eq(&as_near.count().to_string());
 }
 
-/// What a log was replayed to once, it must be replayed to for ever.
+/// What a log was replayed to once, it must be replayed to forever.
 #[test]
 fn places_never_change() {
     let ids: Vec<_> = [0, 1, 2, 4, 7, 12].map(NodeId).into();

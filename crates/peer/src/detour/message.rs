@@ -34,7 +34,7 @@ pub struct Relayed {
 /// A call that another node passes on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Passed {
-    /// Who asks, as it has proved to the node that passes it on.
+    /// The caller, as it has proved to the node that passes it on.
     pub from: Claim,
     /// What is asked.
     pub service: Service,

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{Id, JoinError};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
-use super::calls::{Calls, Place};
+use super::calls::{Admission, Calls};
 use super::{Door, stopping};
 use crate::activity::Activity;
 use crate::error::Rejection;
@@ -76,7 +76,7 @@ impl<'a> Connection<'a> {
         };
         let frames = reader::frames(read, Some(intake), Arc::clone(&activity));
         let end = connection.run(frames, &activity, &mut writer).await;
-        // With the connection, its outbox is gone; what stood in line is written, and no more.
+        // With the connection, its outbox is gone; only what was queued is still written.
         if !writer.has_ended() {
             let _closed = timeout(silence, writer.ended()).await;
         }
@@ -145,7 +145,7 @@ impl<'a> Connection<'a> {
     fn on_request(&mut self, call: u64, service: u8, body: Bytes, held: Option<Held>) -> Course {
         if let Err(refusal) = self.door.shared.admission.admit(&self.caller.claim) {
             let rejection = Rejection::from(refusal);
-            // In this order: who hears that the request was not taken finds the connection closed.
+            // In this order: a caller that hears that the request was not taken finds the connection closed.
             self.outbox.push(rejection.clone().into());
             self.not_taken(call, &rejection.reason);
             return Err(format!("not admitted any more: {}", rejection.reason));
@@ -183,12 +183,12 @@ impl<'a> Connection<'a> {
             drop(held);
         };
         match self.calls.begin(call, answer) {
-            Place::Taken => Ok(()),
-            Place::Full => {
+            Admission::Taken => Ok(()),
+            Admission::Full => {
                 self.not_taken(call, "too many calls at once");
                 Ok(())
             }
-            Place::Duplicate => Err(FrameError::Unexpected.to_string()),
+            Admission::Duplicate => Err(FrameError::Unexpected.to_string()),
         }
     }
 
@@ -214,7 +214,7 @@ impl<'a> Connection<'a> {
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }
-        // Whatever stands in line says as much.
+        // Whatever is queued says as much.
         if activity.is_paused() && !self.outbox.is_congested() {
             self.outbox.push(Frame::Busy);
         }
@@ -258,7 +258,7 @@ fn put_in_line(outbox: &Outbox, call: u64, body: Bytes) {
     } else if outbox.offer(answer) {
         return;
     } else {
-        "too many answers stand in line on this connection".to_owned()
+        "too many answers are queued on this connection".to_owned()
     };
     outbox.push(Frame::Failure {
         call,

@@ -1,9 +1,9 @@
 //! Those who have connected and not shown yet who they are.
 //!
-//! They cost a place and some memory each, and whoever reaches the port can be one. So there are only so many,
-//! and so many from one address; and when there are too many, it is not the newcomer that goes, but whoever
+//! They cost a place and some memory each, and anyone who reaches the port can be one. So there are only so many,
+//! and so many from one address; and when there are too many, it is not the newcomer that goes, but the one that
 //! has waited longest at the address that the most come from, addresses of known nodes last. A handshake takes
-//! milliseconds: who waits longest has the least to say.
+//! milliseconds: the one that waits longest has the least to say.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -33,19 +33,19 @@ type Waiting = VecDeque<(u64, oneshot::Sender<()>)>;
 
 #[derive(Debug, Default)]
 struct Crowd {
-    /// In the order they came. Whose bell is dropped, has to go.
+    /// In the order they came. Dropping a sender dismisses its connection.
     by_source: BTreeMap<Source, Waiting>,
     count: usize,
     arrivals: u64,
-    /// Whoever makes one crowd makes the next.
+    /// A source that floods once will flood again.
     crowded: Sparing,
 }
 
 impl Strangers {
     /// A place for one who has just come. Another may have to go for it; none when that would be this one.
     pub(super) fn arrive(&self, source: Source, known: &Acquaintances) -> Option<Stranger> {
-        let (bell, dismissed) = oneshot::channel();
-        let number = self.0.lock().arrive(source, bell, known)?;
+        let (dismiss, dismissed) = oneshot::channel();
+        let number = self.0.lock().arrive(source, dismiss, known)?;
         Some(Stranger {
             all: self.clone(),
             source,
@@ -73,14 +73,14 @@ impl Crowd {
     fn arrive(
         &mut self,
         source: Source,
-        bell: oneshot::Sender<()>,
+        dismiss: oneshot::Sender<()>,
         known: &Acquaintances,
     ) -> Option<u64> {
         self.arrivals += 1;
         self.count += 1;
         let number = self.arrivals;
         let here = self.by_source.entry(source).or_default();
-        here.push_back((number, bell));
+        here.push_back((number, dismiss));
         let here = here.len();
         if here > PEER_HANDSHAKES_PER_ADDRESS_MAX && !known.has(source) {
             self.dismiss(source);

@@ -103,12 +103,15 @@ mod tests {
     #[test]
     fn it_says_what_it_is_told() {
         let fixed = Fixed::new(&[NodeId(2), NodeId(1)]);
-        let mut bell = fixed.watch();
+        let mut changes = fixed.watch();
         assert_eq!(fixed.view().liveness(NodeId(1)), Liveness::Alive);
         assert_eq!(fixed.view().liveness(NodeId(3)), Liveness::NeverSeen);
         fixed.set(NodeId(1), Liveness::Down, Instant::from_nanos(5));
-        assert!(bell.has_changed().unwrap());
-        assert_eq!(bell.borrow_and_update().liveness(NodeId(1)), Liveness::Down);
+        assert!(changes.has_changed().unwrap());
+        assert_eq!(
+            changes.borrow_and_update().liveness(NodeId(1)),
+            Liveness::Down
+        );
         let listed = |id| Registered {
             id: NodeId(id),
             address: String::new(),

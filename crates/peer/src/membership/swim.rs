@@ -9,7 +9,7 @@
 //! - **exchange of everything** with a random node from time to time, for what gossip missed (`exchange`);
 //! - **calls instead of datagrams** where datagrams do not arrive (`by_call`);
 //! - **one process for each node**: a later one takes the place of an earlier one, but only once the catalog has
-//!   it. Whoever is said to have been replaced itself calls a member, which refuses the call if that is true
+//!   it. A node that is said to have been replaced itself calls a member, which refuses the call if that is true
 //!   (`rivals`).
 //!
 //! No socket, clock, task or randomness of its own: time comes with every input, randomness as a seed.

@@ -15,13 +15,13 @@ fn answer(bytes: usize) -> Frame {
 }
 
 #[test]
-fn whoever_does_not_read_is_kept_so_much_for_and_no_more() {
+fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
     let (outbox, lines) = Outbox::new();
     let mut taken = 0;
     while outbox.offer(answer(10 * MIB)) {
         taken += 1;
     }
-    assert_eq!(taken, 13, "until more than 128 MiB stand in line");
+    assert_eq!(taken, 13, "until more than 128 MiB are queued");
     assert!(outbox.is_congested());
     assert!(
         outbox.offer(answer(SMALL_BYTES_MAX - 100)),

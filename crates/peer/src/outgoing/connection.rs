@@ -213,14 +213,14 @@ impl Driver {
     fn on_frame(&mut self, frame: Frame) -> Course {
         match frame {
             Frame::Answer { call: PING, .. } => self.on_pong(),
-            Frame::Answer { call, body } => self.pending.settle(call, Ok(body)),
+            Frame::Answer { call, body } => self.pending.complete(call, Ok(body)),
             Frame::Failure {
                 call,
                 taken: true,
                 reason,
-            } => self.pending.settle(call, Err(Ended::Failed(reason))),
+            } => self.pending.complete(call, Err(Ended::Failed(reason))),
             Frame::Failure { call, reason, .. } => {
-                self.pending.settle(call, Err(Ended::NotTaken(reason)));
+                self.pending.complete(call, Err(Ended::NotTaken(reason)));
             }
             Frame::Goodbye { code, reason } => return self.on_goodbye(code, reason),
             Frame::Busy => {}
@@ -232,7 +232,7 @@ impl Driver {
     }
 
     fn on_goodbye(&self, code: RejectionCode, reason: String) -> Course {
-        tracing::debug!(?code, reason, "a node takes no more calls");
+        tracing::debug!(?code, reason, "a node takes no new calls");
         self.pending.close();
         self.when_closed_ends()
     }

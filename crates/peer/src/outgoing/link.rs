@@ -55,7 +55,7 @@ impl Link {
         })
     }
 
-    /// The connection that is open, whoever answered.
+    /// The connection that is open, whichever node answered.
     pub(super) fn open_connection(&self) -> Option<Arc<Connection>> {
         let connection = self.connection.lock();
         connection.as_ref().filter(|it| it.is_open()).cloned()
@@ -71,7 +71,7 @@ impl Link {
         }
         let link = Arc::clone(self);
         let wanted = Instant::now();
-        // In a task of its own: an attempt goes on when the one who began it has no more time.
+        // In a task of its own: an attempt goes on when its caller times out.
         let attempt = tokio::spawn(async move { link.establish(expected, wanted).await });
         attempt
             .await
@@ -124,7 +124,7 @@ impl Link {
         }
     }
 
-    /// A connection that ended at once is no success: whoever closes every one is not dialled in a loop.
+    /// A connection that ended at once is no success: a peer that closes every one is not dialled in a loop.
     fn count_short_life(&self, backoff: &mut Backoff) {
         let mut connection = self.connection.lock();
         if connection.as_ref().is_some_and(|it| !it.is_open()) {

@@ -54,7 +54,7 @@ pub enum Frame {
         /// Which call.
         call: u64,
     },
-    /// No more requests are taken; those that were are still answered when the code is
+    /// No new requests are taken; those that were are still answered when the code is
     /// [`RejectionCode::Closing`].
     Goodbye {
         /// Why.

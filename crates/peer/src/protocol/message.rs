@@ -14,7 +14,7 @@
 //! |---|---|---|
 //! | 0 | newest | the newest version that the sender speaks |
 //! | 1 | oldest | the oldest one |
-//! | 2 | lane | see [`Lane`]; chosen by who dials |
+//! | 2 | lane | see [`Lane`]; chosen by the dialling node |
 //! | 3 | flags | 1 has a cluster, 2 has an id, 4 has a cluster key |
 //! | 4..36 | nonce | random |
 //! | 36..52 | storage | |

@@ -31,7 +31,7 @@ impl AsyncRead for Pieces {
     }
 }
 
-/// All frames in these bytes, and why there are no more.
+/// All frames in these bytes, and why the stream ends.
 fn read_all(bytes: &[u8], lengths: &[usize]) -> (Vec<Frame>, String) {
     let pieces = Pieces {
         bytes: Bytes::copy_from_slice(bytes),

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn reads_so_much_and_no_more_until_the_cap_is_lifted() {
+    async fn reads_are_limited_until_the_cap_is_lifted() {
         let sent = vec![7; limits::PEER_HANDSHAKE_BYTES_MAX + 1];
         let mut capped = Capped::new(sent.as_slice());
         let mut read = Vec::new();

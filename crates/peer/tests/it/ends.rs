@@ -101,12 +101,12 @@ async fn a_silent_peer_is_given_up_though_it_is_called_all_the_time() {
     let (mut silent, _) = listener.accept().await.unwrap();
     raw::accept(&mut silent, claim(2)).await;
     let again = tokio::time::timeout(PATIENCE, listener.accept()).await;
-    assert!(again.is_ok(), "it is dialled anew");
+    assert!(again.is_ok(), "it is dialled again");
     calls.abort();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_that_is_not_used_is_closed_and_made_anew_when_it_is() {
+async fn a_connection_that_is_not_used_is_closed_and_made_again_when_it_is() {
     let impatient = PeerTimings {
         idle: Duration::from_millis(100),
         ..timings()

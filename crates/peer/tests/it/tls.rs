@@ -93,7 +93,7 @@ async fn another_authority_is_not_trusted_by_either_side() {
     );
 }
 
-/// Who dials learns it from its own certificate, for the other side says little.
+/// The dialling node learns it from its own certificate, for the other side says little.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_outside_of_its_time_is_named_with_the_day() {
     let authority = Authority::generate().unwrap();

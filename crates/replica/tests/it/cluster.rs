@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     /// Everybody is up, and everything gets through.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn converge(&mut self) {
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         for round in 0..100 {
             for id in &ids {
@@ -319,7 +319,7 @@ impl Cluster {
         self.acknowledged.len()
     }
 
-    pub(crate) const fn reigns(&self) -> usize {
+    pub(crate) const fn terms(&self) -> usize {
         self.agreed.leader_epoch.0 as usize
     }
 

@@ -19,7 +19,7 @@ const STEPS: usize = 400;
 
 #[test]
 fn what_was_acknowledged_is_in_every_later_leader() {
-    let (mut acknowledged, mut reigns, mut cuts, mut deletions) = (0, 0, 0, 0);
+    let (mut acknowledged, mut terms, mut cuts, mut deletions) = (0, 0, 0, 0);
     for seed in 0..SEEDS {
         let mut cluster = Cluster::new(seed);
         for step in 0..STEPS {
@@ -28,18 +28,18 @@ fn what_was_acknowledged_is_in_every_later_leader() {
                 .check()
                 .unwrap_or_else(|why| panic!("seed {seed}, step {step}: {why}\n{cluster:#?}"));
         }
-        cluster.settle();
+        cluster.converge();
         cluster
             .check_end()
             .unwrap_or_else(|why| panic!("seed {seed}, at the end: {why}\n{cluster:#?}"));
         acknowledged += cluster.acknowledged();
-        reigns += cluster.reigns();
+        terms += cluster.terms();
         cuts += cluster.cuts();
         deletions += cluster.deletions();
     }
     // The seeds meet what they are for.
     assert!(
-        acknowledged > 50_000 && reigns > 4_000 && cuts > 500 && deletions > 500,
-        "{acknowledged} {reigns} {cuts} {deletions}"
+        acknowledged > 50_000 && terms > 4_000 && cuts > 500 && deletions > 500,
+        "{acknowledged} {terms} {cuts} {deletions}"
     );
 }

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::group::Place;
+use super::group::JournalPosition;
 use super::partition::Partition;
 
 /// One such group.
 pub(super) struct Committed {
     pub(super) sequence: u64,
     /// Where the group after it stands, if it is in the same file.
-    pub(super) end: Place,
+    pub(super) end: JournalPosition,
     /// Bytes of its frames.
     pub(super) bytes: usize,
     /// Partitions that it appended to; one may be here more than once.
@@ -22,8 +22,8 @@ pub(super) struct Committed {
 pub(super) struct Backlog {
     pub(super) groups: VecDeque<Committed>,
     pub(super) bytes: usize,
-    /// Of the first groups, which are being settled: what is in segments already, and not in `bytes` any more.
-    settled_early: usize,
+    /// Of the first groups, which are being flushed: what is in segments already, and not in `bytes` any more.
+    flushed_early: usize,
     /// The next group waits until there is less.
     commit_waits: bool,
 }
@@ -36,13 +36,13 @@ impl Backlog {
         self.bytes
     }
 
-    /// Whether a group up to `sequence` waits to settle.
+    /// Whether a group up to `sequence` waits to be flushed.
     pub(super) fn waits_up_to(&self, sequence: u64) -> bool {
         let first = self.groups.front();
         first.is_some_and(|group| group.sequence <= sequence)
     }
 
-    /// How many bytes there may still be of `most`; `None` if fewer than `wanted`, and then the next ones to settle
+    /// How many bytes there may still be of `most`; `None` if fewer than `wanted`, and then the next ones to flush
     /// say that the commit step can go on. An empty backlog takes anything.
     pub(super) fn room(&mut self, most: usize, wanted: usize) -> Option<usize> {
         let room = most.saturating_sub(self.bytes);
@@ -51,20 +51,20 @@ impl Backlog {
     }
 
     /// These bytes are in segments, though others of their groups may not be. Returns whether a commit waits for that.
-    pub(super) fn settled_some(&mut self, bytes: usize) -> bool {
-        self.settled_early += bytes;
+    pub(super) fn flushed_some(&mut self, bytes: usize) -> bool {
+        self.flushed_early += bytes;
         self.bytes = self.bytes.saturating_sub(bytes);
         std::mem::take(&mut self.commit_waits)
     }
 
-    /// Forgets the groups up to `sequence`, which have settled. Returns whether a commit waits for that.
-    pub(super) fn settled(&mut self, sequence: u64) -> bool {
+    /// Forgets the groups up to `sequence`, which are flushed. Returns whether a commit waits for that.
+    pub(super) fn flushed(&mut self, sequence: u64) -> bool {
         let mut bytes = 0;
         while let Some(group) = self.groups.pop_front_if(|group| group.sequence <= sequence) {
             bytes += group.bytes;
         }
-        // What was dropped or cut meanwhile did not settle.
-        self.bytes = (self.bytes + std::mem::take(&mut self.settled_early)).saturating_sub(bytes);
+        // What was dropped or cut meanwhile was not flushed.
+        self.bytes = (self.bytes + std::mem::take(&mut self.flushed_early)).saturating_sub(bytes);
         std::mem::take(&mut self.commit_waits)
     }
 }

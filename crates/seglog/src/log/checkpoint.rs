@@ -1,4 +1,4 @@
-//! The third step: makes durable what has settled, says so, and frees the journal behind it.
+//! The third step: makes durable what is flushed, says so, and frees the journal behind it.
 //!
 //! The order is the safety: segments are synced, then a checkpoint that names their durable ends is
 //! written, synced and renamed, in two copies, then the directory is synced; only then are journal
@@ -13,10 +13,10 @@ use std::sync::atomic::Ordering;
 
 use crate::{Disk, DiskFile, StoreError};
 
+use super::flush::{Flushing, write_index};
 use super::partition::{Partition, State};
 use super::poison::Failure;
 use super::retain::Removable;
-use super::settle::{Settling, write_index};
 use super::{Log, Progress};
 
 pub(super) use table::{PartitionRow, SegmentRow, Table};
@@ -72,7 +72,7 @@ struct Snapshot {
 }
 
 impl Log {
-    /// Syncs what has settled, writes a checkpoint if there is anything new, and frees the journal
+    /// Syncs what is flushed, writes a checkpoint if there is anything new, and frees the journal
     /// files that it covers. `Blocked` when the disk is full.
     pub fn checkpoint_step(&self) -> Progress {
         self.save(Save::IfChanged)
@@ -99,7 +99,7 @@ impl Log {
         for cold in std::mem::replace(&mut last.warm, snapshot.warm) {
             cold.file.forget(cold.bytes);
         }
-        self.settling.lock().held = last.warm.len();
+        self.flushing.lock().held = last.warm.len();
         match written {
             Ok(()) => {}
             Err(Failure::Full) => {
@@ -119,18 +119,18 @@ impl Log {
         drop(journal);
         self.renew_shared_reserve(last);
         self.wakes.commit.notify();
-        self.wakes.settle.notify();
+        self.wakes.flush.notify();
         Progress::Worked
     }
 
     /// What there is to save, taken at one moment; `None` when nothing is new.
     fn snapshot(&self, last: &Checkpointing, save: Save) -> Option<Snapshot> {
-        let mut settling = self.settling.lock();
-        let next_sequence = settling.sequence + 1;
-        let removable = self.garbage.lock().take(settling.sequence);
-        // A settle that a full disk cut short waits for these, and only a checkpoint syncs them.
+        let mut flushing = self.flushing.lock();
+        let next_sequence = flushing.sequence + 1;
+        let removable = self.garbage.lock().take(flushing.sequence);
+        // A flush that a full disk cut short waits for these, and only a checkpoint syncs them.
         let files_max = self.options.written_files_max();
-        let crowded = settling.is_crowded(files_max);
+        let crowded = flushing.is_crowded(files_max);
         let changed = next_sequence > last.next_sequence || !removable.is_empty() || crowded;
         if save == Save::IfChanged && !changed {
             return None;
@@ -138,10 +138,10 @@ impl Log {
         if save == Save::Closing {
             self.write_open_indexes();
         }
-        settling.held += settling.dirty.len();
-        let Settling {
+        flushing.held += flushing.dirty.len();
+        let Flushing {
             dirty, names, end, ..
-        } = &mut *settling;
+        } = &mut *flushing;
         let dirty = std::mem::take(dirty);
         // Where many partitions are written to, open files are worth more than what the cache holds of them.
         let stays_warm = dirty.len() <= files_max / WARM_SHARE;
@@ -222,7 +222,7 @@ fn row(partition: &Partition) -> PartitionRow {
         id: partition.id,
         settings: state.settings,
         start: state.start,
-        settled: state.settled,
+        flushed: state.flushed,
         segments: segments.collect(),
     }
 }

@@ -1,4 +1,4 @@
-//! A clean end: everything queued is committed, everything committed settled, and the checkpoint
+//! A clean end: everything queued is committed, everything committed flushed, and the checkpoint
 //! says that nothing came after it.
 
 use std::sync::atomic::Ordering;
@@ -18,14 +18,14 @@ impl Log {
         self.refuse_new();
         self.commit_rest();
         self.mark_durable_end();
-        // A checkpoint only where the settle step waits for one: the last one is still to come.
+        // A checkpoint only where the flush step waits for one: the last one is still to come.
         let advance = || {
-            [Self::settle_step, Self::checkpoint_step]
+            [Self::flush_step, Self::checkpoint_step]
                 .iter()
                 .any(|step| step(self) == Progress::Worked)
         };
-        while self.unsettled().is_some() && advance() {}
-        if self.unsettled().is_none() {
+        while self.unflushed().is_some() && advance() {}
+        if self.unflushed().is_none() {
             self.save(Save::Closing);
         }
     }
@@ -35,8 +35,8 @@ impl Log {
         self.queue.lock().stop(closed());
     }
 
-    /// Bytes committed and not settled; `None` when not even an empty group is.
-    pub(super) fn unsettled(&self) -> Option<usize> {
+    /// Bytes committed and not flushed; `None` when not even an empty group is.
+    pub(super) fn unflushed(&self) -> Option<usize> {
         let backlog = self.backlog.lock();
         (!backlog.groups.is_empty()).then_some(backlog.bytes)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::backlog::Committed;
 use super::group::group_bytes;
-use super::journal::{Journal, Room, Written};
+use super::journal::{Journal, Space, Written};
 use super::partition::Partition;
 use super::poison::Failure;
 use super::queue::{Change, Item, Refused};
@@ -22,7 +22,7 @@ struct Limits {
 impl Log {
     /// Makes the next group durable and readable, and calls its `done`s.
     ///
-    /// `Blocked` until a settle step or a checkpoint has made room.
+    /// `Blocked` until a flush step or a checkpoint has made room.
     pub fn commit_step(&self) -> Progress {
         let mut journal = self.journal.lock();
         if self.poison.is_set() {
@@ -31,7 +31,7 @@ impl Log {
         let Some(first) = self.queue.lock().first_frame_bytes() else {
             return Progress::Idle;
         };
-        match self.mend(&mut journal) {
+        match self.repair(&mut journal) {
             Ok(()) => {}
             Err(Failure::Full) => return self.enter_full_between_groups(&journal, Refused::All),
             Err(Failure::Fatal(reason)) => return self.fail_group(&journal, Vec::new(), reason),
@@ -56,7 +56,7 @@ impl Log {
         if self.poison.is_set() || !journal.is_unmarked() {
             return Progress::Idle;
         }
-        match self.mend(&mut journal) {
+        match self.repair(&mut journal) {
             Ok(()) => {}
             Err(Failure::Full) => return Progress::Blocked,
             Err(Failure::Fatal(reason)) => return self.fail_group(&journal, Vec::new(), reason),
@@ -77,22 +77,22 @@ impl Log {
     ) -> Result<Limits, Blocker> {
         let needed = group_bytes(1, first);
         // Whatever the limit, a single batch must get through once nothing is before it. Changes
-        // without a frame always do: on a full disk nothing settles, and some of them make room.
-        let most = self.options.unsettled_bytes_max;
+        // without a frame always do: on a full disk nothing is flushed, and some of them make room.
+        let most = self.options.unflushed_bytes_max;
         let Some(free) = self.backlog.lock().room(most, first) else {
-            return Err(Blocker::Settling);
+            return Err(Blocker::Flushing);
         };
         let frames = self.options.group_commit_bytes.min(free);
         match journal.make_room(needed, self.covered(), to_the_end) {
-            Room::Bytes(room) => Ok(Limits { room, frames }),
-            Room::None => Err(Blocker::Journal),
+            Space::Bytes(room) => Ok(Limits { room, frames }),
+            Space::None => Err(Blocker::Journal),
         }
     }
 
     /// Wakes those who can make room.
     fn blocked_by(&self, blocker: Blocker) -> Progress {
         self.waits.blocked_by(blocker);
-        self.wakes.settle.notify();
+        self.wakes.flush.notify();
         if blocker == Blocker::Journal {
             self.wakes.checkpoint.notify();
             self.wakes.journal.notify();
@@ -136,7 +136,7 @@ impl Log {
         let mut bytes = 0;
         for item in items {
             bytes += item.frame_bytes();
-            // Neighbours are often of one partition; settling tells the others apart.
+            // Neighbours are often of one partition; flushing tells the others apart.
             let repeated = appended
                 .last()
                 .is_some_and(|last| Arc::ptr_eq(last, &item.partition));
@@ -146,7 +146,7 @@ impl Log {
             self.apply_change(written.sequence, &item.partition, item.change);
             dones.extend(item.done);
         }
-        let unsettled = self.backlog.lock().push(Committed {
+        let unflushed = self.backlog.lock().push(Committed {
             sequence: written.sequence,
             end: written.end,
             bytes,
@@ -155,9 +155,9 @@ impl Log {
         for done in dones {
             done(Ok(()));
         }
-        // In between the settle step need not be woken: it comes by itself after a while.
-        if unsettled >= self.options.settle_from_bytes() || unsettled == bytes {
-            self.wakes.settle.notify();
+        // In between the flush step need not be woken: it comes by itself after a while.
+        if unflushed >= self.options.flush_from_bytes() || unflushed == bytes {
+            self.wakes.flush.notify();
         }
     }
 

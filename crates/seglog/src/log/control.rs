@@ -59,7 +59,7 @@ impl Ticket {
 }
 
 /// The other end of a ticket. Whatever becomes of a `done` (one before it may panic), it is dropped
-/// at last, and nobody waits for ever.
+/// at last, and nobody waits forever.
 struct Promise(Ticket);
 
 impl Drop for Promise {
@@ -214,7 +214,7 @@ impl Log {
     /// that forgets those comes first.
     fn forget_dropped(&self, partitions: &[PartitionId]) -> Result<(), StoreError> {
         while self.garbage.lock().holds_any(partitions) {
-            // The group that drops them may be under way; a settle step sees it once it is through.
+            // The group that drops them may be under way; a flush step sees it once it is through.
             drop(self.journal.lock());
             let worked = self.make_way() == Progress::Worked;
             if !worked && self.garbage.lock().holds_any(partitions) {
@@ -245,7 +245,7 @@ impl Log {
     /// Takes the steps that a commit may wait for.
     pub(super) fn make_way(&self) -> Progress {
         let steps = [
-            Self::settle_step,
+            Self::flush_step,
             Self::checkpoint_step,
             Self::make_journal_step,
         ];

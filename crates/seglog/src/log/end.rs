@@ -1,7 +1,7 @@
 //! Moving the end of a partition: back, when a copy has records that its leader does not have, or to a place
 //! of its own, when a copy begins where its leader does.
 //!
-//! The journal says nothing of it. First everything in it settles; then the partition's state changes, and a
+//! The journal says nothing of it. First everything in it is flushed; then the partition's state changes, and a
 //! checkpoint makes that durable. It covers every group with an older batch of the partition, so a start never
 //! replays one. Until then no append is taken.
 
@@ -34,7 +34,7 @@ impl Log {
     }
 
     fn move_end(&self, partition: &Arc<Partition>, end: Offset) -> Result<Bounds, StoreError> {
-        self.settle_all()?;
+        self.flush_all()?;
         if self.poison.is_set() {
             return Err(self.stopped());
         }
@@ -61,9 +61,9 @@ impl Log {
         Ok(state.bounds())
     }
 
-    /// Settles every group that is in the journal by now: any of them may name a batch of the partition, also
-    /// one that had settled before the start.
-    fn settle_all(&self) -> Result<(), StoreError> {
+    /// Flushes every group that is in the journal by now: any of them may name a batch of the partition, also
+    /// one that was flushed before the start.
+    fn flush_all(&self) -> Result<(), StoreError> {
         // A group may be on its way from the journal into the backlog.
         drop(self.journal.lock());
         let last = self

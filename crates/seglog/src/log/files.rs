@@ -1,7 +1,7 @@
 //! Segment files that are open for readers: as many as the options allow, the one opened longest ago is closed first.
 //!
-//! One with writes that are not synced is also kept by the settle step, and written and synced through the same
-//! descriptor: one opened anew might not be told that writing it back had failed.
+//! One with writes that are not synced is also kept by the flush step, and written and synced through the same
+//! descriptor: one reopened might not be told that writing it back had failed.
 
 use std::collections::VecDeque;
 use std::io;
@@ -56,7 +56,7 @@ impl Files {
         self.disk.open(path)
     }
 
-    /// Keeps a file open; whoever uses one that is closed here has it until then.
+    /// Keeps a file open; a caller that uses one that is closed here has it until then.
     pub(super) fn keep(&self, segment: &Arc<Segment>, file: &Arc<dyn DiskFile>) {
         segment.set_open_file(Some(Arc::clone(file)));
         let mut open = self.open.lock();

@@ -39,7 +39,7 @@ impl Log {
         self.refuse(journal, AppendError::Full, refused);
         if self.is_full() && !was_full {
             // It finds out when there is space again, and may be asleep for want of anything else.
-            self.wakes.settle.notify();
+            self.wakes.flush.notify();
         }
         Progress::Blocked
     }
@@ -48,7 +48,7 @@ impl Log {
         self.queue.lock().is_full()
     }
 
-    /// Takes appends again if a checkpoint succeeds and the reserve can be had anew. That so much
+    /// Takes appends again if a checkpoint succeeds and the reserve can be had again. That so much
     /// must be free for it keeps the log from going back and forth at the brink.
     pub(super) fn try_leave_full(&self) -> Progress {
         let stops = self.queue.lock().stops();
@@ -70,7 +70,7 @@ impl Log {
         let written = self
             .give_up_reserve()
             // Before anybody is refused, so that a crash cannot bring back what was.
-            .and_then(|()| self.mend(journal))
+            .and_then(|()| self.repair(journal))
             .and_then(|()| match &*items {
                 [] => Ok(None),
                 _ if has_appends || !journal.has_room_for(&items) => Ok(None),
@@ -96,7 +96,7 @@ impl Log {
     }
 
     /// Writes over what is left of a group that found no room.
-    pub(super) fn mend(&self, journal: &mut Journal) -> Result<(), Failure> {
+    pub(super) fn repair(&self, journal: &mut Journal) -> Result<(), Failure> {
         if !journal.is_torn() {
             return Ok(());
         }
@@ -134,7 +134,7 @@ impl Log {
         freed.map_err(|error| Failure::of_write("cannot free the reserve", &error))
     }
 
-    /// Keeps back what is left of a reserve that was given up. Settling comes after this: it would
+    /// Keeps back what is left of a reserve that was given up. Flushing comes after this: it would
     /// take that space and not give it back, and the next drop would find none.
     pub(super) fn keep_rest_of_reserve(&self) {
         if !self.reserve_given_up.load(Ordering::Relaxed) {
@@ -172,7 +172,7 @@ impl Log {
         }
     }
 
-    /// Makes the reserve anew at a start, which does not know how much of it the last run left. The
+    /// Makes the reserve again at a start, which does not know how much of it the last run left. The
     /// disk counts as full if there is too little for it.
     pub(super) fn renew_reserve(&self) {
         let made = self.give_up_reserve().is_ok()
@@ -186,7 +186,7 @@ impl Log {
         }
     }
 
-    /// Makes the reserve anew where a snapshot may have it too: then giving it up would free nothing.
+    /// Makes the reserve again where a snapshot may have it too: then giving it up would free nothing.
     pub(super) fn renew_shared_reserve(&self, alone: &Checkpointing) {
         if self.disk.moves_blocks() && !self.is_full() {
             // For want of space the old one has to do.
@@ -203,7 +203,7 @@ impl Log {
         }
     }
 
-    /// Only whoever may write checkpoints does it, so nobody else does it meanwhile.
+    /// Only the thread that may write checkpoints does it, so nobody else does it meanwhile.
     fn make_reserve_of(&self, bytes: u64, _alone: &Checkpointing) -> io::Result<()> {
         self.disk.remove(UNFINISHED)?;
         let file = self.disk.create(UNFINISHED)?;

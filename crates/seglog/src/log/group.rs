@@ -58,7 +58,7 @@ const START: u8 = 4;
 
 /// Where a group stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct JournalPosition {
     /// Number of the journal file.
     pub(super) file: u32,
     /// First byte in it.
@@ -69,7 +69,7 @@ pub(super) struct Place {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct GroupHead {
     pub(super) sequence: u64,
-    pub(super) place: Place,
+    pub(super) place: JournalPosition,
     /// Bytes of the whole group.
     pub(super) length: u32,
     pub(super) entries: u32,
@@ -120,7 +120,12 @@ impl GroupHead {
 
     /// What the first bytes at `place` say of a group there, not yet checked against the checksum:
     /// that needs the table, whose length this tells. `None` when there can be no group.
-    pub(super) fn peek(bytes: &[u8], journal: u64, place: Place, file_bytes: u64) -> Option<Self> {
+    pub(super) fn peek(
+        bytes: &[u8],
+        journal: u64,
+        place: JournalPosition,
+        file_bytes: u64,
+    ) -> Option<Self> {
         let mut input = bytes.get(..GROUP_HEADER_BYTES)?.strip_prefix(MAGIC)?;
         let own = input.get_u64() == journal;
         let sequence = input.get_u64();
@@ -128,7 +133,7 @@ impl GroupHead {
         let (length, entries) = (input.get_u32(), input.get_u32());
         let head = Self {
             sequence,
-            place: Place { file, position },
+            place: JournalPosition { file, position },
             length,
             entries,
         };
@@ -158,8 +163,8 @@ impl GroupHead {
     }
 
     /// Where the next group stands if it fits in the same file.
-    pub(super) const fn end(&self) -> Place {
-        Place {
+    pub(super) const fn end(&self) -> JournalPosition {
+        JournalPosition {
             file: self.place.file,
             position: self.place.position + self.length,
         }

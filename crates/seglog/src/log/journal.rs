@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::{Disk, DiskFile};
 
-use super::group::{GROUP_ALIGN, GroupEntry, GroupHead, Place, group_bytes};
+use super::group::{GROUP_ALIGN, GroupEntry, GroupHead, JournalPosition, group_bytes};
 use super::options::LogOptions;
 use super::poison::Failure;
 use super::queue::{Change, Item};
@@ -81,7 +81,7 @@ struct RingFile {
 }
 
 /// Where a group would go.
-pub(super) enum Room {
+pub(super) enum Space {
     /// As many bytes are left for it.
     Bytes(u64),
     /// Nowhere, until a checkpoint frees a file.
@@ -91,7 +91,7 @@ pub(super) enum Room {
 /// A group that is on disk.
 pub(super) struct Written {
     pub(super) sequence: u64,
-    pub(super) end: Place,
+    pub(super) end: JournalPosition,
     /// It is the first one in its file.
     pub(super) begins_file: bool,
     /// Behind it another file should be ready.
@@ -194,18 +194,18 @@ impl Journal {
 
     /// Makes room for a group of `needed` bytes: in the current file, or in one that is free. Only `to_the_end` uses
     /// what is kept for other changes than appends.
-    pub(super) fn make_room(&mut self, needed: u64, covered: u64, to_the_end: bool) -> Room {
+    pub(super) fn make_room(&mut self, needed: u64, covered: u64, to_the_end: bool) -> Space {
         let kept = if to_the_end { 0 } else { self.kept() };
         let left = self.left().saturating_sub(kept);
         if left >= needed {
-            return Room::Bytes(left);
+            return Space::Bytes(left);
         }
         let Some(free) = self.files.iter().position(|file| file.last < covered) else {
-            return Room::None;
+            return Space::None;
         };
         self.begin_file(free);
         // A batch as large as a file must fit in one.
-        Room::Bytes(needed.max(self.left() - kept))
+        Space::Bytes(needed.max(self.left() - kept))
     }
 
     /// Number of the file to be made before the current one is full; `None` while one is free, or the ring is as large
@@ -248,7 +248,7 @@ impl Journal {
         let narrow = |wide: u64| u32::try_from(wide).map_err(too_large);
         let head = GroupHead {
             sequence: self.next_sequence,
-            place: Place {
+            place: JournalPosition {
                 file: ring.number,
                 position: narrow(self.position)?,
             },

@@ -17,9 +17,9 @@ pub struct LogOptions {
     pub journal_files_max: usize,
     /// Most bytes of one group, if more than one batch is in it.
     pub group_commit_bytes: usize,
-    /// Most bytes committed but not settled; then commits wait.
-    pub unsettled_bytes_max: usize,
-    /// What settles in a segment goes to the disk in pieces of this size. A checkpoint that had to send all of it would
+    /// Most bytes committed but not flushed; then commits wait.
+    pub unflushed_bytes_max: usize,
+    /// What is flushed in a segment goes to the disk in pieces of this size. A checkpoint that had to send all of it would
     /// keep the disk busy, and commits would wait.
     pub send_from_bytes: u64,
     /// After this time without appends the end of the journal is marked as durable.
@@ -41,7 +41,7 @@ impl Default for LogOptions {
             journal_file_bytes: limits::JOURNAL_FILE_BYTES,
             journal_files_max: limits::JOURNAL_FILES_MAX,
             group_commit_bytes: limits::GROUP_COMMIT_BYTES_MAX,
-            unsettled_bytes_max: limits::UNSETTLED_BYTES_MAX,
+            unflushed_bytes_max: limits::UNFLUSHED_BYTES_MAX,
             send_from_bytes: 256 * 1024,
             idle_mark_after: Duration::from_millis(20),
             open_files_max: limits::SEGMENT_FILES_OPEN_MAX,
@@ -61,7 +61,7 @@ impl LogOptions {
         self.journal_file_bytes = aligned.clamp(2 * GROUP_ALIGN, 1 << 31);
         self.journal_files_max = self.journal_files_max.max(1);
         self.group_commit_bytes = self.group_commit_bytes.max(1);
-        self.unsettled_bytes_max = self.unsettled_bytes_max.max(1);
+        self.unflushed_bytes_max = self.unflushed_bytes_max.max(1);
         self.open_files_max = self.open_files_max.max(2);
         self
     }
@@ -72,9 +72,9 @@ impl LogOptions {
         usize::try_from(room).unwrap_or(usize::MAX)
     }
 
-    /// From this many bytes on the settle thread does not wait for more.
-    pub(super) const fn settle_from_bytes(&self) -> usize {
-        self.unsettled_bytes_max / 2
+    /// From this many bytes on the flush thread does not wait for more.
+    pub(super) const fn flush_from_bytes(&self) -> usize {
+        self.unflushed_bytes_max / 2
     }
 
     /// Most segment files that stay open because they were written to.

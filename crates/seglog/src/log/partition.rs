@@ -1,4 +1,4 @@
-//! One partition: where it begins and ends, what has not settled yet, and its segments.
+//! One partition: where it begins and ends, what is not flushed yet, and its segments.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -44,8 +44,8 @@ pub(super) struct State {
     /// One past the last durable record.
     pub(super) end: Offset,
     /// One past the last record in segments.
-    pub(super) settled: Offset,
-    /// Durable batches from `settled` on, held in memory until they have settled.
+    pub(super) flushed: Offset,
+    /// Durable batches from `flushed` on, held in memory until they are flushed.
     pub(super) tail: VecDeque<TailEntry>,
     pub(super) segments: BTreeMap<Offset, Arc<Segment>>,
     /// Nothing of it is to be written any more.
@@ -66,13 +66,13 @@ pub(super) fn directory(id: PartitionId) -> String {
 }
 
 impl Partition {
-    /// An empty partition, or one that ends at `settled` with segments still to be added.
-    pub(super) fn new(id: PartitionId, settings: PartitionSettings, settled: Offset) -> Self {
+    /// An empty partition, or one that ends at `flushed` with segments still to be added.
+    pub(super) fn new(id: PartitionId, settings: PartitionSettings, flushed: Offset) -> Self {
         let state = State {
             settings,
             start: Offset::ZERO,
-            end: settled,
-            settled,
+            end: flushed,
+            flushed,
             tail: VecDeque::new(),
             segments: BTreeMap::new(),
             dropped: false,
@@ -83,7 +83,7 @@ impl Partition {
             state: Mutex::new(state),
             queued: Queued::default(),
         };
-        partition.queue_from(settled);
+        partition.queue_from(flushed);
         partition
     }
 
@@ -136,7 +136,7 @@ impl Partition {
         }
     }
 
-    /// Lets no more appends into the queue; false when that was so already.
+    /// Closes the queue to appends; false when that was so already.
     pub(super) fn begin_drop(&self) -> bool {
         !self.queued.dropping.swap(true, Ordering::Relaxed)
     }
@@ -194,9 +194,9 @@ impl State {
     }
 
     /// Forgets the first `count` batches in memory: they are in segments now.
-    pub(super) fn settle(&mut self, count: usize) {
+    pub(super) fn flush(&mut self, count: usize) {
         if let Some(last) = count.checked_sub(1).and_then(|last| self.tail.get(last)) {
-            self.settled = last.stored.header.next();
+            self.flushed = last.stored.header.next();
         }
         self.tail.drain(..count.min(self.tail.len()));
         if self.tail.is_empty() {
@@ -218,21 +218,21 @@ impl State {
         if let Some(last) = last {
             self.segments.insert(last.base, last);
         }
-        (self.end, self.settled) = (end, end);
+        (self.end, self.flushed) = (end, end);
         gone.into_values().collect()
     }
 
     /// Bytes in segments and in memory.
     pub(super) fn size(&self) -> u64 {
-        let (mut settled, mut end) = (0, Offset::ZERO);
+        let (mut flushed, mut end) = (0, Offset::ZERO);
         for extent in self.segments.values().map(|segment| segment.extent()) {
-            settled += extent.bytes;
+            flushed += extent.bytes;
             end = extent.end;
         }
-        // For a moment what is being settled is in both.
+        // For a moment what is being flushed is in both.
         let tail = self.tail.iter().map(|entry| &entry.stored.header);
         let tail = tail.filter(|header| header.base >= end);
-        settled + tail.map(StoredHeader::stored_bytes).sum::<u64>()
+        flushed + tail.map(StoredHeader::stored_bytes).sum::<u64>()
     }
 
     /// Takes out the segments that lie wholly below the start, never the newest.

@@ -71,7 +71,7 @@ impl Log {
     pub(super) fn fail_between_groups(&self, journal: &Journal) -> Progress {
         self.refuse(journal, self.poison.error(), Refused::All);
         self.wakes.commit.notify();
-        self.wakes.settle.notify();
+        self.wakes.flush.notify();
         self.wakes.checkpoint.notify();
         self.wakes.journal.notify();
         Progress::Idle

@@ -123,7 +123,7 @@ impl Queue {
         self.stops
     }
 
-    /// Takes changes again, unless the log has stopped for good, or anew since there were `stops`.
+    /// Takes changes again, unless the log has stopped for good, or again since there were `stops`.
     pub(super) fn resume(&mut self, stops: u64) {
         if self.refusal == Some(AppendError::Full) && self.stops == stops {
             self.refusal = None;

@@ -1,4 +1,4 @@
-//! Reading: from memory what has not settled, from segments what has.
+//! Reading: from memory what is not flushed, from segments what is.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const INDEX_SLACK_BYTES: usize = 64 * 1024;
 const READ_BYTES_MAX: usize = 32 << 20;
 
 /// Where the batch at an offset is.
-enum Place {
+enum Source {
     End,
     Memory(Vec<Stored>),
     /// In a segment. Many readers are behind in the newest, and share what the system caches of it.
@@ -52,16 +52,16 @@ pub(super) fn read(
     from: Offset,
     max_bytes: usize,
 ) -> Result<Vec<Batch>, ReadError> {
-    let place = place_of(&partition.state.lock(), from, max_bytes)?;
-    match place {
-        Place::End => Ok(Vec::new()),
-        Place::Memory(stored) => from_memory(log, partition, from, stored),
-        Place::Later(next) => read(log, partition, next, max_bytes),
-        Place::Missing(resume_at) => Err(ReadError::Damaged {
+    let source = source_of(&partition.state.lock(), from, max_bytes)?;
+    match source {
+        Source::End => Ok(Vec::new()),
+        Source::Memory(stored) => from_memory(log, partition, from, stored),
+        Source::Later(next) => read(log, partition, next, max_bytes),
+        Source::Missing(resume_at) => Err(ReadError::Damaged {
             at: from,
             resume_at,
         }),
-        Place::File { segment, newest } => {
+        Source::File { segment, newest } => {
             match from_segment(log, &segment, newest, from, max_bytes) {
                 Ok(batches) => Ok(batches),
                 Err(fault) => fault_of(log, partition, &segment, from, max_bytes, fault),
@@ -70,7 +70,7 @@ pub(super) fn read(
     }
 }
 
-fn place_of(state: &State, from: Offset, max_bytes: usize) -> Result<Place, ReadError> {
+fn source_of(state: &State, from: Offset, max_bytes: usize) -> Result<Source, ReadError> {
     if state.dropped {
         return Err(ReadError::NoPartition);
     }
@@ -82,17 +82,17 @@ fn place_of(state: &State, from: Offset, max_bytes: usize) -> Result<Place, Read
         });
     }
     if from == end {
-        return Ok(Place::End);
+        return Ok(Source::End);
     }
     if state
         .tail
         .front()
         .is_some_and(|first| first.stored.header.base <= from)
     {
-        return Ok(Place::Memory(some_of_tail(state, from, max_bytes)));
+        return Ok(Source::Memory(some_of_tail(state, from, max_bytes)));
     }
     Ok(match state.segments.range(..=from).next_back() {
-        Some((base, segment)) if from < segment.extent().end => Place::File {
+        Some((base, segment)) if from < segment.extent().end => Source::File {
             segment: Arc::clone(segment),
             newest: state
                 .segments
@@ -103,10 +103,10 @@ fn place_of(state: &State, from: Offset, max_bytes: usize) -> Result<Place, Read
             let next = state.segments.range(from..).next().map(|(base, _)| *base);
             let in_memory = || Some(state.tail.front()?.stored.header.base);
             match next.or_else(in_memory) {
-                Some(next) if next.begins_epoch() => Place::Later(next),
+                Some(next) if next.begins_epoch() => Source::Later(next),
                 next => {
-                    let next = next.unwrap_or(state.settled);
-                    Place::Missing(next.max(from.saturating_add(1)))
+                    let next = next.unwrap_or(state.flushed);
+                    Source::Missing(next.max(from.saturating_add(1)))
                 }
             }
         }
@@ -245,7 +245,7 @@ fn collect(
             {
                 header = follows;
             }
-            // Too much; or wrong, which is told to whoever reads on from here.
+            // Too much; or wrong, which is told to the reader that continues from here.
             _ => return Ok((batches, next, position)),
         }
     }

@@ -4,10 +4,10 @@
 //!    to be replayed. Segments are not read.
 //! 2. The journal is looked through (`recover/tail.rs`) to find its end and to tell a torn tail
 //!    from damage. Up to here nothing has been changed, and damage refuses the start.
-//! 3. What settling had added to the segments beyond the checkpoint is cut off: it was never
+//! 3. What flushing had added to the segments beyond the checkpoint is cut off: it was never
 //!    synced, and comes again from the journal.
-//! 4. The journal is replayed, settled, and a checkpoint is written. So nothing that was read back
-//!    is relied on before it was synced anew, and the ring begins empty.
+//! 4. The journal is replayed, flushed, and a checkpoint is written. So nothing that was read back
+//!    is relied on before it was synced again, and the ring begins empty.
 
 mod cut;
 mod samples;
@@ -29,7 +29,8 @@ use crate::{Disk, DiskFile, Sealer, StoreError, seal};
 use super::backlog::{Backlog, Committed};
 use super::checkpoint::{self, Checkpointing, PartitionRow, Save, Table};
 use super::files::Files;
-use super::group::{EntryChange, GroupEntry, GroupHead, Place};
+use super::flush::Flushing;
+use super::group::{EntryChange, GroupEntry, GroupHead, JournalPosition};
 use super::journal::{self, JOURNAL_DIR, Journal};
 use super::options::LogOptions;
 use super::partition::{PARTITIONS_DIR, Partition};
@@ -37,7 +38,6 @@ use super::poison::{Failure, Poison};
 use super::queue::{Change, Queue};
 use super::retain::Garbage;
 use super::segment::Segment;
-use super::settle::Settling;
 use super::stored::Stored;
 use super::waits::WaitCounts;
 use super::wake::Wakes;
@@ -71,7 +71,7 @@ pub(super) fn open(
     make_directories(&*disk)
         .map_err(|error| io_error("cannot make the log's directories", error))?;
     let log = assemble(disk, options, sealer, &table, &tail)?;
-    // It takes space where blocks move, which neither cutting nor settling must take before.
+    // It takes space where blocks move, which neither cutting nor flushing must take before.
     let written = match log.disk.moves_blocks() {
         true => log.write_last_again(&tail),
         false => Ok(()),
@@ -129,7 +129,7 @@ fn assemble(
         &reusable,
     )
     .map_err(|error| io_error("cannot open the journal", error))?;
-    let settling = Settling {
+    let flushing = Flushing {
         sequence: table.next_sequence - 1,
         end: table.end,
         dirty: BTreeMap::new(),
@@ -157,7 +157,7 @@ fn assemble(
         making: Mutex::default(),
         journal: Mutex::new(journal),
         backlog: Mutex::new(Backlog::default()),
-        settling: Mutex::new(settling),
+        flushing: Mutex::new(flushing),
         checkpointing: Mutex::new(checkpointing),
         garbage: Mutex::new(Garbage::default()),
         covered: AtomicU64::new(table.next_sequence),
@@ -171,7 +171,7 @@ fn assemble(
 }
 
 fn restore(row: &PartitionRow, clean: bool) -> Arc<Partition> {
-    let partition = Partition::new(row.id, row.settings, row.settled);
+    let partition = Partition::new(row.id, row.settings, row.flushed);
     let mut state = partition.state.lock();
     state.start = row.start;
     for segment in &row.segments {
@@ -215,21 +215,21 @@ fn io_error(what: &str, source: io::Error) -> StoreError {
 }
 
 impl Log {
-    /// Lets the journal's groups take effect, and settles them as memory fills: less of it than in
+    /// Lets the journal's groups take effect, and flushes them as memory fills: less of it than in
     /// operation, because what was taken once is not given back to the system.
     fn replay(&self, tail: &Tail) -> Result<(), StoreError> {
         for head in &tail.groups {
             let group = tail.read(&*self.disk, head)?;
             self.replay_group(tail, head, &group)?;
-            let full = self.backlog.lock().bytes >= self.options.unsettled_bytes_max / 4;
+            let full = self.backlog.lock().bytes >= self.options.unflushed_bytes_max / 4;
             // On a full disk it stays in memory; the ring bounds how much that can be.
-            if full && self.settle_replayed() == Progress::Idle {
+            if full && self.flush_replayed() == Progress::Idle {
                 return Err(self.stopped());
             }
         }
         // The number left out counts as a group, so that the checkpoint covers it.
         let sequence = tail.next_sequence;
-        let end = Place {
+        let end = JournalPosition {
             file: 0,
             position: 0,
         };
@@ -309,26 +309,26 @@ impl Log {
         Ok(Some((partition, change)))
     }
 
-    /// Settles what was replayed; with a checkpoint in between whenever too many files wait for
+    /// Flushes what was replayed; with a checkpoint in between whenever too many files wait for
     /// their sync.
-    fn settle_replayed(&self) -> Progress {
+    fn flush_replayed(&self) -> Progress {
         loop {
-            let settled = self.settle_step();
-            let crowded = settled == Progress::Blocked && !self.is_full();
+            let flushed = self.flush_step();
+            let crowded = flushed == Progress::Blocked && !self.is_full();
             if !crowded || self.save(Save::IfChanged) != Progress::Worked {
-                return settled;
+                return flushed;
             }
         }
     }
 
-    /// Settles all that was replayed and writes the first checkpoint. If the disk is too full for
+    /// Flushes all that was replayed and writes the first checkpoint. If the disk is too full for
     /// that, reads are served and appends are refused until it is not.
     fn begin_empty(&self, tail: &Tail) -> Result<(), StoreError> {
         for partition in self.all_partitions() {
             partition.queue_from(partition.state.lock().end);
         }
-        let settled = self.settle_replayed();
-        if settled != Progress::Blocked {
+        let flushed = self.flush_replayed();
+        if flushed != Progress::Blocked {
             self.save(Save::Always);
         }
         if self.poison.is_set() {
@@ -353,7 +353,7 @@ impl Log {
     fn go_on_behind(&self, tail: &Tail) {
         let mut journal = self.journal.lock();
         let mut backlog = self.backlog.lock();
-        // When all has settled, the next checkpoint covers the number that was left out.
+        // When all is flushed, the next checkpoint covers the number that was left out.
         if !backlog.groups.is_empty() && journal.go_on_behind(&tail.groups) {
             backlog.groups.pop_back();
             self.begins_at.store(0, Ordering::Release);

@@ -1,4 +1,4 @@
-//! Segments written anew with other batches for the same offsets: what compaction leaves of them.
+//! Segments rewritten with other batches for the same offsets: what compaction leaves of them.
 //!
 //! The new file is written and synced beside the old ones, which stay until a checkpoint names the new one. So a
 //! power cut leaves either the ones or the other, and who reads an old one meanwhile reads on there.
@@ -13,10 +13,10 @@ use crate::{DiskFile, Frame, Part, ReadError, StoreError};
 
 use super::Log;
 use super::checkpoint::Save;
+use super::flush::{Flushing, make_file};
 use super::partition::{Partition, State, directory};
 use super::poison::Failure;
 use super::segment::Segment;
-use super::settle::{Settling, make_file};
 use super::stored::{Stored, StoredHeader};
 
 /// How much is written at a time.
@@ -25,7 +25,7 @@ const WRITE_BYTES: u64 = 1 << 20;
 /// A smaller segment does not end early for a full disk, unless it is a good part of what it may become.
 const ENDED_BYTES_MIN: u64 = 1 << 20;
 
-/// A segment written anew, and those whose place it is to take.
+/// A segment rewritten, and those whose place it is to take.
 struct Rewritten {
     partition: Arc<Partition>,
     offsets: Range<Offset>,
@@ -59,7 +59,7 @@ impl Log {
         Ok(finished.collect())
     }
 
-    /// Writes segments anew; see [`crate::Store::replace`].
+    /// Rewrites segments; see [`crate::Store::replace`].
     pub fn replace(
         &self,
         partition: PartitionId,
@@ -70,7 +70,7 @@ impl Log {
             return self.replace_with_reserve(partition, &offsets, batches);
         }
         let rewritten = self.rewrite(partition, &offsets, batches)?;
-        self.put_in_place(&mut self.settling.lock(), rewritten)
+        self.put_in_place(&mut self.flushing.lock(), rewritten)
     }
 
     /// The same on a full disk, if what is written fits into the reserve. A checkpoint frees the old files at once.
@@ -81,20 +81,20 @@ impl Log {
         batches: &mut dyn Iterator<Item = Result<Batch, ReadError>>,
     ) -> Result<(), StoreError> {
         let mut last = self.checkpointing.lock();
-        // Settling would take the space.
-        let mut settling = self.settling.lock();
+        // Flushing would take the space.
+        let mut flushing = self.flushing.lock();
         let replaced = self
             .lend_reserve(&last)
             .map_err(|failure| self.given_up(failure))
             .and_then(|()| self.rewrite(partition, offsets, batches))
-            .and_then(|rewritten| self.put_in_place(&mut settling, rewritten));
-        drop(settling);
+            .and_then(|rewritten| self.put_in_place(&mut flushing, rewritten));
+        drop(flushing);
         if replaced.is_ok() {
             self.save_after(&mut last, Save::IfChanged);
         }
         self.take_back_reserve(&last);
         // It finds out whether the disk is still full.
-        self.wakes.settle.notify();
+        self.wakes.flush.notify();
         replaced
     }
 
@@ -111,7 +111,7 @@ impl Log {
         let generation = newest.unwrap_or_default().wrapping_add(1).max(1);
         let new = Segment::new(partition, offsets.start, Segment::empty(offsets.start));
         let new = Arc::new(new.of_generation(generation));
-        if let Err(error) = self.write_anew(&known, &new, offsets, batches) {
+        if let Err(error) = self.write_replacement(&known, &new, offsets, batches) {
             self.remove_rewritten(&new);
             return Err(error);
         }
@@ -127,7 +127,7 @@ impl Log {
     /// No checkpoint is taken meanwhile: it names the new file and its directory, or neither.
     fn put_in_place(
         &self,
-        settling: &mut Settling,
+        flushing: &mut Flushing,
         rewritten: Rewritten,
     ) -> Result<(), StoreError> {
         let Rewritten {
@@ -147,7 +147,7 @@ impl Log {
         }
         state.segments.retain(|base, _| !offsets.contains(base));
         state.segments.insert(offsets.start, new);
-        settling.names.insert(directory(partition.id));
+        flushing.names.insert(directory(partition.id));
         self.discard(&state, old);
         Ok(())
     }
@@ -159,14 +159,14 @@ impl Log {
         let _space = self.disk.remove(&new.index_path());
     }
 
-    fn write_anew(
+    fn write_replacement(
         &self,
         partition: &Partition,
         segment: &Arc<Segment>,
         offsets: &Range<Offset>,
         batches: &mut dyn Iterator<Item = Result<Batch, ReadError>>,
     ) -> Result<(), StoreError> {
-        let what = "cannot write a segment anew";
+        let what = "cannot rewrite a segment";
         let failed = |error: std::io::Error| self.given_up(Failure::of_write(what, &error));
         let header = self.segment_header(segment).encode();
         let file = make_file(self, &segment.path(), &header).map_err(failed)?;

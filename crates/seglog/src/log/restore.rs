@@ -13,11 +13,11 @@ use wire::Batch;
 use crate::{DiskFile, Frame, ReadError, StoreError};
 
 use super::Log;
+use super::flush::make_file;
 use super::index::FIRST_BATCH;
 use super::partition::{Partition, directory};
 use super::scan::Scan;
 use super::segment::Segment;
-use super::settle::make_file;
 use super::stored::Stored;
 
 /// What is missing between two sound batches, or a batch that is not sound itself.
@@ -56,7 +56,7 @@ impl Log {
             return Ok(());
         };
         // Nothing else is written to segments meanwhile.
-        let settling = self.settling.lock();
+        let flushing = self.flushing.lock();
         if let Some(reason) = self.poison.reason() {
             return Err(StoreError::Stopped(reason));
         }
@@ -71,7 +71,7 @@ impl Log {
             let message = format!("not what was at offset {base}");
             return Err(StoreError::Invalid(message));
         }
-        let dirty = settling.dirty.get(&(partition, segment.base));
+        let dirty = flushing.dirty.get(&(partition, segment.base));
         let file = match dirty {
             Some(dirty) => Arc::clone(&dirty.file),
             None => self.file_to_restore(&segment).map_err(failed)?,
@@ -79,7 +79,7 @@ impl Log {
         let written = segment.write_at(&*file, &stored, hole.bytes.start);
         written.map_err(failed)?;
         let synced = file.sync_data();
-        drop(settling);
+        drop(flushing);
         if let Err(error) = synced {
             self.fail(format!("cannot sync {}: {error}", segment.path()));
             return Err(self.stopped());

@@ -36,16 +36,16 @@ impl Garbage {
         partitions.iter().any(|id| self.partitions.contains_key(id))
     }
 
-    /// What can go behind a checkpoint that covers the groups up to `settled`. A partition whose
+    /// What can go behind a checkpoint that covers the groups up to `flushed`. A partition whose
     /// drop the journal would replay must not be made again yet, and neither one whose files are
     /// still there: it stays on the list until [`Garbage::removed`].
-    pub(super) fn take(&mut self, settled: u64) -> Removable {
+    pub(super) fn take(&mut self, flushed: u64) -> Removable {
         let dropped = self.partitions.iter();
-        let covered = dropped.filter(|(_, sequence)| **sequence <= settled);
+        let covered = dropped.filter(|(_, sequence)| **sequence <= flushed);
         Removable {
             segments: std::mem::take(&mut self.segments),
             partitions: covered.map(|(id, _)| *id).collect(),
-            up_to: settled,
+            up_to: flushed,
         }
     }
 
@@ -75,7 +75,7 @@ impl Removable {
 impl Log {
     /// Applies every partition's retention; see [`crate::Store::retain`]. By size the newest
     /// segment always stays; by time it goes too once all of its records are too old, so that a
-    /// quiet topic does not keep its last records for ever. The next checkpoint removes the files.
+    /// quiet topic does not keep its last records forever. The next checkpoint removes the files.
     pub fn retain(&self, ages: &BTreeMap<PartitionId, Aged>) {
         for partition in self.all_partitions() {
             let aged = ages.get(&partition.id).copied().unwrap_or_default();
@@ -149,7 +149,7 @@ impl Log {
 
 fn take_too_old(state: &mut State, too_old: Offset) -> Vec<Arc<Segment>> {
     let mut taken = Vec::new();
-    // The newest one is written to while anything waits to settle.
+    // The newest one is written to while anything waits to be flushed.
     let keep = usize::from(!state.tail.is_empty());
     while state.segments.len() > keep
         && let Some(first) = state.segments.first_entry()

@@ -31,7 +31,7 @@ const STREAM_FROM_BYTES: u64 = 1 << 20;
 pub(super) struct Segment {
     pub(super) partition: PartitionId,
     pub(super) base: Offset,
-    /// How often its records were written anew; each time to another file.
+    /// How often its records were rewritten; each time to another file.
     pub(super) generation: u16,
     seed: Seed,
     state: Mutex<SegmentState>,
@@ -68,7 +68,7 @@ pub(super) struct Extent {
     pub(super) max_timestamp: Timestamp,
 }
 
-/// A segment's name: where it begins, and how often its records were written anew.
+/// A segment's name: where it begins, and how often its records were rewritten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SegmentName {
     pub(super) base: Offset,
@@ -200,7 +200,7 @@ impl Segment {
         *self.file.lock() = file;
     }
 
-    /// Writes batches at the end. Only the settle step calls this, one call at a time. They count
+    /// Writes batches at the end. Only the flush step calls this, one call at a time. They count
     /// once this has returned, whatever a failed try before left there.
     pub(super) fn append(
         &self,

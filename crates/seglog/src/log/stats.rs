@@ -12,7 +12,7 @@ pub struct Stats {
     /// Segments in which a read met damage. Their files are kept as they are.
     pub damaged_segments: usize,
     /// Bytes committed and not yet in segments.
-    pub unsettled_bytes: usize,
+    pub unflushed_bytes: usize,
     /// Journal files.
     pub journal_files: usize,
     /// Journal files that hold what no checkpoint covers.
@@ -40,7 +40,7 @@ impl Log {
                 .filter(|segment| segment.is_damaged())
                 .count();
         }
-        stats.unsettled_bytes = self.backlog.lock().bytes;
+        stats.unflushed_bytes = self.backlog.lock().bytes;
         let journal = self.journal.lock();
         stats.journal_files = journal.file_count();
         stats.journal_files_in_use = journal.files_in_use(covered);

@@ -92,7 +92,7 @@ impl StoredHeader {
         let mut input = bytes.as_slice();
         let checksum = input.get_u32();
         let length = input.get_u32();
-        // Cheap, and it settles nearly every position when searching for the next header.
+        // Cheap, and it rules out nearly every position when searching for the next header.
         if length as usize > FRAME_BYTES_MAX {
             return None;
         }
@@ -135,7 +135,7 @@ pub(super) struct Stored {
 #[derive(Debug, Clone)]
 enum Payload {
     Sound(Frame),
-    /// The journal gave back other bytes than it was given; they settle as they are, so that
+    /// The journal gave back other bytes than it was given; they are flushed as they are, so that
     /// readers are told.
     Damaged(Bytes),
 }

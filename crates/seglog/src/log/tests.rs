@@ -26,7 +26,7 @@ fn options() -> LogOptions {
         journal_file_bytes: 32 * 1024,
         journal_files_max: 3,
         group_commit_bytes: 8 * 1024,
-        unsettled_bytes_max: 32 * 1024,
+        unflushed_bytes_max: 32 * 1024,
         send_from_bytes: 1024,
         idle_mark_after: Duration::from_millis(1),
         open_files_max: 32,
@@ -149,8 +149,8 @@ impl Rig {
         self.log.commit_step()
     }
 
-    fn settle_and_save(&self) {
-        self.log.settle_step();
+    fn flush_and_save(&self) {
+        self.log.flush_step();
         assert_eq!(self.log.checkpoint_step(), Progress::Worked);
     }
 

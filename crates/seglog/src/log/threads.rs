@@ -19,8 +19,8 @@ use crate::{
 use super::waits::Blocker;
 use super::{Log, LogOptions, Progress, Stats};
 
-/// Committed batches wait this long for more, so that one write settles many.
-const SETTLE_AFTER: Duration = Duration::from_millis(10);
+/// Committed batches wait this long for more, so that one write flushes many.
+const FLUSH_AFTER: Duration = Duration::from_millis(10);
 /// A full disk is tried again this often.
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// A checkpoint is written this often if there is anything new, however little.
@@ -28,14 +28,14 @@ const CHECKPOINT_AFTER: Duration = Duration::from_secs(10);
 /// While no commit waits for a journal file, the pause after each piece is this many times as long as writing it took.
 const MAKING_PAUSES: u32 = 3;
 /// Nothing to wait for; a wake ends it.
-const FOR_EVER: Duration = Duration::from_secs(3600);
+const UNTIL_WOKEN: Duration = Duration::from_secs(3600);
 
 /// The log engine, driven by threads of its own.
 #[derive(Debug)]
 pub struct LogStore {
     pub(super) log: Arc<Log>,
     stopping: Arc<Stopping>,
-    /// In the order in which they end; taken by whoever closes first.
+    /// In the order in which they end; taken by the first caller of `close`.
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -43,7 +43,7 @@ pub struct LogStore {
 #[derive(Debug, Default)]
 struct Stopping {
     commit: AtomicBool,
-    settle: AtomicBool,
+    flush: AtomicBool,
     checkpoint: AtomicBool,
     journal: AtomicBool,
 }
@@ -63,7 +63,7 @@ impl LogStore {
         };
         for (name, run) in [
             ("log-commit", run_commit as fn(&Log, &Stopping)),
-            ("log-settle", run_settle),
+            ("log-flush", run_flush),
             ("log-checkpoint", run_checkpoint),
             ("log-journal", run_journal),
         ] {
@@ -202,7 +202,7 @@ impl Store for LogStore {
         self.log.refuse_new();
         let ends = [
             (&self.stopping.commit, &self.log.wakes.commit),
-            (&self.stopping.settle, &self.log.wakes.settle),
+            (&self.stopping.flush, &self.log.wakes.flush),
             (&self.stopping.checkpoint, &self.log.wakes.checkpoint),
             (&self.stopping.journal, &self.log.wakes.journal),
         ];
@@ -259,7 +259,7 @@ fn mark_when_idle(log: &Log, seen: u64) {
     let wait = if unmarked {
         log.options.idle_mark_after
     } else {
-        FOR_EVER
+        UNTIL_WOKEN
     };
     if !log.wakes.commit.wait(seen, wait) && unmarked {
         let marked = log.mark_durable_end();
@@ -269,37 +269,37 @@ fn mark_when_idle(log: &Log, seen: u64) {
     }
 }
 
-fn run_settle(log: &Log, stopping: &Stopping) {
+fn run_flush(log: &Log, stopping: &Stopping) {
     let mut waiting_since: Option<Instant> = None;
     loop {
-        let seen = log.wakes.settle.seen();
-        if stopping.settle.load(Ordering::Acquire) {
+        let seen = log.wakes.flush.seen();
+        if stopping.flush.load(Ordering::Acquire) {
             return;
         }
-        let unsettled = log.unsettled();
-        let since = match unsettled {
+        let unflushed = log.unflushed();
+        let since = match unflushed {
             Some(_) => *waiting_since.get_or_insert_with(Instant::now),
             None if log.is_full() => {
-                log.wakes.settle.wait(seen, TRY_AGAIN_AFTER);
-                log.settle_step();
+                log.wakes.flush.wait(seen, TRY_AGAIN_AFTER);
+                log.flush_step();
                 continue;
             }
             None => {
                 waiting_since = None;
-                log.wakes.settle.wait(seen, FOR_EVER);
+                log.wakes.flush.wait(seen, UNTIL_WOKEN);
                 continue;
             }
         };
         let waited = since.elapsed();
-        let enough = unsettled.is_some_and(|bytes| bytes >= log.options.settle_from_bytes());
-        if !enough && waited < SETTLE_AFTER {
-            log.wakes.settle.wait(seen, SETTLE_AFTER - waited);
+        let enough = unflushed.is_some_and(|bytes| bytes >= log.options.flush_from_bytes());
+        if !enough && waited < FLUSH_AFTER {
+            log.wakes.flush.wait(seen, FLUSH_AFTER - waited);
             continue;
         }
-        match log.settle_step() {
+        match log.flush_step() {
             Progress::Worked => waiting_since = None,
             Progress::Blocked | Progress::Idle => {
-                log.wakes.settle.wait(seen, TRY_AGAIN_AFTER);
+                log.wakes.flush.wait(seen, TRY_AGAIN_AFTER);
             }
         }
     }
@@ -315,7 +315,7 @@ fn run_journal(log: &Log, stopping: &Stopping) {
         let pause = match log.make_journal_step() {
             Progress::Worked if log.waits.is_blocked_by(Blocker::Journal) => continue,
             Progress::Worked => started.elapsed() * MAKING_PAUSES,
-            _ => FOR_EVER,
+            _ => UNTIL_WOKEN,
         };
         log.wakes.journal.wait(seen, pause);
     }

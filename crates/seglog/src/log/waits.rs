@@ -10,7 +10,7 @@ use crate::Waits;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Blocker {
     /// Too much is committed and not yet in segments.
-    Settling,
+    Flushing,
     /// No journal file is free before the next checkpoint.
     Journal,
     /// The disk is full.
@@ -61,7 +61,7 @@ impl WaitCounts {
         };
         let waited = began - since;
         match blocker {
-            Some(Blocker::Settling) => counted.waits.settling.note(waited),
+            Some(Blocker::Flushing) => counted.waits.flushing.note(waited),
             Some(Blocker::Journal) => counted.waits.journal.note(waited),
             Some(Blocker::Space) | None => counted.waits.space.note(waited),
         }

@@ -97,7 +97,7 @@ fn every_flipped_bit_is_found_without_the_key() {
     }
 }
 
-/// As above by somebody who also mends the checksum.
+/// As above by somebody who also repairs the checksum.
 #[test]
 fn every_forged_bit_is_found_with_the_key() {
     let sealer = one(1, KEY_A);

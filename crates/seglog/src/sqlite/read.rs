@@ -10,7 +10,7 @@ use rusqlite::{Connection, OptionalExtension, Row, params};
 use wire::Batch;
 
 use super::sharing::Sharing;
-use super::state::Place;
+use super::state::PartitionView;
 use super::{Fault, schema};
 use crate::store::follows;
 use crate::{Frame, Part, ReadError, Sealer};
@@ -49,7 +49,7 @@ impl Readers {
     pub(super) fn read(
         &self,
         partition: PartitionId,
-        place: &Place,
+        place: &PartitionView,
         from: Offset,
         max_bytes: usize,
         sealer: Option<&Sealer>,
@@ -83,7 +83,7 @@ impl Readers {
     /// Walks along the index, which holds the timestamps, from the first offset kept.
     pub(super) fn find_time(
         &self,
-        place: &Place,
+        place: &PartitionView,
         timestamp: Timestamp,
     ) -> Result<Option<Offset>, ReadError> {
         let (start, end) = (place.bounds.start, place.bounds.end);
@@ -108,12 +108,16 @@ impl Readers {
     }
 
     /// Bytes of the batches that the partition holds, without SQLite's own.
-    pub(super) fn size(&self, place: &Place) -> Result<u64, ReadError> {
+    pub(super) fn size(&self, place: &PartitionView) -> Result<u64, ReadError> {
         self.query(|connection| stored_bytes(connection, place))
     }
 
     /// All batches in parts of about this size; the newest, which may still grow, is left out.
-    pub(super) fn finished(&self, place: &Place, part_bytes: u64) -> Result<Vec<Part>, ReadError> {
+    pub(super) fn finished(
+        &self,
+        place: &PartitionView,
+        part_bytes: u64,
+    ) -> Result<Vec<Part>, ReadError> {
         self.query(|connection| {
             let mut rows = connection.prepare_cached(
                 "SELECT base, last, size FROM batches
@@ -138,7 +142,11 @@ impl Readers {
     }
 
     /// Whether a batch begins at both ends of these offsets.
-    pub(super) fn is_run(&self, place: &Place, offsets: &Range<Offset>) -> Result<bool, ReadError> {
+    pub(super) fn is_run(
+        &self,
+        place: &PartitionView,
+        offsets: &Range<Offset>,
+    ) -> Result<bool, ReadError> {
         self.query(|connection| {
             let mut count = connection.prepare_cached(
                 "SELECT count(*) FROM batches WHERE partition = ?1 AND base IN (?2, ?3)",
@@ -152,7 +160,7 @@ impl Readers {
     /// The batch at an offset, or what is missing between two others.
     pub(super) fn damage_around(
         &self,
-        place: &Place,
+        place: &PartitionView,
         at: Offset,
     ) -> Result<Range<Offset>, ReadError> {
         self.query(|connection| {
@@ -204,7 +212,7 @@ impl Readers {
 /// One read over rows that must follow each other.
 struct Scan<'a> {
     partition: PartitionId,
-    place: &'a Place,
+    place: &'a PartitionView,
     max_bytes: usize,
     sealer: Option<&'a Sealer>,
 }
@@ -296,7 +304,7 @@ impl From<rusqlite::Error> for Trouble {
 }
 
 /// Says where reading can go on: at the next row that there is.
-fn damaged(connection: &Connection, place: &Place, at: Offset) -> ReadError {
+fn damaged(connection: &Connection, place: &PartitionView, at: Offset) -> ReadError {
     let next = next_base(connection, place, at).ok().flatten();
     ReadError::Damaged {
         at,
@@ -304,7 +312,11 @@ fn damaged(connection: &Connection, place: &Place, at: Offset) -> ReadError {
     }
 }
 
-fn next_base(connection: &Connection, place: &Place, at: Offset) -> Result<Option<Offset>, Fault> {
+fn next_base(
+    connection: &Connection,
+    place: &PartitionView,
+    at: Offset,
+) -> Result<Option<Offset>, Fault> {
     let mut find = connection.prepare_cached(
         "SELECT min(base) FROM batches WHERE partition = ?1 AND base > ?2 AND base < ?3",
     )?;
@@ -315,7 +327,7 @@ fn next_base(connection: &Connection, place: &Place, at: Offset) -> Result<Optio
 }
 
 /// Base offset of the first batch that counts: it may begin before the first offset kept.
-pub(super) fn first_base(connection: &Connection, place: &Place) -> Result<i64, Fault> {
+pub(super) fn first_base(connection: &Connection, place: &PartitionView) -> Result<i64, Fault> {
     let mut find = connection.prepare_cached(
         "SELECT base FROM batches WHERE partition = ?1 AND base <= ?2 AND last >= ?2
          ORDER BY base DESC LIMIT 1",
@@ -327,7 +339,7 @@ pub(super) fn first_base(connection: &Connection, place: &Place) -> Result<i64, 
     Ok(found.unwrap_or(start))
 }
 
-pub(super) fn stored_bytes(connection: &Connection, place: &Place) -> Result<u64, Fault> {
+pub(super) fn stored_bytes(connection: &Connection, place: &PartitionView) -> Result<u64, Fault> {
     let mut sum = connection.prepare_cached(
         "SELECT coalesce(sum(size), 0) FROM batches
          WHERE partition = ?1 AND base >= ?2 AND base < ?3",

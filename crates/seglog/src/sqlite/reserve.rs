@@ -35,7 +35,7 @@ impl Reserve {
         Ok(())
     }
 
-    /// Takes the space anew: a snapshot may have the old file too, and giving that up would free
+    /// Takes the space again: a snapshot may have the old file too, and giving that up would free
     /// nothing.
     pub(super) fn renew(&self, disk: &dyn Disk) -> io::Result<()> {
         self.release(disk)?;

@@ -9,7 +9,7 @@ use rusqlite::params;
 
 use super::change::Move;
 use super::read::{Readers, first_base, offset, stored_bytes, unsigned};
-use super::state::{Place, Shared};
+use super::state::{PartitionView, Shared};
 use crate::{Aged, ReadError};
 
 /// Times of records that are less apart are told as one.
@@ -46,7 +46,7 @@ pub(super) fn moves(
 
 impl Readers {
     /// Where a partition can begin and still hold `bytes_min`. The newest batch always stays.
-    fn enough_from(&self, place: &Place, bytes_min: u64) -> Result<Offset, ReadError> {
+    fn enough_from(&self, place: &PartitionView, bytes_min: u64) -> Result<Offset, ReadError> {
         self.query(|connection| {
             let (mut bytes, mut from) = (stored_bytes(connection, place)?, place.bounds.start);
             let mut rows = connection.prepare_cached(
@@ -68,7 +68,10 @@ impl Readers {
     }
 
     /// When records were stored, as far as their publishers say: none before those in front of it.
-    pub(super) fn written(&self, place: &Place) -> Result<Vec<(Offset, Timestamp)>, ReadError> {
+    pub(super) fn written(
+        &self,
+        place: &PartitionView,
+    ) -> Result<Vec<(Offset, Timestamp)>, ReadError> {
         self.query(|connection| {
             let mut rows = connection.prepare_cached(
                 "SELECT last, max_timestamp FROM batches

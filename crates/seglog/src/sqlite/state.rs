@@ -69,7 +69,7 @@ pub(super) struct Append {
 
 /// A partition as a reader found it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct PartitionView {
     pub(super) key: i64,
     pub(super) bounds: Bounds,
     pub(super) settings: PartitionSettings,
@@ -179,7 +179,7 @@ impl Shared {
     }
 
     /// Where a partition stands, for reading.
-    pub(super) fn place(&self, partition: PartitionId) -> Result<Place, ReadError> {
+    pub(super) fn place(&self, partition: PartitionId) -> Result<PartitionView, ReadError> {
         let state = self.lock();
         let found = state
             .partitions
@@ -190,7 +190,7 @@ impl Shared {
             start: found.start,
             end: found.end,
         };
-        Ok(Place {
+        Ok(PartitionView {
             key: found.key,
             bounds,
             settings: found.settings,
@@ -201,13 +201,13 @@ impl Shared {
     pub(super) fn explain(
         &self,
         partition: PartitionId,
-        before: &Place,
+        before: &PartitionView,
         from: Offset,
         error: ReadError,
     ) -> ReadError {
         match self.place(partition) {
             Ok(place) if place.key != before.key => ReadError::NoPartition,
-            Ok(Place { bounds, .. }) if from < bounds.start => ReadError::OutOfRange {
+            Ok(PartitionView { bounds, .. }) if from < bounds.start => ReadError::OutOfRange {
                 wanted: from,
                 bounds,
             },
@@ -286,7 +286,7 @@ impl Shared {
             (append.done)(Err(error.clone()));
         }
         for reply in changes {
-            // Whoever asked may have gone.
+            // The caller may have gone.
             drop(reply.send(Err(StoreError::Stopped(error.to_string()))));
         }
     }

@@ -74,7 +74,7 @@ impl Writer {
     }
 
     /// Works until the store is closed. A `done` that panics stops the store instead of leaving
-    /// callers to wait for ever.
+    /// callers to wait forever.
     pub(super) fn run(self) {
         let shared = Arc::clone(&self.shared);
         if catch_unwind(AssertUnwindSafe(|| self.work())).is_err() {
@@ -142,7 +142,7 @@ impl Writer {
                 Err(StoreError::Stopped(why))
             }
         };
-        // Whoever asked may have gone.
+        // The caller may have gone.
         drop(reply.send(result));
         if self.shared.is_full() {
             self.probe();

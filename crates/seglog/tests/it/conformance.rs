@@ -54,7 +54,7 @@ suite! {
     partitions::
         unknown_partitions_are_told,
         create_is_idempotent_and_changes_settings_only,
-        a_dropped_partition_is_gone_and_starts_anew,
+        a_dropped_partition_is_gone_and_starts_again,
         many_partitions_at_one_go;
     ends::
         an_end_moves_back_again_and_again,
@@ -66,7 +66,7 @@ suite! {
         only_the_beginning_of_an_epoch_leaves_offsets_out,
         an_epoch_can_be_deleted;
     compaction::
-        finished_parts_are_written_anew,
+        finished_parts_are_rewritten,
         a_read_inside_a_gap_begins_there,
         what_does_not_fit_changes_nothing;
     retention::

@@ -89,7 +89,7 @@ fn log_options() -> LogOptions {
     LogOptions {
         journal_file_bytes: 2 << 20,
         journal_files_max: 4,
-        unsettled_bytes_max: 1 << 20,
+        unflushed_bytes_max: 1 << 20,
         reserve_bytes: 1 << 16,
         ..LogOptions::default()
     }

@@ -122,7 +122,7 @@ fn covers(ops: &[Op], history: &History) -> BTreeMap<u64, Vec<Cover>> {
     covers
 }
 
-/// A sync covers what was written before it; a failed one leaves it uncovered for ever.
+/// A sync covers what was written before it; a failed one leaves it uncovered forever.
 fn note_sync(op: &Op, covers: &mut BTreeMap<u64, Vec<Cover>>) {
     for list in covers.values_mut() {
         let open = |cover: &Cover| cover.inode == op.inode && cover.sync.is_none();

@@ -7,7 +7,7 @@ use wire::Batch;
 
 use super::{S2, S3, S7, Violation, ensure};
 use crate::engine::{self, Log};
-use crate::history::{Entry, Fate, History, PartitionHistory, Presence};
+use crate::history::{Entry, History, Outcome, PartitionHistory, Presence};
 
 /// All that a store holds.
 #[derive(Debug, PartialEq, Eq)]
@@ -176,7 +176,7 @@ fn groups_come_in_order(found: &Found, history: &History) -> Result<(), Violatio
         let unacked = partition
             .entries
             .iter()
-            .filter(|entry| !matches!(entry.fate, Fate::Acked | Fate::Leaving));
+            .filter(|entry| !matches!(entry.outcome, Outcome::Acked | Outcome::Leaving));
         open.extend(unacked.map(|entry| (entry.id, entry.end <= found.bounds.end)));
     }
     open.sort_unstable();

@@ -14,16 +14,16 @@
 //! | M4 | a fresh read sees everything that anybody saw before it began | `history` |
 //! | M5 | votes and entries are on disk before they are answered, a start before it is registered | `whole::wire` |
 //! | M6 | who answers is who was asked | `whole::wire` |
-//! | M7 | who was refused has changed nothing; who changed something has counted it | `ledger` |
+//! | M7 | a refused command changes nothing; one that changed something has counted it | `ledger` |
 //! | M8 | new partitions lie on nodes that may hold them, spread evenly | `ledger::topics` |
 //! | M9 | a change that names what it saw takes effect only on that | `ledger` |
 //! | G1 | membership takes down only who is away, sees who is there, and knows which start it sees | `pure` |
-//! | V1 | ten seconds after the faults a proposal succeeds | `settle` |
-//! | V2 | ten seconds after the faults there is one controller; in the end it is the highest that lives | `settle` |
-//! | V3 | nobody stays behind | `settle` |
+//! | V1 | ten seconds after the faults a proposal succeeds | `converge` |
+//! | V2 | ten seconds after the faults there is one controller; in the end it is the highest that lives | `converge` |
+//! | V3 | nobody stays behind | `converge` |
 //! | B1 | leadership is handed over once a minute at most, to who is steady and lacks nothing | `watch::leadership` |
 //! | B2 | a leader that cannot lead is replaced within ten seconds, once | `whole::scripts` |
-//! | B3 | voters are registered nodes, five at most, each under the name of its present disk | `settle` |
+//! | B3 | voters are registered nodes, five at most, each under the name of its present disk | `converge` |
 
 pub(super) const E1: &str = "E1";
 pub(super) const E2: &str = "E2";

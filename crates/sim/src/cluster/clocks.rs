@@ -23,7 +23,7 @@ pub(super) struct Clocks {
 
 impl Clocks {
     /// A monotonic clock that is so many thousandths fast, or slow.
-    pub(super) const fn begin_anew(&mut self, pace: i64) {
+    pub(super) const fn start_over(&mut self, pace: i64) {
         self.pace = pace;
         self.leapt = Duration::ZERO;
     }
@@ -102,7 +102,7 @@ mod tests {
     fn a_time_comes_when_the_clock_shows_it_and_not_before() {
         for pace in [-20, -7, 0, 5, 20] {
             let mut clocks = Clocks::default();
-            clocks.begin_anew(pace);
+            clocks.start_over(pace);
             clocks.leap(Duration::from_millis(1234));
             for nanos in [
                 2_000_000_000,
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn a_fast_clock_makes_times_short() {
         let mut clocks = Clocks::default();
-        clocks.begin_anew(20);
+        clocks.start_over(20);
         let timings = clocks.timings(&Timings::product());
         assert_eq!(timings.election_max.as_micros(), 980_392);
         assert_eq!(timings.steady, Timings::product().steady);

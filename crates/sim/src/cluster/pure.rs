@@ -7,9 +7,9 @@
 
 mod agreement;
 mod chaos;
+mod converge;
 mod enter;
 mod process;
-mod settle;
 mod world;
 
 use std::time::Duration;
@@ -50,6 +50,6 @@ pub fn trace(seed: u64) -> String {
 
 fn live(world: &mut World) -> Result<(), Violation> {
     let lived = world.form().and_then(|()| world.storm(STORM));
-    let lived = lived.and_then(|()| world.settle());
+    let lived = lived.and_then(|()| world.converge());
     lived.map_err(|violation| violation.at(world.clock()))
 }

@@ -7,6 +7,7 @@
 mod agreement;
 mod check;
 mod contents;
+mod converge;
 mod copies;
 pub mod gossip;
 mod groups;
@@ -18,7 +19,6 @@ mod operator;
 mod origins;
 mod publishers;
 mod readers;
-mod settle;
 mod starting;
 mod store;
 mod storm;
@@ -143,7 +143,7 @@ async fn live(world: &World) -> Result<(), Violation> {
     let topic = world.make_topic().await?;
     let clients = world.clients(&topic);
     world.storm(STORM).await?;
-    world.settle(&topic).await?;
+    world.converge_replicas(&topic).await?;
     clients.iter().for_each(JoinHandle::abort);
     world.read_all(&topic).await?;
     world.check_commits().await?;

@@ -6,6 +6,7 @@
 //! through a time in which a majority alone is well, if the seed says so; then through a calm.
 
 mod bytes;
+mod converge;
 mod disk;
 mod faults;
 mod history;
@@ -13,7 +14,6 @@ mod life;
 mod process;
 mod scripts;
 mod senses;
-mod settle;
 mod storm;
 mod watch;
 mod wire;
@@ -126,10 +126,10 @@ async fn live(world: &World) -> Result<(), Violation> {
         .collect();
     world.storm(STORM).await?;
     if world.lock().rng.chance(50) {
-        world.settle_core().await?;
+        world.converge_core().await?;
     }
     clients.iter().for_each(tokio::task::JoinHandle::abort);
-    world.settle_all().await
+    world.converge_all().await
 }
 
 fn spawn(task: impl Future<Output = ()> + Send + 'static) -> tokio::task::JoinHandle<()> {
@@ -150,7 +150,7 @@ impl World {
 }
 
 impl world::State {
-    /// How everybody is, for whoever reads the trace.
+    /// The state of all nodes, for the trace.
     fn note_statuses(&mut self) {
         let serving = self
             .serving()

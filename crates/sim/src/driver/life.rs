@@ -147,7 +147,7 @@ impl Driver {
         for _ in 0..8 {
             for step in [
                 Step::Commit,
-                Step::Settle,
+                Step::Flush,
                 Step::Checkpoint,
                 Step::MakeJournal,
             ] {

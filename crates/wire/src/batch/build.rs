@@ -14,7 +14,7 @@ use crate::varint;
 /// room for the header; building fills in the header and copies nothing.
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
-    /// Room for the header, then the records.
+    /// Space for the header, then the records.
     bytes: Vec<u8>,
     now: Timestamp,
     record_count: u32,
@@ -76,7 +76,7 @@ impl BatchBuilder {
         } else {
             self.base_timestamp
         };
-        let place = Place {
+        let place = Deltas {
             // Both are at least 0, so the difference cannot wrap.
             timestamp_delta: timestamp.as_millis() - base.as_millis(),
             offset_delta: i64::from(self.record_count),
@@ -134,7 +134,7 @@ impl BatchBuilder {
         self.finish(compression)
     }
 
-    fn write(&mut self, record: &Record, place: &Place) -> Result<(), BatchError> {
+    fn write(&mut self, record: &Record, place: &Deltas) -> Result<(), BatchError> {
         let body = place.body_size(record);
         let size = varint::size(varint::zigzag(signed(body))) + body;
         let bytes = self.bytes.len() + size;
@@ -190,12 +190,12 @@ impl BatchBuilder {
 }
 
 /// Where a record stands in its batch.
-struct Place {
+struct Deltas {
     timestamp_delta: i64,
     offset_delta: i64,
 }
 
-impl Place {
+impl Deltas {
     /// Bytes after the length field.
     fn body_size(&self, record: &Record) -> usize {
         let headers: usize = record

@@ -6,7 +6,7 @@ use thiserror::Error;
 use crate::reader::ReadFault;
 
 /// Why bytes are not a batch. `Truncated` and `Crc` are what a transfer or a disk can do to a good
-/// batch, so sending it again may help; all others are the fault of whoever built it.
+/// batch, so sending it again may help; all others are the fault of its producer.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BatchError {
     /// The bytes end before the batch does.

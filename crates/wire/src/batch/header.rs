@@ -33,7 +33,7 @@ pub struct BatchHeader {
     pub base_offset: Offset,
     /// Offset of the last record.
     pub last_offset: Offset,
-    /// The reign under which the batch was appended. Clients, who do not know it, write −1, which
+    /// The leader epoch in which the batch was appended. Clients, who do not know it, write −1, which
     /// reads as 0.
     pub leader_epoch: LeaderEpoch,
     /// How the records are compressed.

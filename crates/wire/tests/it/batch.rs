@@ -201,7 +201,7 @@ fn every_flipped_bit_is_noticed() {
         let mut bytes = good.to_vec();
         bytes[bit / 8] ^= 1 << (bit % 8);
         let parsed = Batch::parse(bytes.clone().into());
-        // The place in the log is outside the checksum; whoever places batches checks it.
+        // The place in the log is outside the checksum; the code that places batches checks it.
         let is_place = matches!(bit / 8, 0..8 | 12..16);
         match parsed {
             Ok(batch) => {

@@ -8,7 +8,7 @@ use super::*;
 #[derive(Debug, Clone)]
 struct Drawn {
     votes: bool,
-    /// Its vote is that of a disk that it has no more, or it is not registered any more.
+    /// Its vote is that of a disk that it no longer has, or it is not registered any more.
     gone: Option<bool>,
     drained: bool,
     fenced: bool,

@@ -14,13 +14,10 @@ fn who_follows_and_who_votes() {
     check(Scene::new(4, 3, 3), expect!["-"]);
     check(Scene::new(9, 3, 1), expect!["-, vote 1+2+3+8+9"]);
     // What was left half done comes first.
-    let half = |facts: &mut Facts| (facts.settled, facts.half_done) = (false, true);
+    let half = |facts: &mut Facts| (facts.stable, facts.half_done) = (false, true);
     check(Scene::new(3, 1, 1).with(half), expect!["-, finish"]);
     // Not while a change is under way, nor with somebody who is behind, down, fenced or drained.
-    check(
-        Scene::new(3, 1, 1).with(|f| f.settled = false),
-        expect!["-"],
-    );
+    check(Scene::new(3, 1, 1).with(|f| f.stable = false), expect!["-"]);
     let mut behind = Scene::new(3, 1, 1);
     behind.leading().last = 1_000;
     check(behind, expect!["-"]);

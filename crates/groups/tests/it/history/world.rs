@@ -210,7 +210,7 @@ impl World {
             }
             self.advance(Duration::from_secs(60));
         }
-        assert!(self.writes.is_empty(), "writes go on for ever");
+        assert!(self.writes.is_empty(), "writes go on forever");
         assert!(self.asked.is_empty(), "some requests are never answered");
         let live: BTreeMap<_, _> = self
             .coordinator
@@ -370,7 +370,7 @@ impl World {
         self.drain();
     }
 
-    /// A group that was deleted and is made again is another one: it starts anew.
+    /// A group that was deleted and is made again is another one: it starts again.
     pub(super) fn forget(&mut self, deleted: &GroupName) {
         self.told.remove(deleted);
         self.owners.retain(|(group, ..), _| group != deleted);

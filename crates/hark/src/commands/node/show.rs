@@ -32,7 +32,7 @@ pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static s
 fn corner(cluster: &ClusterAnswer) -> String {
     let own = cluster.nodes.iter().find(|node| node.id == cluster.id);
     own.map_or_else(
-        || NodeId(cluster.id).corner(CORNER_DIGITS_MIN).to_string(),
+        || NodeId(cluster.id).binary(CORNER_DIGITS_MIN).to_string(),
         |node| node.corner.clone(),
     )
 }
@@ -132,7 +132,7 @@ mod tests {
     fn node(id: u16) -> NodeAnswer {
         NodeAnswer {
             id,
-            corner: NodeId(id).corner(3).to_string(),
+            corner: NodeId(id).binary(3).to_string(),
             liveness: "alive".into(),
             since: 1_000,
             round_trip_us: Some(u64::from(id) * 1_234),

@@ -211,7 +211,7 @@ impl Run {
         });
     }
 
-    /// Rings only for what changed; round trips are brought up to date in silence.
+    /// Notifies only of what changed; round trips are brought up to date in silence.
     fn publish(&mut self, now: Instant, changed: bool) {
         if !changed && now.since(self.published_at) < FRESHNESS {
             return;

@@ -148,7 +148,7 @@ impl Swim {
         }
     }
 
-    /// Whoever hears nobody keeps this to itself.
+    /// A node that hears nobody keeps this to itself.
     fn declare_down(&mut self, now: Instant, case: Case, hears: bool) {
         let verdict = Member::new(case.id, case.counter, State::Down);
         self.drive(now, |engine, effects| {

@@ -2,7 +2,7 @@
 //!
 //! A process that was stopped, starved or cut off sees everybody else silent. It is more likely that
 //! one has a fault than that all have, so such a process waits longer, and what it concludes while it hears
-//! nobody it does not spread. When it hears again, it begins anew under a new name: the others have
+//! nobody it does not spread. When it hears again, it starts over under a new name: the others have
 //! given it up, and it them.
 
 use std::time::Duration;
@@ -77,7 +77,7 @@ impl Doubt {
     }
 
     /// Somebody is heard after conclusions that were drawn while nobody was.
-    pub(super) const fn must_begin_anew(&self) -> bool {
+    pub(super) const fn must_start_over(&self) -> bool {
         self.concluded_alone
     }
 
@@ -209,7 +209,7 @@ impl Swim {
 
     /// Forgets everything that was concluded, and comes back under a new name. Who is not concluded to be
     /// down stays in sight: it may have died meanwhile, and nobody else need know of it.
-    pub(super) fn begin_anew(&mut self, now: Instant, heard: MemberId) {
+    pub(super) fn start_over(&mut self, now: Instant, heard: MemberId) {
         let renewed = foca::Identity::renew(&self.me).unwrap_or(self.me);
         let config = self.profile.config(self.roster.len() + 1);
         self.engine = Foca::new(renewed, config, EngineRng(self.random.fork()), WireCodec);

@@ -99,7 +99,7 @@ impl Swim {
         self.put_out(&to, codec::write(&header, claims));
     }
 
-    /// Whoever is not known yet gets no longer answer than the question was, so that nobody can have a
+    /// An unknown sender gets no longer answer than the question was, so that nobody can have a
     /// third party flooded: first the claims are left out, then the answer.
     fn within_limit(&mut self, header: &Header<MemberId>, message: Vec<u8>) -> Option<Vec<u8>> {
         let (node, longest) = self.answer_limit.unwrap_or((header.dst.node, usize::MAX));

@@ -1,6 +1,6 @@
 //! The exchange of everything.
 //!
-//! Gossip passes each piece of news on a limited number of times, so a node may miss one for ever. From time
+//! Gossip passes each piece of news on a limited number of times, so a node may miss one forever. From time
 //! to time each node therefore compares what it knows with a random other one: first a fingerprint, and only
 //! if they differ, everything.
 //!
@@ -96,7 +96,7 @@ impl Swim {
     pub(super) fn on_asked(&mut self, now: Instant, ticket: u64, body: &[u8]) {
         let answer = match read(body) {
             // What was concluded alone is nothing to tell, and nothing to add to.
-            Some(Body::Ask { .. } | Body::Tell(_)) if self.doubt.must_begin_anew() => {
+            Some(Body::Ask { .. } | Body::Tell(_)) if self.doubt.must_start_over() => {
                 Some(Body::Same)
             }
             Some(Body::Ask {
@@ -127,7 +127,7 @@ impl Swim {
     pub(super) fn on_exchanged(&mut self, now: Instant, with: NodeId, answer: Option<Bytes>) {
         match answer.as_deref().map(read) {
             None | Some(Some(Body::Same)) => {}
-            Some(Some(Body::Known(_))) if self.doubt.must_begin_anew() => {}
+            Some(Some(Body::Known(_))) if self.doubt.must_start_over() => {}
             Some(Some(Body::Known(theirs))) => {
                 let both = [self.me.node, with];
                 let before = fingerprint(&theirs, both);

@@ -44,8 +44,8 @@ impl Swim {
             return;
         }
         self.hear(now, &header);
-        if self.doubt.must_begin_anew() {
-            self.begin_anew(now, from);
+        if self.doubt.must_start_over() {
+            self.start_over(now, from);
         } else {
             self.speak_up(now);
         }

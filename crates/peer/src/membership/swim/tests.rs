@@ -260,7 +260,7 @@ fn what_is_meant_for_an_earlier_name_is_heard() {
 
 /// Everybody who has, or had, the cluster key can say so.
 #[test]
-fn whoever_is_said_to_have_been_replaced_goes_on_and_asks_a_member() {
+fn a_node_said_to_have_been_replaced_goes_on_and_asks_a_member() {
     let ways: [fn(MemberId, MemberId) -> Bytes; 3] = [
         |me, other| message(other, me, Message::Ping(1), &[]),
         |me, other| message(id(1, 1), me, Message::Gossip, &[Member::alive(other)]),

@@ -41,7 +41,7 @@ impl Timers {
         self.due.retain(|_, due| due != unwanted);
     }
 
-    /// Forgets what belongs to an engine that is no more.
+    /// Forgets what belongs to an engine that was replaced.
     pub(super) fn forget_engine(&mut self) {
         self.due
             .retain(|_, due| !matches!(due, Due::Engine(_) | Due::Judge(_)));

@@ -32,7 +32,7 @@ pub(super) struct Pending(Mutex<State>);
 struct State {
     waiting: HashMap<u64, oneshot::Sender<Answer>>,
     calls_so_far: u64,
-    /// Why no more calls are taken.
+    /// Why new calls are refused.
     closed: Option<String>,
 }
 
@@ -76,7 +76,7 @@ impl Pending {
     }
 
     /// Gives an answer to who waits for it; one that nobody waits for any more is dropped.
-    pub(super) fn settle(&self, call: u64, answer: Answer) {
+    pub(super) fn complete(&self, call: u64, answer: Answer) {
         let waiting = self.0.lock().waiting.remove(&call);
         if let Some(waiting) = waiting {
             // It may have given up in this very moment.
@@ -84,15 +84,15 @@ impl Pending {
         }
     }
 
-    /// Takes no more calls.
+    /// Takes no new calls.
     pub(super) fn close(&self) {
         let mut state = self.0.lock();
         state
             .closed
-            .get_or_insert_with(|| "the other node takes no more calls".to_owned());
+            .get_or_insert_with(|| "the other node takes no new calls".to_owned());
     }
 
-    /// Takes no more calls, if none is waiting.
+    /// Takes no new calls, if none is waiting.
     pub(super) fn close_if_empty(&self, reason: &str) -> bool {
         let mut state = self.0.lock();
         if state.waiting.is_empty() {
@@ -109,7 +109,7 @@ impl Pending {
             std::mem::take(&mut state.waiting)
         };
         for sender in waiting.into_values() {
-            // As in `settle`.
+            // As in `complete`.
             let _given_up = sender.send(Err(Ended::Lost(reason.to_owned())));
         }
     }

@@ -106,7 +106,7 @@ fn a_moment_of_deafness_takes_nobody_down() {
     }
 }
 
-/// Whoever was cut off begins anew when it hears again, and so may all that are left. Nobody may be forgotten.
+/// A node that was cut off starts over when it hears again, and so may all that are left. Nobody may be forgotten.
 #[test]
 fn a_node_that_dies_while_all_are_cut_off_is_down_to_all() {
     for seed in 0..60 {

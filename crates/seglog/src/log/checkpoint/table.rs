@@ -5,7 +5,7 @@
 //! | bytes | field | |
 //! |---|---|---|
 //! | 0..8 | magic | `HARKCKPT` |
-//! | 8..10 | version | u16, 1; 2 once segments were written anew |
+//! | 8..10 | version | u16, 1; 2 once segments were rewritten |
 //! | 10..12 | flags | u16; bit 0: clean, nothing was written after it |
 //! | 12..16 | partitions | u32 |
 //! | 16..24 | generation | u64, one more than the checkpoint before |
@@ -16,8 +16,8 @@
 //! | 48..64 | | 0 |
 //!
 //! Then for each partition, 64 bytes: topic (16 bytes), partition u32, segments u32, settings (24
-//! bytes as in the journal), start i64, settled i64 (one past the last record in segments). Behind
-//! it for each of its segments, 32 bytes: base i64, end i64, generation u16 (how often it was written anew; 0 in
+//! bytes as in the journal), start i64, flushed i64 (one past the last record in segments). Behind
+//! it for each of its segments, 32 bytes: base i64, end i64, generation u16 (how often it was rewritten; 0 in
 //! version 1), bytes (48 bits), largest timestamp i64.
 //!
 //! At the end a checksum, u32: CRC-32C of all before it.
@@ -27,13 +27,15 @@ use model::{Offset, PartitionId, Timestamp};
 
 use crate::{PartitionSettings, StoreError};
 
-use super::super::group::{Place, SETTINGS_BYTES, get_partition, get_settings, put_settings};
+use super::super::group::{
+    JournalPosition, SETTINGS_BYTES, get_partition, get_settings, put_settings,
+};
 use super::super::index::FIRST_BATCH;
 use super::super::segment::{Extent, SegmentName};
 
 const MAGIC: &[u8; 8] = b"HARKCKPT";
 const VERSION: u16 = 1;
-/// Of a store in which compaction has written segments anew.
+/// Of a store in which compaction has rewritten segments.
 const VERSION_OF_GENERATIONS: u16 = 2;
 /// The size of a segment takes the lower 48 bits, its generation the bits above.
 const SIZE_BITS: u32 = 48;
@@ -50,7 +52,7 @@ pub(in super::super) struct Table {
     pub(in super::super) generation: u64,
     pub(in super::super) journal: u64,
     pub(in super::super) next_sequence: u64,
-    pub(in super::super) end: Place,
+    pub(in super::super) end: JournalPosition,
     pub(in super::super) clean: bool,
     pub(in super::super) partitions: Vec<PartitionRow>,
 }
@@ -61,7 +63,7 @@ pub(in super::super) struct PartitionRow {
     pub(in super::super) id: PartitionId,
     pub(in super::super) settings: PartitionSettings,
     pub(in super::super) start: Offset,
-    pub(in super::super) settled: Offset,
+    pub(in super::super) flushed: Offset,
     pub(in super::super) segments: Vec<SegmentRow>,
 }
 
@@ -80,7 +82,7 @@ impl Table {
             generation: 0,
             journal,
             next_sequence: 1,
-            end: Place {
+            end: JournalPosition {
                 file: 0,
                 position: 0,
             },
@@ -135,7 +137,7 @@ impl Table {
             generation: input.get_u64(),
             journal: input.get_u64(),
             next_sequence: input.get_u64(),
-            end: Place {
+            end: JournalPosition {
                 file: input.get_u32(),
                 position: input.get_u32(),
             },
@@ -174,7 +176,7 @@ impl PartitionRow {
         out.put_u32(count(self.segments.len()));
         put_settings(self.settings, out);
         out.put_i64(self.start.to_wire());
-        out.put_i64(self.settled.to_wire());
+        out.put_i64(self.flushed.to_wire());
         for segment in &self.segments {
             let extent = &segment.extent;
             out.put_i64(segment.base.to_wire());
@@ -192,7 +194,7 @@ impl PartitionRow {
         let segments = input.get_u32();
         let settings = get_settings(input);
         let start = Offset::from_wire(input.get_i64())?;
-        let settled = Offset::from_wire(input.get_i64())?;
+        let flushed = Offset::from_wire(input.get_i64())?;
         let segments = (0..segments)
             .map(|_| SegmentRow::decode(input))
             .collect::<Option<_>>()?;
@@ -200,7 +202,7 @@ impl PartitionRow {
             id,
             settings,
             start,
-            settled,
+            flushed,
             segments,
         })
     }
@@ -261,14 +263,14 @@ mod tests {
             },
             settings: PartitionSettings::default(),
             start: Offset::new(2).unwrap(),
-            settled: Offset::new(12).unwrap(),
+            flushed: Offset::new(12).unwrap(),
             segments,
         };
         Table {
             generation: 7,
             journal: 99,
             next_sequence: 1000,
-            end: Place {
+            end: JournalPosition {
                 file: 2,
                 position: 8192,
             },
@@ -301,7 +303,7 @@ mod tests {
         ffffffffffffffffffffffffffffffff0000000000000002000000000000000cb03cca53";
 
     #[test]
-    fn segments_written_anew_need_a_later_version() {
+    fn segments_rewritten_need_a_later_version() {
         assert_eq!(table().encode()[8..10], [0, 1]);
         let mut table = table();
         table.partitions[0].segments[0].generation = u16::MAX;

@@ -57,7 +57,7 @@ fn entries() -> impl Strategy<Value = Vec<GroupEntry>> {
 }
 
 fn encoded(entries: &[GroupEntry]) -> (GroupHead, Vec<u8>) {
-    let place = Place {
+    let place = JournalPosition {
         file: 3,
         position: 8192,
     };
@@ -73,7 +73,7 @@ fn encoded(entries: &[GroupEntry]) -> (GroupHead, Vec<u8>) {
     (head, bytes)
 }
 
-fn decode(bytes: &[u8], place: Place) -> Option<(GroupHead, Vec<GroupEntry>)> {
+fn decode(bytes: &[u8], place: JournalPosition) -> Option<(GroupHead, Vec<GroupEntry>)> {
     let head = GroupHead::peek(bytes, JOURNAL, place, FILE_BYTES)?;
     let table = head.decode_table(bytes)?;
     Some((head, table))
@@ -102,14 +102,14 @@ proptest! {
 
     #[test]
     fn random_bytes_are_no_group(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
-        prop_assert_eq!(decode(&bytes, Place { file: 0, position: 0 }), None);
+        prop_assert_eq!(decode(&bytes, JournalPosition { file: 0, position: 0 }), None);
     }
 }
 
 #[test]
 fn a_group_counts_only_in_its_own_place_and_journal() {
     let (head, bytes) = encoded(&[]);
-    let elsewhere = Place {
+    let elsewhere = JournalPosition {
         position: 4096,
         ..head.place
     };
@@ -117,7 +117,7 @@ fn a_group_counts_only_in_its_own_place_and_journal() {
     assert_eq!(
         decode(
             &bytes,
-            Place {
+            JournalPosition {
                 file: 4,
                 ..head.place
             }
@@ -130,7 +130,7 @@ fn a_group_counts_only_in_its_own_place_and_journal() {
 
 #[test]
 fn sizes_from_outside_are_bounded_by_the_file() {
-    let place = Place {
+    let place = JournalPosition {
         file: 0,
         position: 0,
     };

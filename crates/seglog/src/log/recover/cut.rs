@@ -1,4 +1,4 @@
-//! Cutting off what settling wrote beyond the checkpoint: it was never synced, and the journal still
+//! Cutting off what flushing wrote beyond the checkpoint: it was never synced, and the journal still
 //! has it.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use super::super::partition::{PARTITIONS_DIR, directory};
 use super::super::segment::{Segment, SegmentName};
 
 impl Log {
-    /// Removes whatever settling had written beyond the checkpoint.
+    /// Removes whatever flushing had written beyond the checkpoint.
     pub(super) fn cut_unsynced(&self, table: &Table) -> io::Result<()> {
         let known: BTreeMap<String, &PartitionRow> = table
             .partitions

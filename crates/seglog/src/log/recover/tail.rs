@@ -14,7 +14,9 @@ use model::PartitionId;
 use crate::{Disk, DiskFile, StoreError};
 
 use super::super::checkpoint::Table;
-use super::super::group::{EntryChange, GROUP_ALIGN, GROUP_HEADER_BYTES, GroupHead, Place};
+use super::super::group::{
+    EntryChange, GROUP_ALIGN, GROUP_HEADER_BYTES, GroupHead, JournalPosition,
+};
 use super::super::journal;
 use super::super::stored::check;
 use super::{Group, io_error, read_exact};
@@ -56,8 +58,8 @@ struct Sound {
     dropped: Vec<PartitionId>,
 }
 
-pub(super) fn damaged(place: Place, what: &str) -> StoreError {
-    let Place { file, position } = place;
+pub(super) fn damaged(place: JournalPosition, what: &str) -> StoreError {
+    let JournalPosition { file, position } = place;
     StoreError::Damaged(format!(
         "{} at byte {position}: {what}; nothing was changed",
         journal::path(file)
@@ -217,7 +219,7 @@ impl<'a> Search<'a> {
     }
 
     /// The group with this sequence number: at `place`, or at the beginning of another file.
-    fn next(&self, place: Place, sequence: u64) -> io::Result<Option<Sound>> {
+    fn next(&self, place: JournalPosition, sequence: u64) -> io::Result<Option<Sound>> {
         let here = self.files.iter().find(|file| file.number == place.file);
         if let Some(file) = here
             && let Some(group) = self.group(file, u64::from(place.position))?
@@ -236,7 +238,7 @@ impl<'a> Search<'a> {
     ///
     /// A file is filled from its beginning, so one that begins with an older group holds nothing
     /// newer, except the file in which the chain ended.
-    fn later(&self, end: Place, sequence: u64) -> io::Result<Option<GroupHead>> {
+    fn later(&self, end: JournalPosition, sequence: u64) -> io::Result<Option<GroupHead>> {
         for file in &self.files {
             let from = match file.first {
                 Some(first) if first.sequence > sequence => return Ok(Some(first)),
@@ -263,7 +265,7 @@ impl<'a> Search<'a> {
             let window = read_exact(&*file.file, window_at, bytes)?;
             for (page, bytes) in (0..).zip(window.chunks(GROUP_ALIGN as usize)) {
                 let position = window_at + page * GROUP_ALIGN;
-                // Most pages are no header: settled without another read.
+                // Most pages are no header: decided without another read.
                 let Some(head) = self.peek(file, position, bytes) else {
                     continue;
                 };
@@ -277,7 +279,7 @@ impl<'a> Search<'a> {
     }
 
     fn peek(&self, file: &SearchFile, position: u64, bytes: &[u8]) -> Option<GroupHead> {
-        let place = Place {
+        let place = JournalPosition {
             file: file.number,
             position: u32::try_from(position).ok()?,
         };

@@ -25,7 +25,7 @@ fn nearly_full(prepare: Prepare, room: u64) -> Rig {
     }
     rig.acked();
     rig.append(0..3, 700);
-    rig.settle_and_save();
+    rig.flush_and_save();
     prepare(&rig.disk);
     rig.disk.set_capacity(Some(rig.disk.used() + room));
     rig
@@ -39,13 +39,13 @@ fn fill(rig: &Rig) {
             .queue(0, end, 700)
             .and_then(|()| rig.queue(0, end + 1, 700));
         rig.log.commit_step();
-        rig.log.settle_step();
+        rig.log.flush_step();
         rig.log.checkpoint_step();
         let refused = rig.acked().into_iter().find_map(Result::err);
         if let Some(reason) = refused.or_else(|| queued.err()) {
             assert_eq!(reason, AppendError::Full);
             // The journal may have given space back.
-            rig.log.settle_step();
+            rig.log.flush_step();
             if rig.log.health() == Health::Full {
                 return;
             }
@@ -100,7 +100,7 @@ fn a_refused_group_is_not_taken_for_the_next_one_in_another_file() {
     let rig = Rig::new();
     // Two pages are left of the first file.
     rig.append(0..5, 700);
-    rig.settle_and_save();
+    rig.flush_and_save();
     rig.disk.set_copy_on_write(true);
     // Header and table of the group are written, the end of its batch is not.
     rig.disk.set_capacity(Some(rig.disk.used() + 4096));
@@ -109,7 +109,7 @@ fn a_refused_group_is_not_taken_for_the_next_one_in_another_file() {
     assert_eq!(rig.acked(), [Err(AppendError::Full)]);
     rig.disk.set_capacity(None);
     while rig.log.health() != Health::Ok {
-        rig.log.settle_step();
+        rig.log.flush_step();
     }
     rig.append(5..8, 9000);
     let rig = rig.crash(Crash::KeepAll);

@@ -7,7 +7,7 @@ fn damage_in_a_segment_is_told_and_all_else_is_served() {
     let rig = Rig::new();
     // Seven batches of 500 bytes and their headers make a segment of 4 KiB.
     rig.append(0..20, 500);
-    rig.settle_and_save();
+    rig.flush_and_save();
     let path = rig.file("0000.segment");
     // In the stored header of the third batch, in its own header, in its records.
     let third = 64 + 2 * (32 + batch(0, 500).header().size as u64);
@@ -41,7 +41,7 @@ fn damage_in_a_segment_is_told_and_all_else_is_served() {
 fn a_missing_segment_is_damage_up_to_the_next() {
     let rig = Rig::new();
     rig.append(0..20, 500);
-    rig.settle_and_save();
+    rig.flush_and_save();
     let path = rig.file("0000.segment");
     rig.disk.remove(&path).unwrap();
     rig.disk.sync_dir(path.rsplit_once('/').unwrap().0).unwrap();
@@ -94,7 +94,7 @@ fn a_lost_newest_segment_costs_its_own_records_only() {
     for clean in [true, false] {
         let rig = Rig::new();
         rig.append(0..9, 500);
-        rig.settle_and_save();
+        rig.flush_and_save();
         if clean {
             rig.log.close();
         }
@@ -104,7 +104,7 @@ fn a_lost_newest_segment_costs_its_own_records_only() {
         disk.remove(&newest.unwrap()).unwrap();
         let rig = Rig::on(disk);
         rig.append(9..14, 500);
-        rig.settle_and_save();
+        rig.flush_and_save();
         assert_eq!(rig.log.health(), Health::Ok);
         let rig = rig.crash(Crash::LoseAll);
         let told = ReadError::Damaged {
@@ -120,7 +120,7 @@ fn a_lost_newest_segment_costs_its_own_records_only() {
 fn lost_headers_files_and_ends_are_put_back_where_they_were() {
     let rig = Rig::new();
     rig.append(0..20, 500);
-    rig.settle_and_save();
+    rig.flush_and_save();
     let files = rig.disk.files().into_iter().map(|(path, _)| path);
     let segments: Vec<String> = files.filter(|path| path.ends_with(".segment")).collect();
     // Each has six.

@@ -14,7 +14,7 @@ fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
         rig.queue(0, base + 1, 3000).unwrap();
         // One of the two stays queued when the disk turns out to be full.
         rig.log.commit_step();
-        rig.log.settle_step();
+        rig.log.flush_step();
         rig.log.checkpoint_step();
         if rig.log.health() == Health::Ok {
             while rig.log.commit_step() == Progress::Worked {}
@@ -37,7 +37,7 @@ fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
     rig.check_sizes(0..end);
     rig.disk.set_capacity(None);
     while rig.log.health() != Health::Ok {
-        rig.log.settle_step();
+        rig.log.flush_step();
     }
     assert_eq!(rig.acked(), []);
     // The caller rolled back to what it was told is there.
@@ -64,7 +64,7 @@ fn a_start_on_a_full_disk_serves_what_is_there() {
     assert_eq!(rig.log.partitions(), [partition(0), partition(1)]);
     rig.disk.set_capacity(None);
     while rig.log.health() != Health::Ok {
-        rig.log.settle_step();
+        rig.log.flush_step();
     }
     rig.append(9..12, 2000);
     rig.crash(Crash::LoseAll).check_records(0..12, 2000);
@@ -88,7 +88,7 @@ fn a_failed_sync_ends_the_log_and_is_never_repeated() {
     let before = rig.disk.op_count();
     for _ in 0..3 {
         rig.log.commit_step();
-        rig.log.settle_step();
+        rig.log.flush_step();
         rig.log.checkpoint_step();
         rig.log.mark_durable_end();
     }
@@ -109,7 +109,7 @@ fn a_failed_sync_ends_the_log_and_is_never_repeated() {
 fn a_failed_segment_sync_ends_the_log_too() {
     let rig = Rig::new();
     rig.append(0..2, 100);
-    rig.log.settle_step();
+    rig.log.flush_step();
     rig.disk.fail(OpKind::Sync, "segment", 0);
     rig.log.checkpoint_step();
     assert!(matches!(rig.log.health(), Health::Failed(_)));
@@ -146,14 +146,14 @@ fn a_full_disk_does_not_stop_what_makes_room() {
         assert_eq!(rig.commit(), Progress::Worked);
     }
     assert_eq!(rig.log.stats().journal_files, 3);
-    rig.settle_and_save();
+    rig.flush_and_save();
     rig.acked();
     rig.disk.set_capacity(Some(rig.disk.used()));
     let mut base = 0;
     while rig.log.health() == Health::Ok {
         rig.queue(0, base, 3000).unwrap();
         rig.log.commit_step();
-        rig.log.settle_step();
+        rig.log.flush_step();
         base += 1;
     }
     rig.acked();
@@ -181,34 +181,34 @@ fn the_reserve_is_kept_for_checkpoints() {
     let reserved = |rig: &Rig| rig.disk.files().iter().any(|(path, _)| path == "reserve");
     let rig = Rig::new();
     rig.append(0..3, 500);
-    rig.settle_and_save();
+    rig.flush_and_save();
     rig.append(3..6, 500);
     assert!(reserved(&rig));
-    // Settling does not take it.
+    // Flushing does not take it.
     rig.disk.set_capacity(Some(rig.disk.used()));
     while rig.log.health() == Health::Ok {
         let end = rig.end();
         rig.append(end..end + 1, 500);
-        rig.log.settle_step();
+        rig.log.flush_step();
     }
     assert!(reserved(&rig));
     rig.disk.set_capacity(None);
-    rig.log.settle_step();
+    rig.log.flush_step();
     assert_eq!(rig.log.health(), Health::Ok);
     // A checkpoint does; then appends wait until there is another.
     let end = rig.end();
     rig.append(end..end + 1, 500);
-    rig.log.settle_step();
+    rig.log.flush_step();
     rig.disk.set_capacity(Some(rig.disk.used()));
     assert_eq!(rig.log.checkpoint_step(), Progress::Worked);
     assert_eq!((rig.log.health(), reserved(&rig)), (Health::Full, false));
     rig.disk.set_capacity(None);
-    rig.log.settle_step();
+    rig.log.flush_step();
     assert_eq!((rig.log.health(), reserved(&rig)), (Health::Ok, true));
 }
 
 #[test]
-fn a_full_disk_is_tried_again_though_nothing_waits_to_settle() {
+fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
     let options = LogOptions {
         reserve_bytes: 0,
         ..options()
@@ -227,10 +227,10 @@ fn a_full_disk_is_tried_again_though_nothing_waits_to_settle() {
         let done: Done = Box::new(|result| result.unwrap());
         store.append(partition(0), batch(base, 500), done).unwrap();
     }
-    test_support::eventually("all has settled, and nothing more comes", soon, || {
+    test_support::eventually("all is flushed, and nothing more comes", soon, || {
         let log = &store.log;
         let end = log.bounds(partition(0)).unwrap().end;
-        end == offset(20) && !log.journal.lock().is_unmarked() && log.unsettled().is_none()
+        end == offset(20) && !log.journal.lock().is_unmarked() && log.unflushed().is_none()
     });
     // Too little for the checkpoint that retention asks for.
     disk.set_capacity(Some(disk.used()));
@@ -279,7 +279,7 @@ fn filled() -> Rig {
         .create_partitions(&[partition(0)], settings(24 * 1024))
         .unwrap();
     rig.append(0..300, 500);
-    rig.settle_and_save();
+    rig.flush_and_save();
     rig.disk.set_capacity(Some(rig.disk.used()));
     while rig.log.health() == Health::Ok {
         let end = rig.end();
@@ -361,7 +361,7 @@ fn with_whole_ring() -> Rig {
         }
     }
     rig.acked();
-    rig.settle_and_save();
+    rig.flush_and_save();
     assert_eq!(rig.log.stats().journal_files, 3);
     rig
 }
@@ -375,7 +375,7 @@ fn the_journal_gives_back_what_a_small_disk_needs() {
     for files in [2, 1, 1] {
         let end = rig.end();
         rig.append(end..end + 1, 500);
-        rig.settle_and_save();
+        rig.flush_and_save();
         assert_eq!(rig.log.stats().journal_files, files);
         rig.disk.set_capacity(Some(rig.disk.used() + 16 * 1024));
     }

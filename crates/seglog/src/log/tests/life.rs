@@ -10,17 +10,17 @@ fn a_batch_is_readable_once_it_is_durable_and_not_before() {
     assert_eq!(rig.log.commit_step(), Progress::Worked);
     assert_eq!((rig.acked(), rig.end()), (vec![Ok(())], 1));
     rig.check_records(0..1, 100);
-    assert_eq!(rig.log.settle_step(), Progress::Worked);
+    assert_eq!(rig.log.flush_step(), Progress::Worked);
     rig.check_records(0..1, 100);
     assert_eq!(rig.log.commit_step(), Progress::Idle);
-    assert_eq!(rig.log.settle_step(), Progress::Idle);
+    assert_eq!(rig.log.flush_step(), Progress::Idle);
 }
 
 #[test]
 fn a_time_is_found_in_segments_and_in_memory() {
     let rig = Rig::new();
     rig.append(0..20, 500);
-    rig.log.settle_step();
+    rig.log.flush_step();
     rig.append(20..25, 500);
     rig.log.delete_before(partition(0), offset(3)).unwrap();
     let cases = [
@@ -62,7 +62,7 @@ fn appends_out_of_order_and_too_large_are_refused() {
 fn a_dropped_partition_is_gone_and_can_be_made_again() {
     let rig = Rig::new();
     rig.append(0..10, 1000);
-    rig.log.settle_step();
+    rig.log.flush_step();
     rig.append(10..12, 1000);
     rig.log
         .drop_partitions(&[partition(0), partition(8)])
@@ -89,7 +89,7 @@ fn a_dropped_partition_is_gone_and_can_be_made_again() {
 fn the_start_moves_and_whole_segments_go() {
     let rig = Rig::new();
     rig.append(0..30, 500);
-    rig.settle_and_save();
+    rig.flush_and_save();
     let size = rig.log.size(partition(0)).unwrap();
     let bounds = rig.log.delete_before(partition(0), offset(15)).unwrap();
     assert_eq!((bounds.start, bounds.end), (offset(15), offset(30)));
@@ -110,15 +110,15 @@ fn retention_by_time_takes_the_newest_segment_too_once_all_is_old() {
     rig.append(0..30, 500);
     rig.log.retain(&aged(30));
     let bounds = rig.log.bounds(partition(0)).unwrap();
-    assert!(bounds.start < bounds.end, "what has not settled stays");
+    assert!(bounds.start < bounds.end, "what is not flushed stays");
     let rig = Rig::new();
     rig.append(0..30, 500);
-    rig.settle_and_save();
+    rig.flush_and_save();
     rig.log.retain(&aged(20));
     let start = rig.log.bounds(partition(0)).unwrap().start.get();
     assert!((14..=20).contains(&start), "{start}");
     rig.log.retain(&aged(30));
-    rig.settle_and_save();
+    rig.flush_and_save();
     assert!(
         !rig.disk
             .files()
@@ -129,7 +129,7 @@ fn retention_by_time_takes_the_newest_segment_too_once_all_is_old() {
     let bounds = rig.log.bounds(partition(0)).unwrap();
     assert_eq!((bounds.start, bounds.end), (offset(30), offset(30)));
     rig.append(30..33, 500);
-    rig.settle_and_save();
+    rig.flush_and_save();
     rig.check_records(30..33, 500);
 }
 
@@ -149,7 +149,7 @@ fn behind_a_drop_nothing_of_the_partition_is_queued() {
 }
 
 #[test]
-fn what_is_being_settled_is_counted_once() {
+fn what_is_being_flushed_is_counted_once() {
     let rig = Rig::new();
     rig.append(0..3, 500);
     let known = rig.log.partition(partition(0)).unwrap();
@@ -158,8 +158,8 @@ fn what_is_being_settled_is_counted_once() {
         let stored = state.tail.iter().map(|entry| entry.stored.clone());
         stored.collect()
     };
-    rig.log.settle_step();
-    let settled = known.state.lock().size();
+    rig.log.flush_step();
+    let flushed = known.state.lock().size();
     // In segments already, and not out of memory yet.
     let mut state = known.state.lock();
     for stored in tail {
@@ -168,7 +168,7 @@ fn what_is_being_settled_is_counted_once() {
             stored,
         });
     }
-    assert_eq!(state.size(), settled);
+    assert_eq!(state.size(), flushed);
 }
 
 #[test]
@@ -183,11 +183,11 @@ fn a_file_is_written_through_what_will_sync_it() {
         .unwrap();
     for base in 0..8 {
         rig.append(base..base + 1, 600);
-        rig.log.settle_step();
+        rig.log.flush_step();
         rig.log.checkpoint_step();
     }
     rig.append(8..9, 600);
-    rig.log.settle_step();
+    rig.log.flush_step();
     let mut files = rig.disk.files().into_iter().map(|(path, _)| path);
     let newest = files.rfind(|path| path.ends_with(".segment"));
     // Readers of older segments take its place among the open ones.
@@ -196,7 +196,7 @@ fn a_file_is_written_through_what_will_sync_it() {
     }
     let before = rig.disk.op_count();
     rig.append(9..10, 10);
-    rig.log.settle_step();
+    rig.log.flush_step();
     let opened = |op: &simdisk::Op| op.kind == OpKind::Open && Some(&*op.path) == newest.as_deref();
     let ops = rig.disk.ops_since(before);
     let written = ops
@@ -216,7 +216,7 @@ fn trickle(mut rig: Rig, reopen_every: u64) -> (Rig, usize) {
             rig = rig.crash(Crash::LoseAll);
         }
         rig.append(base..base + 1, 100);
-        rig.settle_and_save();
+        rig.flush_and_save();
         // What is kept for 100 ms ends its segment after a quarter of that.
         let aged = aged_and_ending(base.saturating_sub(100), base.saturating_sub(25));
         rig.log.retain(&aged);
@@ -242,7 +242,7 @@ fn a_segment_that_fills_slowly_ends_before_its_first_records_are_much_too_old() 
 fn however_many_partitions_there_are_few_files_are_open() {
     let few = LogOptions {
         open_files_max: 6,
-        unsettled_bytes_max: 1 << 20,
+        unflushed_bytes_max: 1 << 20,
         ..options()
     };
     let rig = Rig::with(SimDisk::new(1), few).unwrap();
@@ -254,10 +254,10 @@ fn however_many_partitions_there_are_few_files_are_open() {
     };
     for base in 0..3 {
         (0..40).for_each(|index| rig.queue(index, base, 300).unwrap());
-        while rig.log.unsettled().is_some() || rig.acks.lock().len() < 40 {
+        while rig.log.unflushed().is_some() || rig.acks.lock().len() < 40 {
             rig.log.commit_step();
-            rig.log.settle_step();
-            check("after settling");
+            rig.log.flush_step();
+            check("after flushing");
             rig.log.checkpoint_step();
             check("after a checkpoint");
         }

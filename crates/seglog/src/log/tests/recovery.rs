@@ -9,7 +9,7 @@ fn acked_records_survive_every_crash_at_every_stage() {
             let rig = Rig::new();
             rig.append(0..20, 300);
             if stage > 0 {
-                rig.log.settle_step();
+                rig.log.flush_step();
             }
             if stage > 1 {
                 rig.log.checkpoint_step();
@@ -120,18 +120,18 @@ fn a_bad_frame_below_the_durable_end_is_told_to_readers_only() {
 
 #[test]
 fn one_copy_of_the_checkpoint_is_enough_and_none_is_not() {
-    let settled = || {
+    let flushed = || {
         let rig = Rig::new();
         rig.append(0..10, 300);
-        rig.settle_and_save();
+        rig.flush_and_save();
         rig
     };
     for damaged in ["checkpoint", "checkpoint.copy"] {
-        let rig = settled();
+        let rig = flushed();
         rig.flip(damaged, 70);
         rig.crash(Crash::LoseAll).check_records(0..10, 300);
     }
-    let rig = settled();
+    let rig = flushed();
     rig.flip("checkpoint", 70);
     rig.flip("checkpoint.copy", 70);
     let disk = rig.disk.crash(Crash::KeepAll, 1);
@@ -194,8 +194,8 @@ fn a_close_is_clean_however_few_files_may_be_open() {
     for base in 0..3 {
         (0..5).for_each(|index| rig.queue(index, base, 700).unwrap());
         while rig.log.commit_step() == Progress::Worked {}
-        assert_eq!(rig.log.settle_step(), Progress::Blocked);
-        let dirty = rig.log.settling.lock().dirty.len();
+        assert_eq!(rig.log.flush_step(), Progress::Blocked);
+        let dirty = rig.log.flushing.lock().dirty.len();
         assert_eq!(dirty, 2, "files that wait for a sync");
         assert_eq!(rig.log.checkpoint_step(), Progress::Worked);
     }

@@ -1,4 +1,4 @@
-//! Finished parts, written anew with fewer records for the same offsets.
+//! Finished parts, rewritten with fewer records for the same offsets.
 
 use std::ops::Range;
 
@@ -61,7 +61,7 @@ fn replace(bench: &Bench, offsets: &Range<Offset>, batches: &[Batch]) -> Result<
     store.replace(partition(0), offsets.clone(), &mut batches)
 }
 
-pub(super) fn finished_parts_are_written_anew(engine: Engine) {
+pub(super) fn finished_parts_are_rewritten(engine: Engine) {
     let (mut bench, all, parts) = filled(engine);
     let before = bench.store().size(partition(0)).unwrap();
     // One alone, one without any record left, and two together.
@@ -90,7 +90,7 @@ pub(super) fn finished_parts_are_written_anew(engine: Engine) {
     bench.reopen();
     assert_eq!(bench.read_all(partition(0), 1 << 20), expected);
     expected.push(bench.append(partition(0), "new"));
-    // Once more, over what was written anew.
+    // Once more, over what was rewritten.
     let again = parts[0].offsets.start..together.end;
     let kept = thinned(&all, &again, few);
     replace(&bench, &again, &kept).unwrap();

@@ -19,10 +19,10 @@ fn cut_at(engine: Engine, ends: &[u64]) {
     let mut expected: Vec<Batch> = Vec::new();
     for (round, end) in ends.iter().enumerate() {
         expected.extend((0..40).map(|_| bench.append_batch(partition(0), large("old"))));
-        // Some of it has settled, and some has not.
+        // Some of it is flushed, and some has not.
         if round % 2 == 1 {
             bench.reopen();
-            expected.push(bench.append(partition(0), "not settled"));
+            expected.push(bench.append(partition(0), "not flushed"));
         }
         let bounds = bench.store().set_end(partition(0), offset(*end)).unwrap();
         assert_eq!((bounds.start.get(), bounds.end.get()), (0, *end));

@@ -27,7 +27,7 @@ pub(super) fn a_later_epoch_leaves_offsets_out(engine: Engine) {
     }
     let end = 1_000_000 * OFFSETS_PER_EPOCH + 3;
     assert_eq!(bench.bounds(partition(0)), (0, end));
-    // Whoever is between two epochs goes on with the next.
+    // A reader between two epochs goes on with the next.
     let from = 2 * OFFSETS_PER_EPOCH + 7;
     assert_eq!(bench.read(partition(0), from), Ok(expected[3..].to_vec()));
     let found = bench.store().find_time(partition(0), at(4)).unwrap();

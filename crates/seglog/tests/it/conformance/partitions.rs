@@ -39,7 +39,7 @@ pub(super) fn create_is_idempotent_and_changes_settings_only(engine: Engine) {
     assert_eq!(bench.store().partitions(), [partition(0), partition(1)]);
 }
 
-pub(super) fn a_dropped_partition_is_gone_and_starts_anew(engine: Engine) {
+pub(super) fn a_dropped_partition_is_gone_and_starts_again(engine: Engine) {
     let mut bench = Bench::new(engine);
     let ids = [partition(0), partition(1), partition(2)];
     bench.store().create_partitions(&ids, KEEP).unwrap();

@@ -50,7 +50,7 @@ pub(super) fn a_read_gives_about_as_much_as_asked_for(engine: Engine) {
         );
         assert_eq!(read, stored[..read.len()]);
     }
-    // Once it is settled, it comes as asked.
+    // Once it is flushed, it comes as asked.
     bench.reopen();
     let read = bench
         .store()

@@ -51,7 +51,7 @@ impl Ledger {
         })
     }
 
-    /// Who comes in goes on where the node's last start was.
+    /// An admitted process continues where the node's last start was.
     fn check_start(&self, before: Option<&Arc<Node>>, node: &Node) -> Result<(), Violation> {
         let Some(before) = before else {
             return ensure(node.incarnation.0 == 1, M3, || {

@@ -41,7 +41,7 @@ impl Ledger {
     }
 }
 
-/// M8: whoever is given a partition may be given one, and a new topic is spread evenly.
+/// M8: a node that is given a partition may be given one, and a new topic is spread evenly.
 pub(super) fn m8_places_are_fit(step: &Step<'_>) -> Result<(), Violation> {
     let told = matches!(step.command, Command::CreateTopic { home: Some(_), .. });
     let mut fit = fit_for_partitions(step.before);
@@ -104,9 +104,9 @@ fn check_change(before: &PartitionState, after: &PartitionState) -> Result<(), V
     ensure(after.epoch == before.epoch + 1, M9, || {
         format!("epoch {} is followed by {}", before.epoch, after.epoch)
     })?;
-    let reign_ends = before.leader != after.leader;
+    let leader_changes = before.leader != after.leader;
     ensure(
-        !reign_ends || after.leader_epoch > before.leader_epoch,
+        !leader_changes || after.leader_epoch > before.leader_epoch,
         M9,
         || format!("two leaders of one epoch: {before:?}, {after:?}"),
     )?;

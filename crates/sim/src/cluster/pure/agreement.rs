@@ -1,5 +1,5 @@
 //! A log that agrees by itself. It keeps the promises of a consensus and has none of its details: who
-//! leads must be joined with a majority of the voters, and one who leads anew has everything.
+//! leads must be joined with a majority of the voters, and one who leads again has everything.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -234,7 +234,7 @@ impl World {
             members: self.members(leader).collect(),
             voters: self.agreement.voters.clone(),
             learners: self.agreement.learners.clone(),
-            settled: true,
+            stable: true,
             // A change takes effect at once, and whole.
             half_done: false,
             transfer_seen: self.agreement.transfer_seen,

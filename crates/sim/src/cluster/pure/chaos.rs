@@ -90,7 +90,7 @@ impl World {
             6 if storm.copies => self.copy_disk(machine, &mut storm.rng),
             7 if storm.copies => self.back_up_or_restore(machine, &mut storm.rng),
             8 if storm.operator => return self.operate(machine, &mut storm.rng),
-            9 => self.join_anew(machine),
+            9 => self.join_as_new(machine),
             10 if storm.copies && storm.pauses => self.replace_paused(machine, &mut storm.rng),
             _ => {}
         }
@@ -224,7 +224,7 @@ impl World {
     }
 
     /// A machine that nobody uses gets a new disk and joins under whatever id, or under one of another.
-    fn join_anew(&mut self, machine: Machine) {
+    fn join_as_new(&mut self, machine: Machine) {
         if !self.is_unused(machine) {
             return;
         }

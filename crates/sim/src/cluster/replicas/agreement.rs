@@ -44,7 +44,7 @@ impl Agreement {
 }
 
 impl World {
-    /// The controller at work, for ever.
+    /// The controller at work, forever.
     pub(super) async fn run_controller(self) {
         loop {
             sleep(BEAT).await;

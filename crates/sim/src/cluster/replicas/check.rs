@@ -10,13 +10,13 @@
 //! | L6 | records go only when they were deleted | `copies` |
 //! | C3 | a group's commit outlives its coordinator | `groups` |
 //! | C4 | what a group has committed was given to one of its members | `groups` |
-//! | V4 | after the faults publishers get on | `settle` |
-//! | V5 | after the faults every replica is in sync, and all copies are equal from where the last one begins | `settle` |
+//! | V4 | after the faults publishers get on | `converge` |
+//! | V5 | after the faults every replica is in sync, and all copies are equal from where the last one begins | `converge` |
 //! | G1 | two batches never have the same place in a log of a gossiped topic | `origins` |
 //! | G2 | a batch is on the disk of the node that took it before anybody hears of it or has it | `origins`, `gossip::clients` |
 //! | G4 | a copy of such a log has everything up to its end | `origins` |
-//! | G5 | a node that runs takes batches, whoever else answers | `gossip::clients` |
-//! | G6 | after the faults all nodes have the same | `gossip::settle` |
+//! | G5 | a node that runs takes batches, even if no other answers | `gossip::clients` |
+//! | G6 | after the faults all nodes have the same | `gossip::converge` |
 //! | G7 | a reader gets everything once, and each log in its order, from whatever nodes | `origins`, `gossip` |
 
 pub(super) const L1: &str = "L1";

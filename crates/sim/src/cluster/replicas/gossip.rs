@@ -2,7 +2,7 @@
 //! answers it, and readers go from node to node. Then everything heals, and all nodes must have the same.
 
 mod clients;
-mod settle;
+mod converge;
 
 use std::time::Duration;
 

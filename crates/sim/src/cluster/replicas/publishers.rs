@@ -38,7 +38,7 @@ impl Topic {
 }
 
 impl World {
-    /// A node that serves, drawn anew for each request.
+    /// A node that serves, drawn again for each request.
     pub(super) fn any_broker(&self) -> Option<(Machine, Life, Broker)> {
         let mut state = self.lock();
         let machines = state.machines.len() as u64;

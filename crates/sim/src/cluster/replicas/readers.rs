@@ -16,7 +16,7 @@ use crate::check::{Violation, ensure};
 const PATIENCE: Duration = Duration::from_secs(12);
 
 impl World {
-    /// Reads from the beginning, for ever.
+    /// Reads from the beginning, forever.
     pub(super) async fn read(self, topic: Topic) {
         let mut start = Start::Earliest;
         let mut next = BTreeMap::new();

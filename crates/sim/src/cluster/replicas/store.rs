@@ -23,7 +23,7 @@ pub(super) struct SimStore {
     log: Mutex<Option<Arc<Log>>>,
     contents: Arc<Mutex<Contents>>,
     witness: Witness,
-    /// Rung when something was queued.
+    /// Notified when something was queued.
     pub(super) work: Notify,
 }
 
@@ -32,7 +32,7 @@ fn options() -> LogOptions {
         journal_file_bytes: 64 * 1024,
         journal_files_max: 4,
         group_commit_bytes: 24 * 1024,
-        unsettled_bytes_max: 64 * 1024,
+        unflushed_bytes_max: 64 * 1024,
         open_files_max: 8,
         reserve_bytes: 4 * 1024,
         new_journal_id: 0x5eed,
@@ -95,7 +95,7 @@ impl SimStore {
         let log = self.log()?;
         let progress = log.commit_step();
         if progress == Progress::Blocked {
-            log.settle_step();
+            log.flush_step();
             log.checkpoint_step();
             while log.make_journal_step() == Progress::Worked {}
         }
@@ -105,7 +105,7 @@ impl SimStore {
     /// What the log does when there is nothing to commit.
     pub(super) fn rest(&self) {
         if let Some(log) = self.log() {
-            log.settle_step();
+            log.flush_step();
             log.mark_durable_end();
         }
     }

@@ -117,7 +117,7 @@ pub(super) fn says_yes(answer: &[u8]) -> bool {
     }
 }
 
-/// An entry as it lies on disk.
+/// An entry as stored.
 pub(super) fn entry(bytes: &[u8]) -> Option<(Origin, Payload)> {
     let mut r = Reader(bytes);
     let (origin, _) = r.position()?;
@@ -134,17 +134,17 @@ pub(super) fn entry(bytes: &[u8]) -> Option<(Origin, Payload)> {
     Some((origin, payload))
 }
 
-/// A vote as it lies on disk.
+/// A vote as stored.
 pub(super) fn vote(bytes: &[u8]) -> Option<Vote> {
     Reader(bytes).vote()
 }
 
-/// Up to where a snapshot goes, as it lies on disk.
+/// Up to where a snapshot goes, as stored.
 pub(super) fn snapshot_end(bytes: &[u8]) -> Option<u64> {
     Some(Reader(bytes).optional_position()??.1)
 }
 
-/// Up to where the log was purged, as it lies on disk.
+/// Up to where the log was purged, as stored.
 pub(super) fn purged(bytes: &[u8]) -> Option<u64> {
     Some(Reader(bytes).position()?.1)
 }

@@ -21,7 +21,7 @@ pub enum Fault {
     /// A request waited for a process that got no time.
     ArrivedLate,
     /// One found no room to wait.
-    NoRoomToWait,
+    NoSpaceToWait,
     /// Syncs took another time.
     SlowDisk,
     /// Writes failed.
@@ -75,7 +75,7 @@ impl Fault {
         Self::Paused,
         Self::ControllerPaused,
         Self::ArrivedLate,
-        Self::NoRoomToWait,
+        Self::NoSpaceToWait,
         Self::SlowDisk,
         Self::FailedDisk,
         Self::LostDisk,

@@ -30,7 +30,7 @@ impl History {
 }
 
 impl World {
-    /// A client, for ever: some process, some command or a look, and again.
+    /// A client, forever: some process, some command or a look, and again.
     pub(super) async fn run_client(self, number: u64) {
         loop {
             let pause = 20 + self.lock().rng.below(400);

@@ -38,7 +38,7 @@ impl World {
             let pace = state.draw_pace();
             if let Some(machine) = state.machines.get_mut(machine) {
                 machine.retired = false;
-                machine.clocks.begin_anew(pace);
+                machine.clocks.start_over(pace);
             }
             state.note(format_args!(
                 "process {process} starts on machine {machine}"
@@ -276,7 +276,7 @@ fn serve(world: &World, process: Process, machine: Machine, me: MemberId) {
         me.node, me.incarnation
     ));
     drop(state);
-    world.ring();
+    world.notify();
 }
 
 /// Tells the membership of the process who is in the catalog, and ends when its own node is not.
@@ -296,7 +296,7 @@ async fn follow(world: &World, process: Process, control: &Control) {
                 .gossips
                 .set_roster(now, process, &catalog, &mut state.links);
         }
-        world.ring();
+        world.notify();
         if views.changed().await.is_err() {
             return;
         }

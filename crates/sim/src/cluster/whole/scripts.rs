@@ -92,7 +92,7 @@ impl Script {
             (self.happens)(&mut state, leader);
         }
         world.replaced(leader, &others).await?;
-        world.settle_all().await
+        world.converge_all().await
     }
 }
 

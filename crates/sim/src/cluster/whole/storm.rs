@@ -87,7 +87,7 @@ impl World {
             8 if storm.lost_disks => self.lock().lose_disk(machine),
             9 | 10 if storm.copies => self.back_up_or_restore(machine, rng),
             11 | 12 if storm.operator => self.operate(machine, rng),
-            13 | 14 if storm.operator => self.join_anew(rng),
+            13 | 14 if storm.operator => self.join_as_new(rng),
             15 if storm.kills => self.stop(machine),
             16..19 if storm.pauses => self.pause_a_while(machine, rng),
             19 if storm.clocks => self.jump(machine, rng),
@@ -122,7 +122,7 @@ impl World {
         let stopping = async move {
             control.hand_over(STOP_PATIENCE).await;
             world.lock().leave(process);
-            world.ring();
+            world.notify();
             control.close().await;
             world.lock().kill(process, true);
             world.revive(machine);
@@ -163,7 +163,7 @@ impl World {
 }
 
 impl State {
-    /// A machine; often that of whoever leads, and more often one in use than not.
+    /// A machine; often that of the leader, and more often one in use than not.
     fn victim(&self, rng: &mut Rng) -> Machine {
         let leader = self.leading_machine();
         let used: Vec<Machine> = self.processes.values().map(|it| it.machine).collect();

@@ -183,7 +183,7 @@ impl State {
         let process = process.and_then(|id| self.processes.get(&id));
         let has_room = process.is_none_or(|process| process.waiting < WAITING_MAX);
         if !has_room {
-            self.report.faults.note(Fault::NoRoomToWait);
+            self.report.faults.note(Fault::NoSpaceToWait);
         }
         has_room
     }

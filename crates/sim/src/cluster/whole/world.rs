@@ -36,7 +36,7 @@ pub(super) struct World(Arc<Shared>);
 struct Shared {
     state: Mutex<State>,
     origin: tokio::time::Instant,
-    /// Rings when memberships have something new to do.
+    /// Notified when memberships have something new to do.
     gossip: Notify,
 }
 
@@ -125,7 +125,7 @@ impl World {
         handle
     }
 
-    /// Lets the memberships run, for ever.
+    /// Lets the memberships run, forever.
     pub(super) async fn run_gossip(self) {
         loop {
             let next = {
@@ -134,14 +134,14 @@ impl World {
                 state.gossips.next()
             };
             let wait = next.map_or(Duration::from_secs(1), |next| next.since(self.now()));
-            let rung = self.0.gossip.notified();
-            // Whichever comes first; the bell counts as a ring that came early.
-            let _ = tokio::time::timeout(wait, rung).await;
+            let notified = self.0.gossip.notified();
+            // Whichever comes first; a notification that came early counts too.
+            let _ = tokio::time::timeout(wait, notified).await;
         }
     }
 
     /// Something was put into the memberships' queue.
-    pub(super) fn ring(&self) {
+    pub(super) fn notify(&self) {
         self.0.gossip.notify_one();
     }
 

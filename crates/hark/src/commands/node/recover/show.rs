@@ -96,7 +96,7 @@ impl RecoverAnswer {
 
     fn group_request(&self) -> Table {
         let id = NodeId(self.id);
-        let name = format!("{id} ({})", id.corner(CORNER_DIGITS_MIN));
+        let name = format!("{id} ({})", id.binary(CORNER_DIGITS_MIN));
         let last = self.last_entry.as_ref().map_or_else(
             || "none".to_owned(),
             |last| {

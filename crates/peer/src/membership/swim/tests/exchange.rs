@@ -55,7 +55,7 @@ fn an_exchange_tells_both_what_the_other_knows() {
             _ => None,
         })
     };
-    // Whoever was drawn, it is node 0 that answers here.
+    // Whichever node was drawn, it is node 0 that answers here.
     let answer = answer_of(&mut one, ask);
     two.handle(now, Input::Exchanged { with, answer });
     assert!(

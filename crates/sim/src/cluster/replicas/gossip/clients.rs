@@ -127,7 +127,7 @@ impl World {
         )
     }
 
-    /// Reads from the beginning, for ever.
+    /// Reads from the beginning, forever.
     pub(super) async fn follow(self, topic: Topic) {
         let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
         loop {

@@ -14,7 +14,7 @@ use super::super::faults::Fault;
 use super::super::world::{State, World};
 
 impl World {
-    /// Writes fail, the machine is started anew, and the disk works again.
+    /// Writes fail, the machine is restarted, and the disk works again.
     pub(super) fn fail_disk(&self, machine: Machine) {
         let mut state = self.lock();
         let Some(place) = state.machines.get_mut(machine) else {
@@ -46,7 +46,7 @@ impl World {
     }
 
     /// A machine that nobody uses gets a new disk and joins.
-    pub(super) fn join_anew(&self, rng: &mut Rng) {
+    pub(super) fn join_as_new(&self, rng: &mut Rng) {
         let unused = self.lock().unused();
         let Some(machine) = rng.pick(&unused).copied() else {
             return;

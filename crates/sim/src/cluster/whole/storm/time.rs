@@ -30,7 +30,7 @@ impl World {
     /// A process goes on where it was stopped, and reads what has waited for it.
     pub(in super::super) fn resume(&self, process: Process) {
         self.lock().resume(process);
-        self.ring();
+        self.notify();
     }
 
     pub(in super::super) fn resume_on(&self, machine: Machine) {
@@ -46,7 +46,7 @@ impl World {
             self.lock().jump_civil(machine, rng);
         } else {
             self.lock().leap(machine, rng);
-            self.ring();
+            self.notify();
         }
     }
 }

@@ -42,7 +42,7 @@ impl State {
         Ok(())
     }
 
-    /// M5: who asks to be registered has written down that it did.
+    /// M5: a node that asks to be registered has written down that it did.
     fn m5_a_start_is_written_down_first(&self, boot: BootId) -> Result<(), Violation> {
         let mut disks = self.machines.iter().map(|machine| &machine.disk);
         let disk = disks.find(|disk| disk.ancestors.last() == Some(&boot));

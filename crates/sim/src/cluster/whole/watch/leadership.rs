@@ -19,7 +19,7 @@ use crate::check::ensure;
 /// Entries that may come between the decision and its message.
 const LAG_MAX: u64 = 8;
 
-/// Who has answered what was asked so lately counts as one that answers, by all clocks.
+/// A node that has answered what was asked so lately counts as one that answers, by all clocks.
 const ANSWERED: Duration = Duration::from_millis(600);
 
 impl State {
@@ -54,7 +54,7 @@ impl State {
         self.hold(checked);
     }
 
-    /// Whether a leader must not lead any more, so that it hands over at once to whoever can take it: its
+    /// Whether a leader must not lead any more, so that it hands over at once to any node that can take it: its
     /// node is drained or gone, as its own catalog says, or it has lost its vote, as its own log says. Both
     /// may be a moment ahead of what was seen of it.
     fn leaves(&self, process: Process, leader: RaftId) -> bool {
@@ -82,7 +82,7 @@ impl State {
         })
     }
 
-    /// One that is stopped must go, whoever is there: it takes the best of those that answer it.
+    /// One that is stopped must go in any case: it takes the best of those that answer it.
     fn b1_to_the_best_of_those_that_answer(
         &self,
         from: Process,

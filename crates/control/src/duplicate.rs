@@ -27,7 +27,7 @@ const OUTCOME_LASTS: Duration = Duration::from_secs(2);
 
 /// What was found out lately. One inquiry for each node at most, and only for those of the catalog.
 #[derive(Debug, Default)]
-pub(crate) struct Twins(Mutex<BTreeMap<RaftId, Inquiry>>);
+pub(crate) struct Duplicates(Mutex<BTreeMap<RaftId, Inquiry>>);
 
 /// Whether the registered start of a node runs beside another one.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ struct Inquiry {
 impl Inner {
     /// Whether the start `speaker` of a node takes part beside the one that is registered, as far as can
     /// be seen from here. Takes [`WHO_PATIENCE`] at most, and no time for the registered start itself.
-    pub(crate) async fn is_twin(self: &Arc<Self>, node: RaftId, speaker: BootId) -> bool {
+    pub(crate) async fn is_duplicate(self: &Arc<Self>, node: RaftId, speaker: BootId) -> bool {
         let registered = {
             let catalog = self.views.catalog.borrow();
             let known = catalog.node(node.node());
@@ -64,7 +64,7 @@ impl Inner {
         registered: BootId,
     ) -> Shared<BoxFuture<'static, bool>> {
         let now = self.seams.clock.now();
-        let mut inquiries = self.twins.0.lock();
+        let mut inquiries = self.duplicates.0.lock();
         let known = inquiries.get(&node).filter(|known| {
             (known.speaker, known.registered) == (speaker, registered)
                 && now.since(known.begun) < OUTCOME_LASTS
@@ -83,7 +83,7 @@ impl Inner {
         outcome
     }
 
-    /// Asks in a task of its own: whoever waits for the outcome may give up before it is there, and comes
+    /// Asks in a task of its own: the caller may give up before it is there, and comes
     /// back for it.
     fn runs(
         self: &Arc<Self>,

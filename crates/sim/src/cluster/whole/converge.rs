@@ -29,7 +29,7 @@ const QUIET: Duration = Duration::from_secs(30);
 
 impl World {
     /// Some voters that are a majority get well; all others stay as they are, or are cut off.
-    pub(super) async fn settle_core(&self) -> Result<(), Violation> {
+    pub(super) async fn converge_core(&self) -> Result<(), Violation> {
         let core = self.lock().draw_core();
         self.lock().heal_core(&core);
         for machine in &core {
@@ -57,7 +57,7 @@ impl World {
     }
 
     /// Everything gets well.
-    pub(super) async fn settle_all(&self) -> Result<(), Violation> {
+    pub(super) async fn converge_all(&self) -> Result<(), Violation> {
         let machines: Vec<Machine> = (0..self.lock().machines.len()).collect();
         self.lock().heal_core(&machines);
         for machine in &machines {

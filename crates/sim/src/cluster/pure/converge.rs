@@ -20,7 +20,7 @@ const CALM: Duration = Duration::from_secs(70);
 
 impl World {
     /// All links are whole, all disks have a process, and nothing happens any more.
-    pub(super) fn settle(&mut self) -> Result<(), Violation> {
+    pub(super) fn converge(&mut self) -> Result<(), Violation> {
         self.links.heal();
         self.note(format_args!("calm"));
         for machine in 0..self.machines.len() {

@@ -1,4 +1,4 @@
-//! A copy of a live voter's directory must not vote or lead beside it, and whoever starts again must.
+//! A copy of a live voter's directory must not vote or lead beside it, and a restarted voter must.
 
 use std::time::Duration;
 
@@ -31,24 +31,24 @@ async fn takes(judge: &Control, from: u16, boot: BootId, request: Bytes) -> bool
 #[tokio::test(start_paused = true)]
 async fn a_copy_of_a_live_voter_is_not_heard_and_hears_nobody() {
     let mut world = World::of(3).await;
-    let twin = world
+    let duplicate = world
         .open_beside(3, world.nodes[&3].disk.copy().open())
         .await;
     let term = world.control(2).status().term;
     let (judge, original) = (world.control(2).clone(), world.control(3).boot());
     let began = tokio::time::Instant::now();
-    assert!(!takes(&judge, 3, twin.boot(), vote(term, 3)).await);
+    assert!(!takes(&judge, 3, duplicate.boot(), vote(term, 3)).await);
     assert!(began.elapsed() < Duration::from_millis(400));
     assert!(takes(&judge, 3, original, vote(term, 3)).await);
     // Nor does the copy give anybody its vote.
     let other = world.control(1).boot();
-    assert!(!takes(&twin, 1, other, vote(term + 1, 1)).await);
+    assert!(!takes(&duplicate, 1, other, vote(term + 1, 1)).await);
     // It may be the node itself that was started again. That nobody answers any more is seen soon.
     world.kill(3);
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert!(takes(&judge, 3, twin.boot(), vote(term, 3)).await);
-    assert!(takes(&twin, 1, other, vote(term, 1)).await);
-    twin.crash();
+    assert!(takes(&judge, 3, duplicate.boot(), vote(term, 3)).await);
+    assert!(takes(&duplicate, 1, other, vote(term, 1)).await);
+    duplicate.crash();
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,19 +58,19 @@ async fn a_copy_of_a_live_voter_never_leads() {
         for id in 1..=3 {
             world.start(id).await.unwrap();
         }
-        world.settle(3).await;
+        world.converge(3).await;
         let leader = world.leader().unwrap();
         let copied = (1..=3).find(|id| *id != leader).unwrap();
         let copy = world.nodes[&copied].disk.copy();
-        let twin = world.open_beside(copied, copy.open()).await;
+        let duplicate = world.open_beside(copied, copy.open()).await;
         world.kill(leader);
         for _ in 0..1000 {
             tokio::time::sleep(Duration::from_millis(10)).await;
-            assert_ne!(twin.status().role, Role::Leader, "seed {seed}");
+            assert_ne!(duplicate.status().role, Role::Leader, "seed {seed}");
         }
         world.until_leader(5).await;
         world.control(copied).propose(topic(1)).await.unwrap();
-        twin.crash();
+        duplicate.crash();
     }
 }
 

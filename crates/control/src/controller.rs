@@ -15,7 +15,7 @@ use crate::control::{Inner, Running};
 use crate::decide::{Action, Facts, Leading, Memory, NodeFacts, decide};
 use crate::incoming::Incoming;
 use crate::network::INSTALL_PATIENCE;
-use crate::status::{heard, is_half_done, is_settled, quorum_heard};
+use crate::status::{heard, is_half_done, is_stable, quorum_heard};
 use crate::{Control, ProposeError};
 
 /// Everything that the loop wakes for.
@@ -44,7 +44,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             Event::Done => work = None,
             Event::Failed => {
                 work = None;
-                // What the engine refuses at once, it would refuse again at once, for ever.
+                // What the engine refuses at once, it would refuse again at once, forever.
                 continue;
             }
         }
@@ -104,7 +104,7 @@ impl Inner {
             members: self.seams.liveness.members().into_iter().collect(),
             voters: membership.voter_ids().map(RaftId).collect(),
             learners: membership.learner_ids().map(RaftId).collect(),
-            settled: is_settled(&metrics),
+            stable: is_stable(&metrics),
             half_done: is_half_done(&metrics),
             transfer_seen: *self.transfer_seen.lock(),
         })
@@ -159,7 +159,7 @@ fn matched(
 }
 
 /// Does these things one after the other, up to the first that fails: without a quorum each of the others
-/// would only take its time to fail. What is left is decided anew at the next look. Whether all were done.
+/// would only take its time to fail. What is left is decided again at the next look. Whether all were done.
 async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
     for action in actions {
         let Some(inner) = inner.upgrade() else {

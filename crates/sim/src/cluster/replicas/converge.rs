@@ -18,7 +18,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl World {
     /// All copies are in sync and equal, and publishers get on.
-    pub(super) async fn settle(&self, topic: &Topic) -> Result<(), Violation> {
+    pub(super) async fn converge_replicas(&self, topic: &Topic) -> Result<(), Violation> {
         self.heal();
         let acknowledged = self.lock().history.acknowledged;
         let until = self.now().after(PATIENCE);

@@ -10,7 +10,7 @@ use wire::segment::{Seal, SegmentHeader};
 use crate::DiskFile;
 
 use super::backlog::Backlog;
-use super::group::Place;
+use super::group::JournalPosition;
 use super::index::FIRST_BATCH;
 use super::partition::{PARTITIONS_DIR, Partition, State, directory};
 use super::poison::Failure;
@@ -18,14 +18,14 @@ use super::segment::{Extent, Segment};
 use super::stored::Stored;
 use super::{Log, Progress};
 
-/// What has settled, and what of it is not synced.
-pub(super) struct Settling {
-    /// The last group that has settled, with all before it.
+/// What is flushed, and what of it is not synced.
+pub(super) struct Flushing {
+    /// The last group that is flushed, with all before it.
     pub(super) sequence: u64,
     /// Where the group after it stands, if it is in the same journal file.
-    pub(super) end: Place,
+    pub(super) end: JournalPosition,
     /// Segment files written to since the last checkpoint, which is what they are written through
-    /// and synced: a file opened anew might not be told that writing it back failed.
+    /// and synced: a file reopened might not be told that writing it back failed.
     pub(super) dirty: BTreeMap<(PartitionId, Offset), Dirty>,
     /// Files that the checkpoint step has open: it syncs them, or has synced them and keeps them.
     pub(super) held: usize,
@@ -33,7 +33,7 @@ pub(super) struct Settling {
     pub(super) names: BTreeSet<String>,
 }
 
-impl Settling {
+impl Flushing {
     /// Whether no other file may be written to before a checkpoint has synced and closed some.
     pub(super) fn is_crowded(&self, files_max: usize) -> bool {
         self.dirty.len() + self.held >= files_max
@@ -54,10 +54,10 @@ pub(super) struct Dirty {
 /// A segment and its file, open for writing.
 type OpenSegment = (Arc<Segment>, Arc<dyn DiskFile>);
 
-/// The groups of one settle step.
+/// The groups of one flush step.
 struct Round {
     sequence: u64,
-    end: Place,
+    end: JournalPosition,
     partitions: BTreeMap<PartitionId, Arc<Partition>>,
 }
 
@@ -74,27 +74,27 @@ impl Log {
     ///
     /// `Blocked` while the disk is full (nothing is lost; call again), or until a checkpoint has
     /// synced the files that are open.
-    pub fn settle_step(&self) -> Progress {
+    pub fn flush_step(&self) -> Progress {
         if self.is_full() {
             // What cannot be removed is only space.
             let _space = self.journal.lock().fit_disk(self.covered());
             self.keep_rest_of_reserve();
         }
-        let mut settling = self.settling.lock();
+        let mut flushing = self.flushing.lock();
         if self.poison.is_set() {
             return Progress::Idle;
         }
         let Some(round) = round_of(&self.backlog.lock()) else {
-            drop(settling);
+            drop(flushing);
             return if self.is_full() {
                 self.try_leave_full()
             } else {
                 Progress::Idle
             };
         };
-        let settled = self.settle_round(&mut settling, round);
-        drop(settling);
-        match settled {
+        let flushed = self.flush_round(&mut flushing, round);
+        drop(flushing);
+        match flushed {
             Ok(Progress::Blocked) => {
                 self.wakes.checkpoint.notify();
                 Progress::Blocked
@@ -107,24 +107,24 @@ impl Log {
     }
 
     /// `Blocked`, with a part of it done, when as many files are open as may be.
-    fn settle_round(&self, settling: &mut Settling, round: Round) -> Result<Progress, Failure> {
+    fn flush_round(&self, flushing: &mut Flushing, round: Round) -> Result<Progress, Failure> {
         for partition in round.partitions.values() {
-            let settled = self.settle_partition(settling, partition, round.sequence)?;
-            if settled == Progress::Blocked {
-                return Ok(settled);
+            let flushed = self.flush_partition(flushing, partition, round.sequence)?;
+            if flushed == Progress::Blocked {
+                return Ok(flushed);
             }
         }
-        settling.sequence = round.sequence;
-        settling.end = round.end;
-        if self.backlog.lock().settled(round.sequence) {
+        flushing.sequence = round.sequence;
+        flushing.end = round.end;
+        if self.backlog.lock().flushed(round.sequence) {
             self.wakes.commit.notify();
         }
         Ok(Progress::Worked)
     }
 
-    fn settle_partition(
+    fn flush_partition(
         &self,
-        settling: &mut Settling,
+        flushing: &mut Flushing,
         partition: &Partition,
         up_to: u64,
     ) -> Result<Progress, Failure> {
@@ -132,39 +132,39 @@ impl Log {
             let Some(run) = next_run(&partition.state.lock(), up_to) else {
                 return Ok(Progress::Worked);
             };
-            let is_crowded = settling.is_crowded(self.options.written_files_max());
-            if is_crowded && !settling.has_open(&run) {
+            let is_crowded = flushing.is_crowded(self.options.written_files_max());
+            if is_crowded && !flushing.has_open(&run) {
                 return Ok(Progress::Blocked);
             }
-            self.settle_run(settling, partition, &run)?;
-            partition.state.lock().settle(run.batches.len());
+            self.flush_run(flushing, partition, &run)?;
+            partition.state.lock().flush(run.batches.len());
             let bytes = run.batches.iter().map(|stored| stored.bytes().len());
-            if self.backlog.lock().settled_some(bytes.sum()) {
+            if self.backlog.lock().flushed_some(bytes.sum()) {
                 self.wakes.commit.notify();
             }
         }
     }
 
-    fn settle_run(
+    fn flush_run(
         &self,
-        settling: &mut Settling,
+        flushing: &mut Flushing,
         partition: &Partition,
         run: &Run,
     ) -> Result<(), Failure> {
-        let (segment, file) = match self.segment_of(settling, run)? {
+        let (segment, file) = match self.segment_of(flushing, run)? {
             Some(found) => found,
-            None => self.begin_segment(settling, partition, run)?,
+            None => self.begin_segment(flushing, partition, run)?,
         };
         // A run that ended with a failed sync may have put another file in the place of an empty one.
         if segment.takes_doubtful_name() {
-            settling.names.insert(directory(partition.id));
+            flushing.names.insert(directory(partition.id));
         }
         // Before the write: a write that failed half-way has made the file dirty too.
         let dirty = Dirty {
             segment: Arc::clone(&segment),
             file: Arc::clone(&file),
         };
-        settling.dirty.insert((partition.id, segment.base), dirty);
+        flushing.dirty.insert((partition.id, segment.base), dirty);
         segment
             .append(&*file, &run.batches, run.segment_bytes)
             .map_err(|error| Failure::of_write("cannot write a segment", &error))?;
@@ -175,11 +175,11 @@ impl Log {
     }
 
     /// The segment that a run continues, if there is one and its file is not lost.
-    fn segment_of(&self, settling: &Settling, run: &Run) -> Result<Option<OpenSegment>, Failure> {
+    fn segment_of(&self, flushing: &Flushing, run: &Run) -> Result<Option<OpenSegment>, Failure> {
         let Some(segment) = &run.segment else {
             return Ok(None);
         };
-        let file = match settling.dirty.get(&(segment.partition, segment.base)) {
+        let file = match flushing.dirty.get(&(segment.partition, segment.base)) {
             Some(dirty) => Some(Arc::clone(&dirty.file)),
             None => self.file_of(segment)?,
         };
@@ -202,7 +202,7 @@ impl Log {
     /// Finishes the newest segment and makes the next one.
     fn begin_segment(
         &self,
-        settling: &mut Settling,
+        flushing: &mut Flushing,
         partition: &Partition,
         run: &Run,
     ) -> Result<OpenSegment, Failure> {
@@ -220,7 +220,7 @@ impl Log {
         if !partition.state.lock().has_directory {
             let dir = directory(partition.id);
             self.disk.create_dir(&dir).map_err(failed)?;
-            settling.names.insert(PARTITIONS_DIR.to_owned());
+            flushing.names.insert(PARTITIONS_DIR.to_owned());
         }
         let base = run
             .batches
@@ -229,7 +229,7 @@ impl Log {
         let segment = Arc::new(Segment::new(partition.id, base, Segment::empty(base)));
         let header = self.segment_header(&segment).encode();
         let file = make_file(self, &segment.path(), &header).map_err(failed)?;
-        settling.names.insert(directory(partition.id));
+        flushing.names.insert(directory(partition.id));
         self.files.keep(&segment, &file);
         let mut state = partition.state.lock();
         state.has_directory = true;

@@ -31,7 +31,7 @@ impl World {
         }
     }
 
-    /// Somebody who begins anew finds everything on each node.
+    /// Somebody who starts over finds everything on each node.
     pub(super) async fn read_everywhere(&self, topic: &Topic) -> Result<(), Violation> {
         let processes: Vec<_> = {
             let state = self.lock();
