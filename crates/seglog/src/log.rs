@@ -53,12 +53,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use bytes::Bytes;
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::{Mutex, RwLock};
-use wire::{Batch, Gap};
 
-use crate::{AppendError, Bounds, Disk, Done, Frame, Health, ReadError, Sealer, StoreError};
+use crate::{AppendError, Bounds, Disk, Health, ReadError, Sealer, StoreError};
 
 use self::backlog::Backlog;
 use self::checkpoint::Checkpointing;
@@ -67,13 +65,13 @@ use self::flush::Flushing;
 use self::journal::{Journal, Making};
 use self::partition::Partition;
 use self::poison::Poison;
-use self::queue::{Change, Item, Queue};
+use self::queue::Queue;
 use self::retain::Garbage;
-use self::stored::Stored;
 use self::waits::WaitCounts;
 use self::wake::Wakes;
 
 pub use options::LogOptions;
+pub(crate) use read::from_here;
 pub use stats::Stats;
 pub use threads::LogStore;
 
@@ -129,48 +127,6 @@ impl Log {
         sealer: Option<Arc<Sealer>>,
     ) -> Result<Self, StoreError> {
         recover::open(disk, options.checked(), sealer)
-    }
-
-    /// Queues a batch; see [`crate::Store::append`]. Sealing happens here, on the caller's thread.
-    ///
-    /// The queue itself has no bound: the caller counts its bytes in flight.
-    pub fn append(
-        &self,
-        partition: PartitionId,
-        batch: Batch,
-        done: Done,
-    ) -> Result<(), AppendError> {
-        let known = self.partition(partition).ok_or(AppendError::NoPartition)?;
-        let sealed = Frame::store(partition, batch, self.sealer.as_deref())
-            .map_err(|error| AppendError::Stopped(error.to_string()))?;
-        let stored = Stored::sound(sealed);
-        let bytes = Bytes::len(stored.bytes());
-        let bytes_max = self.options.frame_bytes_max();
-        if bytes > bytes_max {
-            return Err(AppendError::TooLarge { bytes, bytes_max });
-        }
-        let mut queue = self.queue.lock();
-        queue.check_open()?;
-        known.continue_queue(&stored.header)?;
-        queue.push(Item {
-            partition: known,
-            change: Change::Append(stored),
-            done: Some(done),
-        });
-        drop(queue);
-        self.wakes.commit.notify();
-        Ok(())
-    }
-
-    /// Whole batches from the one that holds `from`; see [`crate::Store::read`].
-    pub fn read(
-        &self,
-        partition: PartitionId,
-        from: Offset,
-        max_bytes: usize,
-    ) -> Result<Vec<Batch>, ReadError> {
-        let batches = read::read(self, &*self.readable(partition)?, from, max_bytes)?;
-        Ok(from_here(batches, from))
     }
 
     /// The first batch that reaches `timestamp`; see [`crate::Store::find_time`].
@@ -248,16 +204,6 @@ impl Log {
     fn all_partitions(&self) -> Vec<Arc<Partition>> {
         self.partitions.read().values().cloned().collect()
     }
-}
-
-/// Of offsets without records, a reader sees those from its place on.
-pub(crate) fn from_here(mut batches: Vec<Batch>, from: Offset) -> Vec<Batch> {
-    if let Some(first) = batches.first_mut()
-        && first.header().is_control
-    {
-        *first = Gap::rest(first.clone(), from);
-    }
-    batches
 }
 
 impl fmt::Debug for Log {

@@ -3,13 +3,48 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use model::Offset;
+use model::{Offset, PartitionId};
+use wire::Batch;
 
-use crate::{AppendError, Done, PartitionSettings};
+use crate::{AppendError, Done, Frame, PartitionSettings};
 
+use super::Log;
 use super::group::{GROUP_ENTRY_BYTES, group_bytes};
 use super::partition::Partition;
 use super::stored::Stored;
+
+impl Log {
+    /// Queues a batch; see [`crate::Store::append`]. Sealing happens here, on the caller's thread.
+    ///
+    /// The queue itself has no bound: the caller counts its bytes in flight.
+    pub fn append(
+        &self,
+        partition: PartitionId,
+        batch: Batch,
+        done: Done,
+    ) -> Result<(), AppendError> {
+        let known = self.partition(partition).ok_or(AppendError::NoPartition)?;
+        let sealed = Frame::store(partition, batch, self.sealer.as_deref())
+            .map_err(|error| AppendError::Stopped(error.to_string()))?;
+        let stored = Stored::sound(sealed);
+        let bytes = stored.bytes().len();
+        let bytes_max = self.options.frame_bytes_max();
+        if bytes > bytes_max {
+            return Err(AppendError::TooLarge { bytes, bytes_max });
+        }
+        let mut queue = self.queue.lock();
+        queue.check_open()?;
+        known.continue_queue(&stored.header)?;
+        queue.push(Item {
+            partition: known,
+            change: Change::Append(stored),
+            done: Some(done),
+        });
+        drop(queue);
+        self.wakes.commit.notify();
+        Ok(())
+    }
+}
 
 /// One change that must become durable, and who waits for it.
 pub(super) struct Item {

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use model::{Offset, PartitionId};
-use wire::Batch;
+use wire::{Batch, Gap};
 
 use crate::{Bounds, ReadError};
 
@@ -44,6 +44,29 @@ impl From<io::Error> for Fault {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
+}
+
+impl Log {
+    /// Whole batches from the one that holds `from`; see [`crate::Store::read`].
+    pub fn read(
+        &self,
+        partition: PartitionId,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Vec<Batch>, ReadError> {
+        let batches = read(self, &*self.readable(partition)?, from, max_bytes)?;
+        Ok(from_here(batches, from))
+    }
+}
+
+/// Of offsets without records, a reader sees those from its place on.
+pub(crate) fn from_here(mut batches: Vec<Batch>, from: Offset) -> Vec<Batch> {
+    if let Some(first) = batches.first_mut()
+        && first.header().is_control
+    {
+        *first = Gap::rest(first.clone(), from);
+    }
+    batches
 }
 
 pub(super) fn read(

@@ -12,11 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{LeaderEpoch, PartitionIndex, Record, TopicId};
 use simdisk::{Crash, OpKind, SimDisk};
-use wire::BatchBuilder;
+use wire::{Batch, BatchBuilder, Gap};
 
 use super::partition::TailEntry;
 use super::*;
-use crate::{Aged, PartitionSettings, Store};
+use crate::{Aged, Done, PartitionSettings, Store};
 
 type Spoil = fn(&SimDisk, &str);
 type Acks = Arc<Mutex<Vec<Result<(), AppendError>>>>;
