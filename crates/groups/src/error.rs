@@ -86,13 +86,4 @@ impl Error {
             Self::NotPersisted => "not_persisted",
         }
     }
-
-    /// Whether the same request may succeed later.
-    #[must_use]
-    pub const fn is_retriable(&self) -> bool {
-        matches!(
-            self,
-            Self::NotPersisted | Self::GroupFull | Self::TooManyGroups
-        )
-    }
 }

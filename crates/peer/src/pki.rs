@@ -25,8 +25,8 @@ use textfile::OpenDirectory;
 
 use self::files::Readers;
 
+use crate::ClusterKey;
 use crate::security::{self, SecurityError};
-use crate::{ClusterKey, ClusterKeys};
 
 pub(crate) const AUTHORITY_CERTIFICATE: &str = "ca.crt";
 pub(crate) const AUTHORITY_KEY: &str = "ca.key";
@@ -341,11 +341,6 @@ fn year(now: SystemTime) -> i32 {
 
 fn making(error: rcgen::Error) -> SecurityError {
     SecurityError::Making(error.to_string())
-}
-
-/// Reads the cluster key of a directory that [`make`] wrote.
-pub fn cluster_keys(dir: &Path) -> Result<ClusterKeys, SecurityError> {
-    files::read_cluster_keys(&dir.join(CLUSTER_KEY))
 }
 
 #[cfg(test)]

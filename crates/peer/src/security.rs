@@ -116,12 +116,6 @@ impl Security {
         self.node
     }
 
-    /// Whether connections are encrypted.
-    #[must_use]
-    pub const fn is_encrypted(&self) -> bool {
-        self.tls.is_some()
-    }
-
     /// Whether connections with this address are allowed.
     pub(crate) fn allows(&self, address: std::net::IpAddr) -> bool {
         self.tls.is_some() || self.plain_anywhere || address.to_canonical().is_loopback()

@@ -31,12 +31,6 @@ pub enum FileSystem {
 }
 
 impl FileSystem {
-    /// Whether `cp --reflink=always` works on it.
-    #[must_use]
-    pub const fn shares_blocks(self) -> bool {
-        matches!(self, Self::Xfs | Self::Btrfs | Self::BtrfsQuota)
-    }
-
     const fn name(self) -> &'static str {
         match self {
             Self::Ext4 => "ext4",
