@@ -24,6 +24,8 @@ use alloc::vec::Vec;
 
 use model::{PartitionId, TopicId};
 
+use crate::insert::InsertAll;
+
 /// A member as the assignor sees it.
 #[derive(Debug, Clone, Copy)]
 pub struct Subscriber<'a> {
@@ -69,7 +71,7 @@ fn classes(topics: &BTreeMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<C
             .iter()
             .filter(|topic| topics.contains_key(topic));
         by_topics
-            .entry(wanted.copied().collect())
+            .entry(wanted.copied().insert_all())
             .or_default()
             .push(index);
     }

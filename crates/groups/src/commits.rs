@@ -6,6 +6,8 @@ use alloc::vec::Vec;
 
 use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 
+use crate::insert::InsertAll;
+
 /// Where a group goes on in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commit {
@@ -69,7 +71,7 @@ pub(crate) struct Commits(BTreeMap<PartitionId, Slot<Commit>>);
 impl Commits {
     pub(crate) fn restore(commits: BTreeMap<PartitionId, Commit>) -> Self {
         let slot = |(partition, commit)| (partition, Slot::new(Some(commit)));
-        Self(commits.into_iter().map(slot).collect())
+        Self(commits.into_iter().map(slot).insert_all())
     }
 
     pub(crate) fn get(&self, partition: PartitionId) -> Option<&Commit> {
@@ -99,7 +101,7 @@ impl Commits {
 
     /// The topics of [`Commits::partitions`].
     pub(crate) fn topics(&self) -> BTreeSet<TopicId> {
-        self.0.keys().map(|partition| partition.topic).collect()
+        self.0.keys().map(|partition| partition.topic).insert_all()
     }
 
     /// Whether one more partition may have a commit, given `limit` of them.

@@ -60,6 +60,7 @@ mod coordinator;
 mod error;
 mod group;
 mod input;
+mod insert;
 mod member;
 mod name;
 mod options;

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use model::{Instant, PartitionId, TopicId, TopicName};
 
+use crate::insert::InsertAll;
 use crate::{Commit, Coordinator, GroupName, Membership, Options, StateRecord};
 
 /// A coordinator that has not started: it takes the stored records, in the order in which they
@@ -74,7 +75,7 @@ impl Restoring {
         topics: impl IntoIterator<Item = (TopicId, TopicName, u32)>,
     ) -> Coordinator {
         let topics: Vec<_> = topics.into_iter().collect();
-        let known: BTreeSet<TopicId> = topics.iter().map(|(id, _, _)| *id).collect();
+        let known: BTreeSet<TopicId> = topics.iter().map(|(id, _, _)| *id).insert_all();
         let is_lost = |topic| !known.contains(&topic);
         self.start_keeping(now, options, seed, topics, is_lost)
     }

@@ -23,7 +23,7 @@ pub(super) fn fill(
         count,
         "every partition has one quota"
     );
-    let mut kept: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
+    let mut kept: Vec<Vec<u32>> = Vec::new();
     let mut free: BTreeSet<u32> = (0..count).collect();
     for (member, quota) in quotas {
         let own = held.and_then(|held| held.get(member)).into_iter().flatten();
@@ -31,10 +31,9 @@ pub(super) fn fill(
         keeps
             .iter()
             .for_each(|index| assert!(free.remove(index), "kept by two members"));
-        kept.insert(*member, keeps);
+        kept.push(keeps);
     }
-    for (member, quota) in quotas {
-        let own = kept.entry(*member).or_default();
+    for ((member, quota), mut own) in quotas.iter().zip(kept) {
         while own.len() < *quota as usize {
             own.extend(free.pop_first());
         }

@@ -12,6 +12,7 @@ use model::TopicId;
 
 use super::share::Shares;
 use super::{Class, Holdings};
+use crate::insert::InsertAll;
 
 /// How many partitions of a topic each member gets; members that get none may be missing.
 pub(super) type Quotas = BTreeMap<usize, u32>;
@@ -72,7 +73,7 @@ fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) ->
             topic: *topic,
             everybody,
             extras,
-            keen: keen.collect(),
+            keen: keen.insert_all(),
         })
     };
     class.topics.iter().filter_map(demand).collect()
@@ -91,8 +92,8 @@ impl Extras {
     fn choose(members: &[usize], demands: &[Demand]) -> Self {
         let mut extras = Self {
             of_topic: Vec::with_capacity(demands.len()),
-            ranking: members.iter().map(|member| (0, *member)).collect(),
-            counts: members.iter().map(|member| (*member, 0)).collect(),
+            ranking: members.iter().map(|member| (0, *member)).insert_all(),
+            counts: members.iter().map(|member| (*member, 0)).insert_all(),
         };
         demands.iter().for_each(|demand| extras.give_keen(demand));
         for (place, demand) in demands.iter().enumerate() {
@@ -108,12 +109,12 @@ impl Extras {
             .keen
             .iter()
             .map(|member| (self.count(*member), *member));
-        let ranked: BTreeSet<(usize, usize)> = ranked.collect();
+        let ranked: BTreeSet<(usize, usize)> = ranked.insert_all();
         let lucky: BTreeSet<usize> = ranked
             .into_iter()
             .take(demand.extras)
             .map(|(_, member)| member)
-            .collect();
+            .insert_all();
         lucky.iter().for_each(|member| self.change(*member, 1));
         self.of_topic.push(lucky);
     }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use model::TopicId;
 
 use super::{Class, Holdings};
+use crate::insert::InsertAll;
 
 /// How many partitions of a topic each class gets.
 pub(super) type Shares = BTreeMap<TopicId, Vec<Share>>;
@@ -30,7 +31,7 @@ pub(super) fn share(
     let mut shares = held(topics, classes, holdings, &mut loads);
     // Topics that few can take come first: there is less choice for them.
     let mut by_choice: Vec<TopicId> = shares.keys().copied().collect();
-    by_choice.sort_by_key(|topic| (shares.get(topic).map_or(0, Vec::len), *topic));
+    by_choice.sort_unstable_by_key(|topic| (shares.get(topic).map_or(0, Vec::len), *topic));
     for topic in by_choice {
         let count = topics.get(&topic).copied().unwrap_or(0);
         if let Some(of_topic) = shares.get_mut(&topic) {
@@ -80,7 +81,7 @@ fn held(
     loads: &mut [Load],
 ) -> Shares {
     let mut class_of = BTreeMap::new();
-    let mut shares: Shares = topics.keys().map(|topic| (*topic, Vec::new())).collect();
+    let mut shares: Shares = topics.keys().map(|topic| (*topic, Vec::new())).insert_all();
     for (index, class) in classes.iter().enumerate() {
         class_of.extend(class.members.iter().map(|member| (*member, index)));
         for topic in &class.topics {
@@ -120,7 +121,7 @@ fn give_rest(of_topic: &mut [Share], count: u32, loads: &mut [Load]) {
     let places = of_topic.iter().enumerate();
     let mut lightest: BTreeSet<(usize, usize)> = places
         .map(|(place, share)| (least(loads, share.class), place))
-        .collect();
+        .insert_all();
     for _ in given..count {
         let Some((_, place)) = lightest.pop_first() else {
             return;

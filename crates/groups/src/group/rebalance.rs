@@ -11,6 +11,7 @@ use model::{PartitionId, TopicId};
 use super::session::retention;
 use super::{Context, Group, State};
 use crate::assign::{Subscriber, assign};
+use crate::insert::InsertAll;
 use crate::member::{Member, Waiting};
 use crate::outbox::Reply;
 use crate::record::Assigner;
@@ -113,7 +114,7 @@ impl Group {
             .members
             .iter()
             .flat_map(|member| member.assigns.topics());
-        wanted.filter_map(|name| topics.get(name)).collect()
+        wanted.filter_map(|name| topics.get(name)).insert_all()
     }
 
     /// Static members may be slow: they keep their place until their session ends.
@@ -219,7 +220,7 @@ impl Group {
             .members
             .common_protocols()
             .map(|name| (name, 0))
-            .collect();
+            .insert_all();
         for member in self.members.iter() {
             let mut known = member.assigns.protocols().iter().map(|(name, _)| name);
             if let Some(first) = known.find(|name| votes.contains_key(name)) {
@@ -241,7 +242,7 @@ impl Group {
                 .topics()
                 .iter()
                 .filter_map(|name| cx.topics.get(name));
-            found.map(|(id, _)| id).collect()
+            found.map(|(id, _)| id).insert_all()
         };
         let wanted: Vec<BTreeSet<TopicId>> = self.members.iter().map(ids).collect();
         let held = self
