@@ -6,22 +6,18 @@ use std::time::Duration;
 
 use catalog::{Command, NodeState};
 use control::Role;
-use model::NodeId;
+use model::{NodeId, Rng};
 
 use crate::world::{World, first_of, topic};
 
 const NODES: u16 = 6;
 
 /// A sequence of numbers that follows from its seed.
-struct Dice(u64);
+struct Dice(Rng);
 
 impl Dice {
     fn roll(&mut self, sides: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % sides
+        self.0.below(sides)
     }
 
     fn node(&mut self) -> u16 {
@@ -39,7 +35,7 @@ struct Told {
 async fn run(seed: u64) {
     let mut world = World::with_seed(seed);
     world.snapshot_after = Some(20);
-    let mut dice = Dice(seed.wrapping_mul(0x9E37_79B9));
+    let mut dice = Dice(Rng::new(seed));
     for id in 1..=NODES {
         world.start(id).await.unwrap();
         let sync = Duration::from_millis(dice.roll(4) * 5);

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use catalog::PartitionState;
-use model::{Instant, LeaderEpoch, NodeId};
+use model::{Instant, LeaderEpoch, NodeId, Rng};
 use replica::{Joint, Replica, compare, cut_at};
 
 use crate::log::{Log, offset};
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    random: u64,
+    random: Rng,
     now: Instant,
     agreed: PartitionState,
     nodes: BTreeMap<NodeId, Node>,
@@ -57,7 +57,7 @@ impl Cluster {
             (*id, node)
         };
         Self {
-            random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1,
+            random: Rng::new(seed),
             now: Instant::ZERO,
             nodes: replicas.iter().map(node).collect(),
             agreed,
@@ -69,10 +69,7 @@ impl Cluster {
     }
 
     fn below(&mut self, limit: u64) -> u64 {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        (self.random >> 11) % limit
+        self.random.below(limit)
     }
 
     pub(crate) fn step(&mut self) {

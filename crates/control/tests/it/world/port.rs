@@ -167,10 +167,6 @@ impl Clock for Port {
 
 impl Entropy for Port {
     fn fill(&self, bytes: &mut [u8]) {
-        for chunk in bytes.chunks_mut(8) {
-            let n = self.shared.drawn.fetch_add(1, Ordering::Relaxed);
-            let mixed = n.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(31);
-            chunk.copy_from_slice(&mixed.to_be_bytes()[..chunk.len()]);
-        }
+        model::Rng::new(self.shared.drawn.fetch_add(1, Ordering::Relaxed)).fill(bytes);
     }
 }

@@ -1,5 +1,7 @@
 //! The few bytes of control's messages and records that checkers look at, as `control` documents them.
 
+use wire::codec::Format;
+
 /// A vote: the term, the node, and whether a quorum has given it.
 pub(super) type Vote = (u64, u64, bool);
 /// Where an entry comes from: the term and the node that led.
@@ -17,54 +19,24 @@ pub(super) enum Payload {
     Voters(Vec<Vec<u64>>),
 }
 
-/// Takes values off bytes.
-struct Reader<'a>(&'a [u8]);
+/// Read here without the types of `control`, so that a checker does not share their mistakes.
+struct Observed;
 
-impl<'a> Reader<'a> {
-    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (taken, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*taken)
-    }
+impl Format for Observed {
+    const NAME: &str = "the format of the consensus";
+}
 
-    fn u8(&mut self) -> Option<u8> {
-        self.take().map(|[byte]| byte)
-    }
+type Reader<'a> = wire::codec::Reader<'a, Observed>;
+type Position = (Origin, u64);
 
-    fn u64(&mut self) -> Option<u64> {
-        self.take().map(u64::from_be_bytes)
-    }
+fn read_vote(r: &mut Reader<'_>) -> Option<Vote> {
+    Some((r.get().ok()?, r.get().ok()?, r.get().ok()?))
+}
 
-    fn bytes(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn vote(&mut self) -> Option<Vote> {
-        Some((self.u64()?, self.u64()?, self.u8()? == 1))
-    }
-
-    fn position(&mut self) -> Option<(Origin, u64)> {
-        Some(((self.u64()?, self.u64()?), self.u64()?))
-    }
-
-    fn optional_position(&mut self) -> Option<Option<(Origin, u64)>> {
-        match self.u8()? {
-            0 => Some(None),
-            _ => self.position().map(Some),
-        }
-    }
-
-    fn voters(&mut self) -> Option<Vec<Vec<u64>>> {
-        let sets = self.u8()?;
-        let mut all = Vec::new();
-        for _ in 0..sets {
-            let count = self.take().map(u16::from_be_bytes)?;
-            all.push((0..count).map(|_| self.u64()).collect::<Option<_>>()?);
-        }
-        Some(all)
-    }
+fn read_voters(r: &mut Reader<'_>) -> Option<Vec<Vec<u64>>> {
+    let sets = 0..r.u8().ok()?;
+    sets.map(|_| r.get().and_then(|count: u16| r.items(count.into())).ok())
+        .collect()
 }
 
 /// A request, as far as anybody looks at it.
@@ -88,21 +60,21 @@ pub(super) fn asked(request: &[u8]) -> Asked {
 }
 
 fn read_asked(request: &[u8]) -> Option<Asked> {
-    let mut r = Reader(request);
-    Some(match r.u8()? {
+    let mut r = Reader::new(request);
+    Some(match r.u8().ok()? {
         1 => {
-            let vote = r.vote()?;
-            let previous = r.optional_position()?.map(|(_, index)| index);
-            r.optional_position()?;
-            let count = r.take().map(u32::from_be_bytes)?;
+            let vote = read_vote(&mut r)?;
+            let previous = r.get::<Option<Position>>().ok()?.map(|(_, index)| index);
+            r.get::<Option<Position>>().ok()?;
+            let count = r.get::<u32>().ok()?;
             let first = previous.map_or(0, |previous| previous + 1);
             let last = (first + u64::from(count)).checked_sub(1);
             Asked::Append { vote, last }
         }
-        2 => Asked::Vote(r.vote()?),
+        2 => Asked::Vote(read_vote(&mut r)?),
         5 => Asked::Transfer {
-            vote: r.vote()?,
-            to: r.u64()?,
+            vote: read_vote(&mut r)?,
+            to: r.get().ok()?,
         },
         _ => Asked::Other,
     })
@@ -119,34 +91,33 @@ pub(super) fn says_yes(answer: &[u8]) -> bool {
 
 /// An entry as stored.
 pub(super) fn entry(bytes: &[u8]) -> Option<(Origin, Payload)> {
-    let mut r = Reader(bytes);
-    let (origin, _) = r.position()?;
-    let payload = match r.u8()? {
+    let mut r = Reader::new(bytes);
+    let (origin, _) = r.get::<Position>().ok()?;
+    let payload = match r.u8().ok()? {
         0 => Payload::Blank,
         1 => {
-            let proposal = r.take()?;
-            let length = r.take().map(u32::from_be_bytes)?;
-            let command = r.bytes(length as usize)?.to_vec();
+            let proposal = r.get().ok()?;
+            let command = r.sized().ok()?.to_vec();
             Payload::Command { proposal, command }
         }
-        _ => Payload::Voters(r.voters()?),
+        _ => Payload::Voters(read_voters(&mut r)?),
     };
     Some((origin, payload))
 }
 
 /// A vote as stored.
 pub(super) fn vote(bytes: &[u8]) -> Option<Vote> {
-    Reader(bytes).vote()
+    read_vote(&mut Reader::new(bytes))
 }
 
 /// Up to where a snapshot goes, as stored.
 pub(super) fn snapshot_end(bytes: &[u8]) -> Option<u64> {
-    Some(Reader(bytes).optional_position()??.1)
+    Some(Reader::new(bytes).get::<Option<Position>>().ok()??.1)
 }
 
 /// Up to where the log was purged, as stored.
 pub(super) fn purged(bytes: &[u8]) -> Option<u64> {
-    Some(Reader(bytes).position()?.1)
+    Some(Reader::new(bytes).get::<Position>().ok()?.1)
 }
 
 #[cfg(test)]
