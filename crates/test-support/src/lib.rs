@@ -42,3 +42,25 @@ pub fn allow_open_files(wanted: u64) {
         "this test needs {wanted} open files; allow them with: ulimit -Hn {wanted}"
     );
 }
+
+/// Checks a codec against bytes that an earlier release wrote. Never regenerate these; add lines for new messages.
+///
+/// Each line has a kind, the bytes in hexadecimal and, optionally, the value as `Debug` prints it. `reread` decodes the
+/// bytes of a kind, and returns the value encoded again and printed.
+///
+/// # Panics
+/// When bytes or value differ.
+pub fn check_golden<B: AsRef<[u8]>>(lines: &str, reread: impl Fn(&str, Vec<u8>) -> (B, String)) {
+    for line in lines.lines() {
+        let (kind, rest) = line.split_once(' ').unwrap_or_default();
+        let (hex, value) = rest.split_once(' ').unwrap_or((rest, ""));
+        let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+        let bytes: Vec<u8> = (0..hex.len()).step_by(2).filter_map(byte).collect();
+        let (again, read) = reread(kind, bytes.clone());
+        assert_eq!(again.as_ref(), bytes, "{line}");
+        assert!(
+            value.is_empty() || read == value,
+            "{line} is read as {read}"
+        );
+    }
+}

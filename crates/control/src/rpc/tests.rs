@@ -181,3 +181,15 @@ proptest! {
         let _ = Request::decode(bytes.into());
     }
 }
+
+#[test]
+fn released_bytes_keep_their_meaning() {
+    let golden = include_str!("../../tests/golden/messages.txt");
+    test_support::check_golden(golden, |kind, bytes| {
+        let read = match kind {
+            "request" => Request::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}"))),
+            _ => Response::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}"))),
+        };
+        read.unwrap()
+    });
+}

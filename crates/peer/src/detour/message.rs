@@ -165,4 +165,18 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn released_bytes_keep_their_meaning() {
+        let golden = include_str!("../../tests/golden/detour.txt");
+        test_support::check_golden(golden, |kind, bytes| {
+            let read = match kind {
+                "relayed" => {
+                    Relayed::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}")))
+                }
+                _ => Passed::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}"))),
+            };
+            read.unwrap()
+        });
+    }
 }

@@ -3,7 +3,8 @@ use openraft::vote::RaftLeaderId;
 use proptest::prelude::*;
 
 use super::*;
-use crate::codec::unseal;
+use crate::codec::{sealed, unseal, unsealed};
+use crate::{Identity, snapshot};
 
 fn position() -> impl Strategy<Value = Position> {
     (0..9u64, any::<u64>(), 0..=limits::LOG_POSITION_MAX).prop_map(|(term, node, index)| Position {
@@ -81,4 +82,23 @@ fn a_count_is_never_believed_beyond_the_bytes_there_are() {
         command: vec![0; limits::COMMAND_BYTES_MAX + 1].into(),
     });
     assert!(Reader::new(&long).last::<Proposal>().is_err());
+}
+
+#[test]
+fn released_bytes_keep_their_meaning() {
+    let golden = include_str!("../../../tests/golden/stored.txt");
+    test_support::check_golden(golden, |kind, bytes| {
+        let read = match kind {
+            "entry" => unsealed::<Entry>(bytes).map(|it| (sealed(&it), format!("{it:?}"))),
+            "identity" => Identity::decode(bytes).map(|it| (it.encode(), format!("{it:?}"))),
+            "contents" => snapshot::decode_contents(bytes.into()).map(|(catalog, recent)| {
+                let again = snapshot::encode_contents(&catalog, &recent);
+                (again.to_vec(), format!("{recent:?}"))
+            }),
+            _ => {
+                snapshot::decode(bytes).map(|it| (snapshot::encode(&it), format!("{:?}", it.meta)))
+            }
+        };
+        read.unwrap()
+    });
 }

@@ -141,3 +141,18 @@ fn an_announce_is_padded_with_zeros_only() {
     bytes[900] = 1;
     assert_eq!(read(&bytes), Err(CodecError::TooLong));
 }
+
+#[test]
+fn released_bytes_keep_their_meaning() {
+    let golden = include_str!("../../../tests/golden/membership.txt");
+    test_support::check_golden(golden, |_, bytes| {
+        let it = read(&bytes).unwrap();
+        (
+            match &it {
+                Received::Protocol(header, claims) => write(header, claims),
+                Received::Superseded { you, by } => write_superseded(you, by),
+            },
+            format!("{it:?}"),
+        )
+    });
+}

@@ -316,4 +316,13 @@ mod tests {
             let _ = read(&bytes);
         }
     }
+
+    #[test]
+    fn released_bytes_keep_their_meaning() {
+        let golden = include_str!("../../../tests/golden/exchange.txt");
+        test_support::check_golden(golden, |_, bytes| {
+            let it = read(&bytes).unwrap();
+            (write(&it), format!("{it:?}"))
+        });
+    }
 }
