@@ -162,7 +162,7 @@ impl Cluster {
     }
 }
 
-/// `hark serve` without the settings of whoever measures.
+/// `hark serve` without the user's settings.
 fn serve(program: &Path, data: &Path) -> Command {
     let mut command = Command::new(program);
     command.args(["serve", "--log-level", "warn", "--data"]);

@@ -19,7 +19,7 @@ use wire::{BatchBuilder, BatchError, Spread};
 
 use super::ranges::Ranges;
 
-/// A batch of this size takes no more records, unless its first is larger.
+/// A batch of this size is full; only a single record may be larger.
 const BATCH_BYTES: usize = 512 * 1024;
 
 /// Batches of one lane that are under way at once. A server knows the last five of a publisher again.
@@ -221,7 +221,7 @@ impl Lane {
         Ok(open.size() - before)
     }
 
-    /// Lets the open batch take no more.
+    /// Seals the open batch.
     fn close(&mut self, partition: PartitionIndex) {
         let Some(Open {
             builder,

@@ -1,4 +1,4 @@
-//! An answer soon, from whichever server has one.
+//! Hedged requests: the first answer of several servers counts.
 //!
 //! A node that is cut off from the others takes requests, and says only after ten seconds that it cannot do them. The
 //! others would have answered long before. So a request that does no harm when several nodes do it goes to the next
@@ -74,7 +74,7 @@ impl Client {
                     // Another server has answered a request that the one asked here has not.
                     let is_left = !asked.contains(&first_of(&turn));
                     if !is_left && permit.is_none() {
-                        permit = self.doubling.permit();
+                        permit = self.hedging.permit();
                     }
                     let next: Vec<Server> = turn
                         .into_iter()
@@ -141,10 +141,10 @@ mod tests {
 
     #[tokio::test]
     async fn one_request_at_a_time_goes_to_several() {
-        let doubling = Hedging::default();
-        let permit = doubling.permit();
-        assert!(permit.is_some() && doubling.permit().is_none());
+        let hedging = Hedging::default();
+        let permit = hedging.permit();
+        assert!(permit.is_some() && hedging.permit().is_none());
         drop(permit);
-        assert!(doubling.permit().is_some());
+        assert!(hedging.permit().is_some());
     }
 }

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use door_http::dto::StatusAnswer;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;
@@ -36,13 +37,13 @@ pub use request::Request;
 
 /// A server that does not take the connection within this time counts as not there.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time that a server has to begin with an answer that never ends.
+/// Timeout for the head of a stream.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time that a server has to tell of the others.
+/// Timeout for fetching the list of servers.
 const LEARN_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often one is asked for the others, when all is well.
+/// How often the list of servers is refreshed while nothing fails.
 const LEARN_EVERY: Duration = Duration::from_secs(30);
-/// How often it is looked whether all is well.
+/// How often the client checks whether its list of servers is stale.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The largest answer read into memory.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
@@ -51,12 +52,15 @@ const SERVERS_MAX: usize = 64;
 /// The port of the HTTP door, where a server is named without scheme and port.
 const PORT_DEFAULT: u16 = 7070;
 
+/// A request in flight. Boxed, so that its code is compiled here and not again in each caller.
+type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
+
 /// A client of one cluster. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Client {
     http: reqwest::Client,
     servers: Arc<Mutex<Servers>>,
-    doubling: Arc<Hedging>,
+    hedging: Arc<Hedging>,
 }
 
 impl Client {
@@ -76,7 +80,7 @@ impl Client {
         Ok(Self {
             http,
             servers: Arc::new(Mutex::new(Servers::new(servers))),
-            doubling: Arc::default(),
+            hedging: Arc::default(),
         })
     }
 
@@ -85,17 +89,17 @@ impl Client {
         self.call_with(request, Backoff::brief()).await
     }
 
-    /// The same with another patience.
+    /// The same with another backoff.
     pub async fn call_with<T: DeserializeOwned>(
         &self,
         request: &Request,
-        mut patience: Backoff,
+        mut backoff: Backoff,
     ) -> Result<T, CallError> {
         loop {
             match self.ask(request).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {
-                    if !(error.may_repeat(request) && patience.pause(&error).await) {
+                    if !(error.may_repeat(request) && backoff.pause(&error).await) {
                         return Err(error);
                     }
                 }
@@ -109,25 +113,27 @@ impl Client {
     }
 
     /// The same as it came.
-    pub async fn ask_bytes(&self, request: &Request) -> Result<Bytes, CallError> {
+    pub fn ask_bytes<'a>(&'a self, request: &'a Request) -> Call<'a, Bytes> {
         let servers = self.servers.lock().in_turn();
-        self.ask_these(request, servers).await
+        self.ask_these(request, servers)
     }
 
     /// The same from these servers, in this order.
-    async fn ask_these(&self, request: &Request, servers: Vec<Server>) -> Result<Bytes, CallError> {
-        let response = self.open_at(request, servers).await?;
-        let url = ServerUrl::from(response.url().clone());
-        let body = self.while_alive(&url, read_body(response)).await;
-        body.and_then(|body| body)
-            .inspect_err(|_| self.servers.lock().failed(&url))
+    fn ask_these<'a>(&'a self, request: &'a Request, servers: Vec<Server>) -> Call<'a, Bytes> {
+        Box::pin(async {
+            let response = self.open_at(request, servers).await?;
+            let url = ServerUrl::from(response.url().clone());
+            let body = self.while_alive(&url, read_body(response)).await;
+            body.and_then(|body| body)
+                .inspect_err(|_| self.servers.lock().failed(&url))
+        })
     }
 
     /// The successful response to a request sent once, its body still to come. Servers that take
     /// no connection are passed over.
-    pub async fn open(&self, request: &Request) -> Result<Response, CallError> {
+    pub fn open<'a>(&'a self, request: &'a Request) -> Call<'a, Response> {
         let servers = self.servers.lock().in_turn();
-        self.open_at(request, servers).await
+        Box::pin(self.open_at(request, servers))
     }
 
     async fn open_at(
@@ -158,7 +164,11 @@ impl Client {
 
     /// Asks which servers there are, so that there is somewhere to go when this one dies. No answer is
     /// no trouble: those that were named stay.
-    pub async fn learn(&self) {
+    pub fn learn(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.refresh_servers())
+    }
+
+    async fn refresh_servers(&self) {
         let Some(server) = self.servers.lock().in_turn().into_iter().next() else {
             return;
         };

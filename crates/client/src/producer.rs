@@ -142,7 +142,7 @@ impl<'a> Producer<'a> {
     /// Sends a batch until it is acknowledged or refused, or the time for trying again is over.
     pub async fn deliver(&self, load: &SealedBatch) -> Result<BatchReceipt, Undelivered> {
         let request = self.request(load);
-        let mut patience = None;
+        let mut backoff = None;
         let mut perhaps_there = false;
         let under_way = UnderWay::new(self, load);
         loop {
@@ -166,9 +166,9 @@ impl<'a> Producer<'a> {
             }
             perhaps_there |= error.may_be_done();
             // Waiting for the first failure counts as time for trying.
-            let patience =
-                patience.get_or_insert_with(|| Backoff::lasting(self.retry.time).since(tried));
-            if !self.try_again(&error, patience).await {
+            let backoff =
+                backoff.get_or_insert_with(|| Backoff::lasting(self.retry.time).since(tried));
+            if !self.try_again(&error, backoff).await {
                 return Err(Undelivered {
                     error,
                     perhaps_there,
@@ -196,14 +196,14 @@ impl<'a> Producer<'a> {
             .answers_within(ANSWER_TIMEOUT)
     }
 
-    async fn try_again(&self, error: &CallError, patience: &mut Backoff) -> bool {
-        if self.stopped.get() || !error.may_pass() || !patience.has_time_after(error) {
+    async fn try_again(&self, error: &CallError, backoff: &mut Backoff) -> bool {
+        if self.stopped.get() || !error.may_pass() || !backoff.has_time_after(error) {
             return false;
         }
         if !self.warned.replace(true) {
             (self.notify)(Notice::Retrying(error));
         }
-        patience.pause(error).await && !self.stopped.get()
+        backoff.pause(error).await && !self.stopped.get()
     }
 }
 
@@ -240,7 +240,7 @@ async fn introduce(
     let begun = Instant::now();
     let lasting = || Backoff::lasting(retry.time).since(begun);
     let mut was_there = retry.is_asked_for;
-    let mut patience = if was_there {
+    let mut backoff = if was_there {
         lasting()
     } else {
         Backoff::brief()
@@ -253,12 +253,12 @@ async fn introduce(
         };
         if !was_there && !matches!(error, CallError::Unreachable(_)) {
             was_there = true;
-            patience = lasting();
+            backoff = lasting();
         }
         if retry.is_asked_for && error.may_pass() && !std::mem::replace(&mut is_told, true) {
             notify(Notice::Retrying(&error));
         }
-        if !(error.may_pass() && patience.pause(&error).await) {
+        if !(error.may_pass() && backoff.pause(&error).await) {
             return Err(error);
         }
     }

@@ -230,17 +230,16 @@ fn rate(bytes_per_second: f64) -> String {
 /// A bar over bytes, drawn only for a person.
 fn byte_bar(what: &str, bytes: u64) -> indicatif::ProgressBar {
     let template = "{msg:12} {wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}";
-    let style = indicatif::ProgressStyle::with_template(template);
-    let bar = indicatif::ProgressBar::new(bytes).with_message(what.to_owned());
-    match style {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    bar(template, what, bytes)
 }
 
 /// A bar over things.
 fn count_bar(what: &str, count: u64) -> indicatif::ProgressBar {
-    let style = indicatif::ProgressStyle::with_template("{msg:12} {wide_bar} {pos}/{len} {eta}");
+    bar("{msg:12} {wide_bar} {pos}/{len} {eta}", what, count)
+}
+
+fn bar(template: &str, what: &str, count: u64) -> indicatif::ProgressBar {
+    let style = indicatif::ProgressStyle::with_template(template);
     let bar = indicatif::ProgressBar::new(count).with_message(what.to_owned());
     match style {
         Ok(style) => bar.with_style(style),

@@ -71,7 +71,7 @@ pub struct ServeOptions {
     /// Copies of each partition of a new topic, unless set; at most one on each node [default: 3].
     #[arg(help_heading = TOPICS, long, env = "HARK_DEFAULT_REPLICATION_FACTOR", value_name = "N")]
     pub default_replication_factor: Option<u16>,
-    /// How long records are kept, unless the topic sets it [default: for ever].
+    /// How long records are kept, unless the topic sets it [default: forever].
     #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION", value_name = "DURATION")]
     pub retention: Option<Span>,
     /// How many bytes each partition keeps, unless the topic sets it [default: all].

@@ -11,7 +11,7 @@ use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
 
-use super::subscribe::Shower;
+use super::subscribe::Printer;
 
 /// A key that was written long ago takes its time to be found.
 const SEARCH_MAX: Duration = Duration::from_secs(600);
@@ -49,6 +49,6 @@ pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
         let why = "the newest message is null: its key was deleted";
         return Err(Failure::new(Exit::NotFound, why));
     }
-    Shower::new(json, None, None).record(&mut context.out, record)?;
+    Printer::new(json, None, None).record(&mut context.out, record)?;
     context.out.flush()
 }

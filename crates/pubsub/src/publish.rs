@@ -5,7 +5,7 @@
 //! numbers, so lines with the same key keep their order.
 //!
 //! ```text
-//! input (a thread) ─► lanes: a batch for each partition ─► producer ─► node ─► progress
+//! input (a thread) ─► batcher: a batch for each partition ─► producer ─► node ─► progress
 //! ```
 
 mod input;
@@ -181,7 +181,7 @@ async fn publish_one(
         note_producer,
     )
     .await?;
-    let mut lanes = Batcher::new(producer.terms(), args.partition.map(PartitionIndex));
+    let mut batcher = Batcher::new(producer.terms(), args.partition.map(PartitionIndex));
     let record = Record {
         key: args.key.clone().map(Bytes::from),
         value: Some(message),
@@ -189,9 +189,9 @@ async fn publish_one(
         timestamp: timestamp(),
     };
     let refused = |unfit: Unfit| Failure::new(Exit::Refused, unfit.to_string());
-    lanes.push(1, &record).map_err(refused)?;
+    batcher.push(1, &record).map_err(refused)?;
     let nothing = || Failure::failed("there is nothing to publish");
-    let load = lanes.next(true).ok_or_else(nothing)?;
+    let load = batcher.next(true).ok_or_else(nothing)?;
     let receipt = producer.deliver(&load).await?.receipt;
     context.out.show(&receipt, || receipt_line(&receipt))?;
     context.out.flush()

@@ -5,20 +5,20 @@
 //! each message.
 
 mod args;
-mod asking;
-mod awaits;
 mod batches;
 mod ending;
 mod ends;
 mod exec;
 mod follow;
-mod goodbye;
+mod heartbeat;
 mod idle;
+mod leave;
 mod member;
 mod membership;
+mod missing_topic;
 mod outlet;
+mod pipe_reader;
 mod progress;
-mod pulse;
 mod show;
 
 use std::io::{IsTerminal as _, stdin};
@@ -39,12 +39,12 @@ use wire::cursor::Cursor;
 
 pub use self::args::SubscribeArgs;
 use self::args::{Order, Until, is_ago, place};
-use self::awaits::Awaits;
 use self::ending::{End, Ending};
 pub(crate) use self::ends::Ends;
 pub use self::idle::Crowd;
+use self::missing_topic::MissingTopic;
 use self::outlet::{Outlet, is_reader_gone};
-pub(crate) use self::show::Shower;
+pub(crate) use self::show::Printer;
 use crate::unavailable::Unavailable;
 
 /// How long a server has to say what time it is.
@@ -67,15 +67,15 @@ struct Reading {
     prefer: Option<NodeId>,
     /// Whether messages come in the order of their times.
     is_by_time: bool,
-    shower: Shower,
+    printer: Printer,
     outlet: Outlet,
     /// Where to end, and whether all before that was read.
     until: Option<Ends>,
     is_at_end: bool,
     retry: Retry,
     /// Partitions that cannot be read for now.
-    away: Unavailable,
-    awaits: Awaits,
+    unavailable: Unavailable,
+    missing_topic: MissingTopic,
 }
 
 /// Tries again while the server is away: as long as asked; if nobody has asked, briefly until it was there once, and
@@ -128,13 +128,13 @@ async fn subscribe(mut args: SubscribeArgs, mut context: Context) -> Outcome {
         partitions: args.partition.clone(),
         prefer: args.prefer_replica,
         is_by_time: args.order == Some(Order::Hlc),
-        shower: Shower::new(json, separator, args.count),
+        printer: Printer::new(json, separator, args.count),
         outlet: Outlet::new()?,
         until,
         is_at_end: false,
         retry: Retry::new(args.retry_for),
-        away: Unavailable::default(),
-        awaits: Awaits::default(),
+        unavailable: Unavailable::default(),
+        missing_topic: MissingTopic::default(),
         context,
     };
     let patience = match &args.exec {
@@ -178,7 +178,7 @@ impl Reading {
 
     /// Whether everything that was asked for has been shown.
     fn is_done(&self) -> bool {
-        self.is_at_end || self.shower.is_done()
+        self.is_at_end || self.printer.is_done()
     }
 
     /// The next messages are of the topic that this cursor names.
@@ -190,7 +190,7 @@ impl Reading {
 
     /// Everything before this cursor was shown.
     fn came_to(&mut self, cursor: &str) {
-        self.awaits.hear(cursor, &self.topic);
+        self.missing_topic.hear(cursor, &self.topic);
         if let (Some(ends), Ok(cursor)) = (&mut self.until, cursor.parse::<Cursor>()) {
             self.is_at_end = ends.is_reached(&cursor);
         }
@@ -222,9 +222,9 @@ impl Reading {
         if ending.is_interrupt(end) {
             return Err(Failure::new(Exit::Interrupted, ""));
         }
-        let missing = self.away.missing().or_else(|| self.retry.trouble());
-        let to_come = self.awaits.trouble(&self.topic);
-        match (end, self.shower.left()) {
+        let missing = self.unavailable.missing().or_else(|| self.retry.trouble());
+        let to_come = self.missing_topic.trouble(&self.topic);
+        match (end, self.printer.left()) {
             (End::Timeout, _) if !self.retry.has_reached() => Err(Failure::new(
                 Exit::Timeout,
                 match self.retry.last_error {

@@ -2,7 +2,7 @@
 
 pub use client::escape::{escaped, escaped_json, harmless};
 
-/// Binary digits of a node's id, at least: a corner of a cube of eight is the least that is shown.
+/// A node id is shown with at least this many binary digits.
 pub const CORNER_DIGITS_MIN: usize = 3;
 
 /// So many things of this name, as in `1 line` and `2 lines`.

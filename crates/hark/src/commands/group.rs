@@ -8,7 +8,7 @@ use door_http::dto::{DeletedAnswer, GroupAnswer, GroupsAnswer, ResetRequest};
 use model::TopicName;
 use pubsub::group_request;
 use terminal::context::Context;
-use terminal::exit::{Failure, Outcome};
+use terminal::exit::Outcome;
 use terminal::output::{Format, Out, Table, note};
 use terminal::text::escaped;
 

@@ -121,7 +121,7 @@ fn text(dir: &std::path::Path, made: &Made) -> String {
     text.push_str(
         "\n--advertise names the node itself, and --peers all nodes. Everyone who reaches the address of --http can \
          read and\ndelete everything: let only networks that you trust reach it.\n\n\
-         Keep ca.key offline: whoever has it can make nodes of this cluster.",
+         Keep ca.key offline: anyone who has it can add nodes to this cluster.",
     );
     text
 }

@@ -27,7 +27,7 @@ pub(crate) enum NodeCommand {
     /// What a node that runs is asked.
     #[command(flatten)]
     Ask(AskCommand),
-    /// Restart a cluster from one survivor after a majority of its voters is lost for ever.
+    /// Restart a cluster from one survivor after a majority of its voters is lost permanently.
     Recover(RecoverArgs),
 }
 
@@ -50,7 +50,7 @@ pub(crate) enum AskCommand {
     },
     /// Give up the lost data directory of a stopped node, so that it can start with an empty one.
     Replace(ForeverArgs),
-    /// Remove a node for ever; its id is never used again. Drain it first.
+    /// Remove a node permanently; its id is never used again. Drain it first.
     Remove(ForeverArgs),
 }
 
@@ -159,7 +159,7 @@ impl Forever {
                 format!("The data directory of {node} can never be used again after this.{loss}")
             }
             Self::Remove => {
-                format!("{node} leaves the cluster for ever, and its id never comes back.{loss}")
+                format!("{node} leaves the cluster permanently, and its id never comes back.{loss}")
             }
         }
     }
@@ -185,7 +185,7 @@ mod tests {
         ];
         expect![[r#"
             The data directory of node 5 (101) can never be used again after this.
-            node 5 (101) leaves the cluster for ever, and its id never comes back. Records and commits that only this node has will be lost."#]]
+            node 5 (101) leaves the cluster permanently, and its id never comes back. Records and commits that only this node has will be lost."#]]
         .assert_eq(&told.join("\n"));
         for what in [Forever::Replace, Forever::Remove] {
             for lose_partitions in [false, true] {

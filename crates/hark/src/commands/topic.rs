@@ -42,7 +42,7 @@ pub(crate) enum TopicCommand {
     Config(ConfigArgs),
     /// Change the mode of a topic while it is in use.
     Mode(ModeArgs),
-    /// Delete a topic and all its records for ever.
+    /// Delete a topic and all its records permanently.
     Delete(DeleteArgs),
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct CreateArgs {
         value_name = "N"
     )]
     replication_factor: Option<u16>,
-    /// How long records are kept [default: for ever].
+    /// How long records are kept [default: forever].
     #[arg(long, env = "HARK_TOPIC_CREATE_RETENTION", value_name = "DURATION")]
     retention: Option<Span>,
     /// How many bytes each partition keeps [default: all].
@@ -356,13 +356,13 @@ fn confirm(args: &DeleteArgs, program: &str) -> Outcome {
     }
     if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
         return Err(Failure::usage(format!(
-            "this deletes all records of '{}' for ever; to confirm, run: {program} {}",
+            "this deletes all records of '{}' permanently; to confirm, run: {program} {}",
             args.name,
             delete_command(args.name.as_str())
         )));
     }
     let question = format!(
-        "This deletes all records of '{}' for ever. Type its name to confirm:",
+        "This deletes all records of '{}' permanently. Type its name to confirm:",
         args.name
     );
     let typed = prompt(&question)?;

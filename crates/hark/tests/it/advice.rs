@@ -5,7 +5,7 @@ mod commands;
 mod pages;
 mod starts;
 
-use std::io::{Read as _, Write as _};
+use std::io::{Write as _, read_to_string};
 use std::net::TcpStream;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
@@ -123,8 +123,7 @@ fn http_as(host: &str, url: &str, method: &str, target: &str, body: &[u8]) -> St
     connection
         .write_all(&[head.as_bytes(), body].concat())
         .unwrap();
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).unwrap();
+    let answer = read_to_string(&mut connection).unwrap();
     answer
 }
 

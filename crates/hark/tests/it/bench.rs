@@ -6,8 +6,8 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::reading::{signal, until};
-use crate::support::{Process, hark, nobody, run};
+use crate::reading::until;
+use crate::support::{Process, hark, nobody, run, signal};
 
 /// The names of the results of one small run, and their values.
 fn measured(args: &[&str]) -> Vec<(String, f64)> {
@@ -42,12 +42,10 @@ fn a_server_named_for_all_commands_is_left_alone() {
     let directory = tempfile::tempdir().unwrap();
     let mut command = hark(&["bench", "http", "--bytes", "1MB", "--limits-for", "20ms"]);
     command.env("HARK_SERVER", nobody());
-    let answer = run(command.arg("--dir").arg(directory.path()));
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    run(command.arg("--dir").arg(directory.path())).exits(0);
 
     command.args(["--server", &nobody()]);
-    let answer = run(&mut command);
-    assert_eq!(answer.code, Some(1), "{answer:?}");
+    run(&mut command).exits(1);
 }
 
 #[test]
@@ -189,10 +187,6 @@ fn a_measurement_that_is_ended_leaves_no_nodes_and_no_data() {
 #[test]
 fn a_file_for_results_that_cannot_be_written_is_refused_before_measuring() {
     let mut command = hark(&["bench", "disk", "--limits-for=1h", "--json=no/such.json"]);
-    let answer = run(&mut command);
-    assert_eq!(answer.code, Some(78), "{answer:?}");
-    assert!(
-        answer.stderr.contains("no/such.json: no such directory"),
-        "{answer:?}"
-    );
+    let answer = run(&mut command).exits(78);
+    answer.warns("no/such.json: no such directory");
 }

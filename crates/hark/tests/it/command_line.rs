@@ -41,8 +41,8 @@ fn the_help_is_as_documented() {
 fn alone_it_prints_the_help() {
     let answer = run(&mut hark(&[]));
     assert_eq!((answer.code, answer.stderr.as_str()), (Some(0), ""));
-    assert!(answer.stdout.contains("Usage: hark"), "{answer:?}");
-    assert!(answer.stdout.contains("Exit codes:"), "{answer:?}");
+    answer.prints("Usage: hark");
+    answer.prints("Exit codes:");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_wrong_command_line_ends_with_2() {
 #[test]
 fn an_address_that_cannot_be_read_is_answered_with_one_that_can() {
     let answer = run(&mut hark(&["serve", "--http", "localhost:7070"]));
-    assert!(answer.stderr.contains("127.0.0.1:7070"), "{answer:?}");
+    answer.warns("127.0.0.1:7070");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_deletion_must_be_confirmed() {
     ];
     for (args, said) in cases {
         let answer = run(&mut hark(args));
-        assert!(answer.stderr.contains(said), "{answer:?}");
+        answer.warns(said);
     }
 }
 
@@ -134,11 +134,10 @@ fn without_a_server_it_ends_with_3_and_says_what_to_do() {
     for args in cases {
         let answer = run(hark(args).env("HARK_SERVER", &server));
         assert_eq!(answer.code, Some(3), "{args:?}: {answer:?}");
-        assert!(answer.stderr.contains(&server), "{answer:?}");
-        assert!(answer.stderr.contains("hark serve"), "{answer:?}");
+        answer.warns(&server);
+        answer.warns("hark serve");
     }
-    let answer = run_with_input(hark(&["pub", "t"]).env("HARK_SERVER", &server), "line\n");
-    assert_eq!(answer.code, Some(3), "{answer:?}");
+    run_with_input(hark(&["pub", "t"]).env("HARK_SERVER", &server), "line\n").exits(3);
 }
 
 #[test]

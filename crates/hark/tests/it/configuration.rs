@@ -115,9 +115,8 @@ fn numbers_in_the_file_need_no_quotes() {
 
 #[test]
 fn an_absent_file_ends_with_78() {
-    let answer = run(&mut hark(&["--config", "/nowhere/hark.toml", "status"]));
-    assert_eq!(answer.code, Some(78), "{answer:?}");
-    assert!(answer.stderr.contains("/nowhere/hark.toml"), "{answer:?}");
+    let answer = run(&mut hark(&["--config", "/nowhere/hark.toml", "status"])).exits(78);
+    answer.warns("/nowhere/hark.toml");
 }
 
 #[test]
@@ -193,9 +192,8 @@ fn a_key_is_given_once_and_never_as_an_argument() {
         .arg("--data")
         .arg(directory.path().join("data"))
         .env("HARK_STORAGE_KEY", "00".repeat(32));
-    let answer = run(&mut command);
-    assert_eq!(answer.code, Some(78), "{answer:?}");
-    assert!(answer.stderr.contains("HARK_STORAGE_KEY"), "{answer:?}");
+    let answer = run(&mut command).exits(78);
+    answer.warns("HARK_STORAGE_KEY");
     assert!(
         !run(&mut hark(&["serve", "--help"]))
             .stdout
@@ -216,9 +214,8 @@ fn a_bad_key_is_noticed_before_anything_is_written() {
     secret(&keys, "1:secret");
     let mut command = hark(&["serve", "--http", "127.0.0.1:0"]);
     command.arg("--data").arg(&data);
-    let answer = run(command.arg("--encryption-key-file").arg(&keys));
-    assert_eq!(answer.code, Some(78), "{answer:?}");
-    assert!(answer.stderr.contains("line 1"), "{answer:?}");
+    let answer = run(command.arg("--encryption-key-file").arg(&keys)).exits(78);
+    answer.warns("line 1");
     assert!(!data.exists());
 }
 

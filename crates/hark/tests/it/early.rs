@@ -1,9 +1,9 @@
 //! `hark sub` before there is a topic.
 
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufReader, Read as _, read_to_string};
 use std::process::Stdio;
 
-use crate::support::{Node, Process, node, run};
+use crate::support::{Node, Process, next_line, node, run};
 
 #[test]
 fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
@@ -17,8 +17,7 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
         sub.args(args).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut sub = Process(sub.spawn().unwrap());
         let mut said = BufReader::new(sub.0.stderr.take().unwrap());
-        let mut line = String::new();
-        said.read_line(&mut line).unwrap();
+        let line = next_line(&mut said);
         assert!(line.contains("does not exist yet"), "{line}");
         node.ok(&["pub", topic, "first"]);
         node.ok(&["pub", topic, "second"]);
@@ -30,8 +29,7 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
             .read_to_string(&mut shown)
             .unwrap();
         assert_eq!(shown, "first\nsecond\n", "{topic}");
-        let mut rest = String::new();
-        said.read_to_string(&mut rest).unwrap();
+        let rest = read_to_string(&mut said).unwrap();
         assert_eq!(rest, "", "it is said once");
     }
 }
@@ -39,20 +37,14 @@ fn a_reader_that_comes_first_says_so_and_gets_all_messages() {
 #[test]
 fn a_mistyped_topic_is_named_at_the_end() {
     let (data, node) = node();
-    let answer = run(&mut node.hark(&["sub", "typo", "-n", "1", "--timeout", "300ms"]));
-    assert_eq!(answer.code, Some(7), "{answer:?}");
-    assert!(
-        answer.stderr.contains("; topic 'typo' does not exist"),
-        "{answer:?}"
-    );
-    let answer = run(&mut node.hark(&["sub", "typo", "--until", "end"]));
-    assert_eq!(answer.code, Some(4), "{answer:?}");
+    let answer = run(&mut node.hark(&["sub", "typo", "-n", "1", "--timeout", "300ms"])).exits(7);
+    answer.warns("; topic 'typo' does not exist");
+    run(&mut node.hark(&["sub", "typo", "--until", "end"])).exits(4);
     drop((node, data));
 
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--no-auto-create-topics"]);
-    let answer = run(&mut node.hark(&["sub", "typo"]));
-    assert_eq!(answer.code, Some(4), "{answer:?}");
+    run(&mut node.hark(&["sub", "typo"])).exits(4);
 }
 
 #[test]

@@ -1,19 +1,18 @@
 //! `hark sub --exec`: a command for each message, whose exit code says whether it is done.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufReader, Read as _};
 use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::reading::{signal, until};
-use crate::support::{Answer, Node, Process, node, run, run_with_input};
+use crate::reading::until;
+use crate::support::{Answer, Node, Process, next_line, node, run, run_with_input, signal};
 
 fn publish(node: &Node, options: &[&str], lines: &str) {
     let args = [&["pub", "jobs"], options].concat();
-    let answer = run_with_input(&mut node.hark(&args), lines);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    run_with_input(&mut node.hark(&args), lines).exits(0);
 }
 
 /// Runs the command in this directory for the messages of a group, with these options.
@@ -64,9 +63,8 @@ fn an_empty_command_is_refused() {
     let (directory, node) = node();
     publish(&node, &[], "1\n2\n");
     for command in ["", " "] {
-        let answer = exec(&node, directory.path(), command, &["--until", "end"]);
-        assert_eq!(answer.code, Some(2), "{answer:?}");
-        assert!(answer.stderr.contains("--exec"), "{answer:?}");
+        let answer = exec(&node, directory.path(), command, &["--until", "end"]).exits(2);
+        answer.warns("--exec");
     }
     let kept = node.ok(&["sub", "jobs", "--group", "g", "-n", "2"]);
     assert_eq!(kept, "1\n2\n");
@@ -124,8 +122,7 @@ fn a_command_may_wait_for_its_topic() {
         let sub = sub.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut sub = Process(sub.current_dir(directory.path()).spawn().unwrap());
         let mut told = BufReader::new(sub.0.stderr.take().unwrap());
-        let mut line = String::new();
-        told.read_line(&mut line).unwrap();
+        let line = next_line(&mut told);
         assert!(line.contains("does not exist yet"), "{line}");
         node.ok(&["pub", &topic, "first"]);
         let mut said = String::new();
@@ -150,8 +147,7 @@ fn commands_run_at_once_but_not_for_the_same_key() {
     let command = "read -r n; touch $HARK_KEY; i=0; while [ ! -e a ] || [ ! -e b ]; do \
                    i=$((i+1)); [ $i -lt 400 ] || exit 1; sleep 0.01; done; echo $HARK_KEY$n";
     let options = ["--jobs", "4", "--retries", "0", "--until", "end"];
-    let answer = exec(&node, directory.path(), command, &options);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    let answer = exec(&node, directory.path(), command, &options).exits(0);
     for key in ["a", "b"] {
         let of_key: Vec<_> = answer
             .stdout

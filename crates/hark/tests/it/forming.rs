@@ -1,7 +1,7 @@
 //! Nodes that find each other: by a list, a file, a service; who is refused; what a person is told.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Stdio;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use test_support::eventually;
 
-use crate::support::{Node, Process, hark, run};
+use crate::support::{Node, Process, hark, next_line, run};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -168,7 +168,7 @@ fn a_voter_finds_who_waits_for_it() {
 }
 
 #[test]
-fn whoever_is_not_who_it_says_is_refused_with_what_to_do() {
+fn a_node_with_a_wrong_identity_is_refused_with_what_to_do() {
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().join(name);
     let address = free(1)[0].to_string();
@@ -208,7 +208,7 @@ fn whoever_is_not_who_it_says_is_refused_with_what_to_do() {
     let arguments: Vec<&str> = command.split(' ').collect();
     assert_eq!(arguments[..2], ["hark", "export"], "{advised}");
     let exported = run(&mut hark(&arguments[1..]));
-    assert!(exported.stdout.contains("a message"), "{exported:?}");
+    exported.prints("a message");
 
     let alone = Node::start(&at("alone"), &["--peer-address", "127.0.0.1:0"]);
     drop(alone);
@@ -247,9 +247,8 @@ fn a_node_says_for_whom_it_waits_and_founds_when_told_to() {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     let mut child = Process(command.spawn().unwrap());
-    let mut said = String::new();
     let mut stderr = BufReader::new(child.0.stderr.take().unwrap());
-    stderr.read_line(&mut said).unwrap();
+    let said = next_line(&mut stderr);
     for part in ["waiting for", silent, other] {
         assert!(said.contains(part), "{said}");
     }
@@ -259,8 +258,7 @@ fn a_node_says_for_whom_it_waits_and_founds_when_told_to() {
     let founder = Node::start(&directory.path().join("founds"), &bootstrap);
     assert_eq!(founder.banner["entry"], "founded");
     let mut stdout = BufReader::new(child.0.stdout.take().unwrap());
-    let mut banner = String::new();
-    stdout.read_line(&mut banner).unwrap();
+    let banner = next_line(&mut stdout);
     let banner: Value = serde_json::from_str(&banner).unwrap();
     assert_eq!(banner["entry"], "joined");
     assert_eq!(banner["cluster"], founder.banner["cluster"]);
@@ -302,9 +300,8 @@ pub(crate) fn discovery(map: &Path, listen: &str) -> (Process, String) {
     let mut command = hark(&["--output", "json", "discovery", "--listen", listen]);
     command.arg("--file").arg(map).stdout(Stdio::piped());
     let mut child = Process(command.spawn().unwrap());
-    let mut line = String::new();
     let mut stdout = BufReader::new(child.0.stdout.take().unwrap());
-    stdout.read_line(&mut line).unwrap();
+    let line = next_line(&mut stdout);
     let said: Value = serde_json::from_str(&line).unwrap();
     (
         child,
@@ -347,8 +344,7 @@ fn pushed(listener: &TcpListener) -> Value {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let mut length = 0;
     loop {
-        let mut line = String::new();
-        reader.read_line(&mut line).unwrap();
+        let line = next_line(&mut reader);
         if let Some(value) = line.to_ascii_lowercase().strip_prefix("content-length:") {
             length = value.trim().parse().unwrap();
         }
@@ -372,10 +368,9 @@ fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
         let mut command = hark(&["init", "--dir", dir.to_str().unwrap()]);
         run(command.args(whom))
     };
-    let answer = init(&made, &["--ids", "011,5"]);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    let answer = init(&made, &["--ids", "011,5"]).exits(0);
     for part in ["node-3", "node-5", "ca.key offline"] {
-        assert!(answer.stdout.contains(part), "{answer:?}");
+        answer.prints(part);
     }
     assert_eq!(init(&made, &["--ids", "5"]).code, Some(5));
     assert_eq!(init(&made, &["--ids", "5,101"]).code, Some(2));
@@ -427,23 +422,22 @@ fn certificates_of_one_authority_make_a_cluster_and_others_do_not() {
         "--cluster-dir",
         node_3.to_str().unwrap(),
     ]);
-    let answer = run(command.arg("--data").arg(directory.path().join("thief")));
-    assert_eq!(answer.code, Some(5), "{answer:?}");
-    assert!(answer.stderr.contains("not that of node 7"), "{answer:?}");
+    let answer = run(command.arg("--data").arg(directory.path().join("thief"))).exits(5);
+    answer.warns("not that of node 7");
 }
 
 #[test]
 fn a_new_node_takes_the_id_in_its_certificate() {
     let directory = tempfile::tempdir().unwrap();
     let made = directory.path().join("made");
-    let init = run(&mut hark(&[
+    run(&mut hark(&[
         "init",
         "--nodes",
         "3",
         "--dir",
         made.to_str().unwrap(),
-    ]));
-    assert_eq!(init.code, Some(0), "{init:?}");
+    ]))
+    .exits(0);
     let certified = |id: u16| made.join(format!("node-{id}")).display().to_string();
     let start = |id: u16, more: &[&str]| {
         let certified = certified(id);
@@ -456,15 +450,11 @@ fn a_new_node_takes_the_id_in_its_certificate() {
     let joined = start(0, &["--peers", founder.banner["peer"].as_str().unwrap()]);
     assert_eq!(check_one_cluster(&[founder, joined]), [1, 0]);
 
-    // It would be alone for ever.
+    // It would be alone forever.
     let mut command = hark(&["serve", "--http", "127.0.0.1:0", "--peer-address"]);
     command.args(["127.0.0.1:0", "--id", "0", "--cluster-dir", &certified(2)]);
-    let refused = run(command.arg("--data").arg(directory.path().join("other")));
-    assert_eq!(refused.code, Some(5), "{refused:?}");
-    assert!(
-        refused.stderr.contains("hark init --dir DIR --ids 0"),
-        "{refused:?}"
-    );
+    let refused = run(command.arg("--data").arg(directory.path().join("other"))).exits(5);
+    refused.warns("hark init --dir DIR --ids 0");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What no stranger, no wrong key and no lost file can do to a cluster.
 
 use std::fs::{self, Permissions};
-use std::io::{BufRead as _, BufReader};
+use std::io::BufReader;
 use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -18,7 +18,7 @@ use peer::membership::{
 use test_support::eventually;
 
 use crate::forming::{discovery, free};
-use crate::support::{Node, Process, hark, run};
+use crate::support::{Node, Process, hark, next_line, run};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -30,7 +30,7 @@ impl Exchange for NoCalls {
     }
 }
 
-/// Gossips as a later start of node 0, to node 0 itself and to node 1. Whoever has the cluster key can do so, and a node
+/// Gossips as a later start of node 0, to node 0 itself and to node 1. Anyone with the cluster key can do so, and a node
 /// that was removed still has it.
 fn lie(cluster: &str, to: [&Node; 2]) -> Gossip {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -105,9 +105,8 @@ fn first_words(data: &Path, options: &[&str]) -> (Process, String) {
             .spawn()
             .unwrap(),
     );
-    let mut said = String::new();
     let mut stderr = BufReader::new(child.0.stderr.take().unwrap());
-    stderr.read_line(&mut said).unwrap();
+    let said = next_line(&mut stderr);
     (child, said)
 }
 
@@ -115,8 +114,7 @@ fn first_words(data: &Path, options: &[&str]) -> (Process, String) {
 fn a_node_with_a_wrong_key_founds_no_cluster_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let made = directory.path().join("made");
-    let init = run(hark(&["init", "--nodes", "2", "--dir"]).arg(&made));
-    assert_eq!(init.code, Some(0), "{init:?}");
+    run(hark(&["init", "--nodes", "2", "--dir"]).arg(&made)).exits(0);
     let [right, wrong] = ["node-0", "node-1"].map(|name| made.join(name));
     fs::write(wrong.join("cluster.key"), "ab".repeat(32)).unwrap();
     let [right, wrong] = [right, wrong].map(|path| path.display().to_string());
@@ -186,5 +184,5 @@ fn a_data_directory_is_closed_to_others_or_they_are_named() {
     assert_eq!(mode(&made), 0o700);
     fs::set_permissions(&made, Permissions::from_mode(0o755)).unwrap();
     let init = run(hark(&["init", "--ids", "3", "--dir"]).arg(&made));
-    assert!(init.stderr.contains("run chmod 700"), "{init:?}");
+    init.warns("run chmod 700");
 }

@@ -49,13 +49,13 @@ fn a_cluster_that_has_formed_bears_the_loss_of_its_first_node() {
     let directory = tempfile::tempdir().unwrap();
     let local = Local(directory.path());
     let base = free_base(3);
-    let up = local.run(&["up", "--base-port", &base.to_string()]);
-    assert_eq!(up.code, Some(0), "{up:?}");
-    assert!(up.stdout.contains("3 nodes, formed in"), "{up:?}");
+    let up = local
+        .run(&["up", "--base-port", &base.to_string()])
+        .exits(0);
+    up.prints("3 nodes, formed in");
     let down = format!("hark local down --dir {}", directory.path().display());
-    assert!(up.stdout.contains(&down), "{up:?}");
-    let killed = local.run(&["kill", "0"]);
-    assert_eq!(killed.code, Some(0), "{killed:?}");
+    up.prints(&down);
+    local.run(&["kill", "0"]).exits(0);
     let server = format!("127.0.0.1:{}", base + 1);
     eventually("the others make a topic", DEADLINE, || {
         let made = run(&mut hark(&["--server", &server, "topic", "create", "t"]));
@@ -70,8 +70,7 @@ fn a_cluster_starts_again_without_a_removed_node() {
     let local = Local(directory.path());
     let base = free_base(2).to_string();
     let up = ["up", "--nodes", "2", "--base-port", &base];
-    let made = local.run(&up);
-    assert_eq!(made.code, Some(0), "{made:?}");
+    local.run(&up).exits(0);
     let server = format!("127.0.0.1:{base}");
     let node = |args: &[&str]| run(hark(&["--server", &server, "node"]).args(args));
     assert_eq!(node(&["drain", "1"]).code, Some(0));
@@ -79,10 +78,9 @@ fn a_cluster_starts_again_without_a_removed_node() {
         node(&["remove", "1", "--yes"]).code == Some(0)
     });
     assert_eq!(local.run(&["down"]).code, Some(0));
-    let again = local.run(&up);
-    assert_eq!(again.code, Some(0), "{again:?}");
-    assert!(again.stderr.contains("node 1 was removed"), "{again:?}");
-    assert!(again.stdout.contains("1 node, formed"), "{again:?}");
+    let again = local.run(&up).exits(0);
+    again.warns("node 1 was removed");
+    again.prints("1 node, formed");
 }
 
 #[test]
@@ -90,22 +88,20 @@ fn a_node_that_ends_at_its_start_says_why() {
     let directory = tempfile::tempdir().unwrap();
     let local = Local(directory.path());
     let base = free_base(1);
-    let up = local.run(&["up", "--nodes", "1", "--base-port", &base.to_string()]);
-    assert_eq!(up.code, Some(0), "{up:?}");
-    let stopped = local.run(&["stop", "0"]);
-    assert_eq!(stopped.code, Some(0), "{stopped:?}");
+    local
+        .run(&["up", "--nodes", "1", "--base-port", &base.to_string()])
+        .exits(0);
+    local.run(&["stop", "0"]).exits(0);
     // Another node on its port does not pass for it.
     let other = Node::start_at(
         &format!("127.0.0.1:{base}"),
         &directory.path().join("other"),
         &[],
     );
-    let start = local.run(&["start", "0"]);
-    assert_eq!(start.code, Some(1), "{start:?}");
-    assert!(start.stderr.contains("is in use"), "{start:?}");
+    let start = local.run(&["start", "0"]).exits(1);
+    start.warns("is in use");
     drop(other);
     let _taken = UdpSocket::bind(("127.0.0.1", base + PEER_PORTS_ABOVE)).unwrap();
-    let start = local.run(&["start", "0"]);
-    assert_eq!(start.code, Some(1), "{start:?}");
-    assert!(start.stderr.contains("is in use"), "{start:?}");
+    let start = local.run(&["start", "0"]).exits(1);
+    start.warns("is in use");
 }

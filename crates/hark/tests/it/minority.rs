@@ -8,9 +8,7 @@ use tempfile::TempDir;
 use test_support::eventually;
 
 use crate::several::{cluster, until_formed};
-use crate::support::{Node, run};
-
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::support::{Node, PATIENCE, run};
 
 /// The first of three voters, which knows that the others are dead. There is a topic `t` of six partitions.
 fn survivor() -> (TempDir, Node) {
@@ -46,11 +44,10 @@ fn a_node_without_a_majority_says_so_and_what_to_do() {
     assert_eq!(status["health"], "ok");
     let readyz = format!("{}/readyz", node.url);
     let ready = run(Command::new("curl").args(["-s", &readyz]));
-    assert!(ready.stdout.contains("cluster_unavailable"), "{ready:?}");
+    ready.prints("cluster_unavailable");
     let shown = run(&mut node.hark(&["status"]));
     assert_eq!((shown.code, shown.stderr.as_str()), (Some(8), ""));
-    let refused = run(&mut node.hark(&["topic", "create", "u"]));
-    assert_eq!(refused.code, Some(6), "{refused:?}");
+    let refused = run(&mut node.hark(&["topic", "create", "u"])).exits(6);
     for said in [&shown.stdout, &refused.stderr] {
         for words in [
             "nodes 1 and 2 are down",
@@ -79,16 +76,11 @@ fn what_such_a_node_holds_can_still_be_published_to_exactly_once() {
         "--partition",
         &led,
     ];
-    let published = run(&mut node.hark(&publish));
-    assert_eq!(published.code, Some(0), "{published:?}");
+    run(&mut node.hark(&publish)).exits(0);
 
     // It cannot make a topic, and says so in time.
     let begun = Instant::now();
-    let refused = run(&mut node.hark(&["pub", "u", "hello", "--retry-for", "2s"]));
-    assert_eq!(refused.code, Some(6), "{refused:?}");
-    assert!(
-        refused.stderr.contains("nodes 1 and 2 are down"),
-        "{refused:?}"
-    );
+    let refused = run(&mut node.hark(&["pub", "u", "hello", "--retry-for", "2s"])).exits(6);
+    refused.warns("nodes 1 and 2 are down");
     assert!(begun.elapsed() < Duration::from_secs(10), "{refused:?}");
 }

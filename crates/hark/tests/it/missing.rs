@@ -1,15 +1,11 @@
 //! A node is away, and with it the only copies of some partitions: commands say what they cannot show.
 
-use std::time::Duration;
-
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::eventually;
 
 use crate::several::{cluster, until_formed};
-use crate::support::{Node, hark, run};
-
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::support::{Node, PATIENCE, hark, run};
 
 /// Two nodes of three. `t` has a message in each of its six partitions, two of which went with node 2.
 fn without_one() -> (TempDir, Vec<Node>) {
@@ -45,19 +41,18 @@ fn nothing_ends_or_counts_as_if_it_were_complete() {
     let names = format!("partitions {} and {}", away[0], away[1]);
 
     let read = ["sub", "t", "--from", "earliest", "--timeout", "3s"];
-    let answer = run(&mut node.hark(&read));
-    assert_eq!(answer.code, Some(6), "{answer:?}");
+    let answer = run(&mut node.hark(&read)).exits(6);
     assert_eq!(answer.stdout.lines().count(), 4, "{answer:?}");
     let told = answer.stderr.matches(&names).count();
     assert_eq!(told, 2, "once on the way, and at the end: {answer:?}");
-    assert!(answer.stderr.contains("node 2"), "{answer:?}");
+    answer.warns("node 2");
 
     let topics = node.json(&["topic", "list"]);
     assert_eq!(named(&topics["topics"][0]), away);
     let listed = run(&mut node.hark(&["topic", "list"]));
     assert_eq!(listed.code, Some(0));
-    assert!(listed.stdout.contains(" 4+ "), "{listed:?}");
-    assert!(listed.stderr.contains(&names), "{listed:?}");
+    listed.prints(" 4+ ");
+    listed.warns(&names);
     let status = node.ok(&["status"]);
     let says = "2 partitions of 6 cannot be read or written: node 2 is down";
     assert!(status.contains(says), "{status}");

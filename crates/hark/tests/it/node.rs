@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::eventually;
 
-use crate::support::{Node, Process, hark, nobody, node, run};
+use crate::support::{Node, Process, hark, nobody, node, run, signal};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -40,13 +40,9 @@ fn the_banner_says_where_it_is_and_what_to_type() {
 fn a_second_process_on_the_same_directory_is_refused() {
     let (data, first) = node();
     let mut second = hark(&["serve", "--http", "127.0.0.1:0"]);
-    let answer = run(second.arg("--data").arg(data.path().join("data")));
-    assert_eq!(answer.code, Some(5), "{answer:?}");
-    assert!(
-        answer.stderr.contains("in use by another process"),
-        "{answer:?}"
-    );
-    assert!(answer.stderr.contains("--data"), "{answer:?}");
+    let answer = run(second.arg("--data").arg(data.path().join("data"))).exits(5);
+    answer.warns("in use by another process");
+    answer.warns("--data");
     assert_eq!(first.json(&["status"])["health"], "ok");
 }
 
@@ -56,9 +52,8 @@ fn an_address_in_use_is_refused() {
     let other = tempfile::tempdir().unwrap();
     let address = first.banner["address"].as_str().unwrap();
     let mut second = hark(&["serve", "--http", address]);
-    let answer = run(second.arg("--data").arg(other.path()));
-    assert_eq!(answer.code, Some(5), "{answer:?}");
-    assert!(answer.stderr.contains(address), "{answer:?}");
+    let answer = run(second.arg("--data").arg(other.path())).exits(5);
+    answer.warns(address);
 }
 
 /// Its name server may be a little late; the others look the name up themselves.
@@ -95,7 +90,7 @@ fn a_signal_ends_it_in_order_and_nothing_is_lost() {
     );
 }
 
-/// A start can take long, here for ever: the file that names the engine is a pipe without a writer.
+/// A start can take long, here forever: the file that names the engine is a pipe without a writer.
 #[test]
 fn a_signal_ends_a_start_that_is_not_done() {
     let data = tempfile::tempdir().unwrap();
@@ -115,11 +110,7 @@ fn a_signal_ends_a_start_that_is_not_done() {
     });
     let early = std::net::TcpStream::connect(&address);
     assert!(early.is_err(), "a client is not left waiting");
-    let mut kill = std::process::Command::new("kill");
-    let told = kill
-        .args(["-s", "TERM", &child.0.id().to_string()])
-        .status();
-    assert!(told.unwrap().success());
+    signal(&child.0, "TERM");
     let mut ended = None;
     eventually("it ends", PATIENCE, || {
         ended = child.0.try_wait().unwrap();
@@ -133,9 +124,8 @@ fn the_engine_of_a_directory_does_not_change() {
     let data = tempfile::tempdir().unwrap();
     drop(Node::start(data.path(), &["--store", "sqlite"]));
     let mut other = hark(&["serve", "--http", "127.0.0.1:0", "--store", "log"]);
-    let answer = run(other.arg("--data").arg(data.path()));
-    assert_eq!(answer.code, Some(78), "{answer:?}");
-    assert!(answer.stderr.contains("--store sqlite"), "{answer:?}");
+    let answer = run(other.arg("--data").arg(data.path())).exits(78);
+    answer.warns("--store sqlite");
 }
 
 #[test]
@@ -172,9 +162,8 @@ fn an_encrypted_directory_wants_its_key() {
     }
     fs::set_permissions(&keys, fs::Permissions::from_mode(0o644)).unwrap();
     let mut command = hark(&["serve", "--http", "127.0.0.1:0"]);
-    let answer = run(command.args(key_file).arg("--data").arg(&directory));
-    assert_eq!(answer.code, Some(78), "{answer:?}");
-    assert!(answer.stderr.contains("chmod 600"), "{answer:?}");
+    let answer = run(command.args(key_file).arg("--data").arg(&directory)).exits(78);
+    answer.warns("chmod 600");
 }
 
 /// What a node holds is said by `hark.db`: without it, or with an older one, everything would begin anew.
@@ -198,9 +187,8 @@ fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
 
     let refused = || {
         let mut serve = hark(&["serve", "--http", "127.0.0.1:0"]);
-        let answer = run(serve.arg("--data").arg(&data));
-        assert_eq!(answer.code, Some(5), "{answer:?}");
-        assert!(answer.stderr.contains("hark node replace"), "{answer:?}");
+        let answer = run(serve.arg("--data").arg(&data)).exits(5);
+        answer.warns("hark node replace");
         answer.stderr
     };
     for _ in 0..2 {

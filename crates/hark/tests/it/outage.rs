@@ -1,57 +1,28 @@
 //! Commands that go on while their node dies and comes back, or its answers are lost.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufReader, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
-use std::time::Duration;
+use std::process::{Child, ChildStdin};
 
 use serde_json::Value;
 use test_support::eventually;
 
 use crate::lossy::LossyWay;
-use crate::support::{Node, node, run, run_with_input};
+use crate::support::{
+    Node, PATIENCE, finish, lines, next_line, node, piped, run, run_with_input, signal,
+    until_acknowledged,
+};
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const HALF: usize = 2000;
-
-fn lines(range: std::ops::Range<usize>) -> String {
-    range.map(|n| format!("line {n}\n")).collect()
-}
-
-fn start(node: &Node, args: &[&str]) -> Child {
-    spawn(node.hark(args))
-}
-
-fn spawn(mut command: Command) -> Child {
-    let piped = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    piped.spawn().unwrap()
-}
 
 /// `hark pub` and its standard input.
 fn start_publisher(node: &Node, topic: &str, acks: &Path) -> (Child, ChildStdin) {
     let args = ["pub", topic, "--acks-file", acks.to_str().unwrap()];
-    let mut publisher = start(node, &args);
+    let mut publisher = node.begin(&args);
     let input = publisher.stdin.take().unwrap();
     (publisher, input)
-}
-
-fn until_acknowledged(acks: &Path, lines: usize) {
-    eventually(&format!("{lines} lines are safe"), PATIENCE, || {
-        let acks = std::fs::read_to_string(acks).unwrap_or_default();
-        acks.ends_with(&format!(" {lines}\n"))
-    });
-}
-
-fn output_of(child: Child) -> String {
-    let output = child.wait_with_output().unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{stderr}");
-    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Kills the node and starts it again at the same address.
@@ -98,11 +69,8 @@ fn publisher_and_followers_survive_a_killed_node() {
     node.ok(&["topic", "create", "t"]);
     let (acks, count) = (data.path().join("acks"), (2 * HALF).to_string());
     let follow = ["sub", "t", "--from", "earliest", "-n", &count, "-t", "60"];
-    let alone = start(&node, &follow);
-    let member = start(
-        &node,
-        &[&follow[..], &["--group", "g", "--consumer", "c"]].concat(),
-    );
+    let alone = node.begin(&follow);
+    let member = node.begin(&[&follow[..], &["--group", "g", "--consumer", "c"]].concat());
     // A command that never reached a server gives up soon.
     eventually("both followers are there", PATIENCE, || {
         node.json(&["status"])["counters"]["polls_waiting"] == 2
@@ -115,13 +83,13 @@ fn publisher_and_followers_survive_a_killed_node() {
     input.write_all(lines(HALF..2 * HALF).as_bytes()).unwrap();
     drop(input);
 
-    let said = output_of(publisher);
+    let said = finish(publisher).exits(0).stdout;
     assert!(
         said.starts_with(&format!("published {count} lines")),
         "{said}"
     );
-    assert_eq!(output_of(alone), lines(0..2 * HALF));
-    assert_eq!(output_of(member), lines(0..2 * HALF));
+    assert_eq!(finish(alone).exits(0).stdout, lines(0..2 * HALF));
+    assert_eq!(finish(member).exits(0).stdout, lines(0..2 * HALF));
     let group = node.json(&["group", "describe", "g"]);
     assert_eq!(group["commits"][0]["lag"], 0);
 }
@@ -133,13 +101,9 @@ fn a_node_that_is_away_at_the_start_is_waited_for_if_asked() {
     node.ok(&["topic", "create", "t"]);
     let address = node.banner["address"].as_str().unwrap().to_owned();
     let begin = |args: &[&str]| {
-        let mut command = spawn(node.hark(&[args, &["--retry-for", "60s"]].concat()));
+        let mut command = node.begin(&[args, &["--retry-for", "60s"]].concat());
         let mut said = BufReader::new(command.stderr.take().unwrap());
-        (command, move || {
-            let mut line = String::new();
-            said.read_line(&mut line).unwrap();
-            line
-        })
+        (command, move || next_line(&mut said))
     };
     node.signal("STOP");
     node.signal("KILL");
@@ -153,8 +117,13 @@ fn a_node_that_is_away_at_the_start_is_waited_for_if_asked() {
         assert!(line.contains("no server answers"), "{line}");
     }
     let _node = Node::start_at(&address, &data.path().join("data"), &[]);
-    assert!(output_of(publisher).starts_with("published to t"));
-    assert_eq!(output_of(follower), "m\n");
+    assert!(
+        finish(publisher)
+            .exits(0)
+            .stdout
+            .starts_with("published to t")
+    );
+    assert_eq!(finish(follower).exits(0).stdout, "m\n");
 }
 
 /// Batches are under way at every kill; the answers to some of them are never heard.
@@ -177,7 +146,7 @@ fn lines_under_way_at_a_kill_are_there_once() {
         }
     }
     drop(input);
-    let said = output_of(publisher);
+    let said = finish(publisher).exits(0).stdout;
     assert!(said.starts_with("published 2000 lines"), "{said}");
     let messages = by_key(&node, "t", PIECES * 50).remove("").unwrap();
     let expected: Vec<String> = lines(0..PIECES * 50).lines().map(str::to_owned).collect();
@@ -191,14 +160,13 @@ fn lines_whose_answers_are_lost_are_there_once() {
     let way = LossyWay::to(node.banner["address"].as_str().unwrap(), 3);
     let (text, expected) = keyed(20_000);
     let mut publish = node.hark(&["pub", "t", "--key-separator", ":"]);
-    let answer = run_with_input(publish.env("HARK_SERVER", &way.url), &text);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    let answer = run_with_input(publish.env("HARK_SERVER", &way.url), &text).exits(0);
     assert!(
         answer.stdout.starts_with("published 20000 lines"),
         "{answer:?}"
     );
-    assert!(answer.stderr.contains("trying again"), "{answer:?}");
-    assert!(answer.stdout.contains("sent again"), "{answer:?}");
+    answer.warns("trying again");
+    answer.prints("sent again");
     assert!(way.lost() > 0);
     assert_eq!(by_key(&node, "t", 20_000), expected);
 }
@@ -229,16 +197,14 @@ fn giving_up_says_what_is_safe_and_what_is_not_known() {
     let way = LossyWay::to(node.banner["address"].as_str().unwrap(), 4);
     let mut publish = node.hark(&["pub", "t", "--retry-for", "0s", "--acks-file"]);
     publish.arg(&acks).env("HARK_SERVER", &way.url);
-    let mut publisher = spawn(publish);
+    let mut publisher = piped(&mut publish);
     let mut input = publisher.stdin.take().unwrap();
     input.write_all(b"one\ntwo\n").unwrap();
     until_acknowledged(&acks, 2);
     input.write_all(b"three\n").unwrap();
-    let output = publisher.wait_with_output().unwrap();
-    let why = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{why}");
+    let answer = finish(publisher).exits(1);
+    let (said, why) = (answer.stdout, answer.stderr);
     assert!(why.contains("line 3 of the input"), "{why}");
-    let said = String::from_utf8(output.stdout).unwrap();
     assert!(said.starts_with("published 2 lines"), "{said}");
     assert!(said.contains("1 more line sent"), "{said}");
     assert_eq!(std::fs::read_to_string(&acks).unwrap(), "1 2\n");
@@ -258,11 +224,9 @@ fn a_topic_that_goes_away_ends_the_publishing() {
         }
         input.write_all(b"two\n").unwrap();
         drop(input);
-        let output = publisher.wait_with_output().unwrap();
-        let why = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{why}");
+        let answer = finish(publisher).exits(code);
+        let (said, why) = (answer.stdout, answer.stderr);
         assert!(why.contains("line 2") && why.contains(name), "{why}");
-        let said = String::from_utf8(output.stdout).unwrap();
         assert!(
             said.starts_with("published 1 line ") && !said.contains("more"),
             "{said}"
@@ -277,11 +241,7 @@ fn an_interrupt_ends_it_in_order() {
     let (publisher, mut input) = start_publisher(&node, "t", &acks);
     input.write_all(b"one\n").unwrap();
     until_acknowledged(&acks, 1);
-    let pid = publisher.id().to_string();
-    let interrupt = Command::new("kill").args(["-s", "INT", &pid]).status();
-    assert!(interrupt.unwrap().success());
-    let output = publisher.wait_with_output().unwrap();
-    assert_eq!(output.status.code(), Some(130));
-    let said = String::from_utf8(output.stdout).unwrap();
+    signal(&publisher, "INT");
+    let said = finish(publisher).exits(130).stdout;
     assert!(said.starts_with("published 1 line "), "{said}");
 }

@@ -1,14 +1,14 @@
 //! `hark sub` as people use it: how it begins and ends, and what it leaves behind.
 
-use std::io::{BufRead as _, BufReader, Read as _};
-use std::process::{Child, Command, Stdio};
+use std::io::{BufRead as _, BufReader, read_to_string};
+use std::process::Child;
 use std::sync::mpsc;
 use std::thread::spawn;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Node, Process, hark, nobody, node, run};
+use crate::support::{Node, Process, hark, next_line, nobody, node, run, signal};
 
 /// What ends by itself must do so within this time, on a busy machine too.
 const SOON: Duration = Duration::from_secs(8);
@@ -16,42 +16,28 @@ const SOON: Duration = Duration::from_secs(8);
 /// A topic with these many messages: their numbers, each as a line of this length.
 fn numbers(node: &Node, topic: &str, count: usize, length: usize) {
     let lines: String = (0..count).map(|n| format!("{n:<length$}\n")).collect();
-    let answer = crate::support::run_with_input(&mut node.hark(&["pub", topic]), &lines);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
-}
-
-fn start(node: &Node, args: &[&str]) -> Child {
-    let mut command = node.hark(args);
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    command.spawn().unwrap()
-}
-
-pub(crate) fn signal(child: &Child, name: &str) {
-    let pid = child.id().to_string();
-    let sent = Command::new("kill").args(["-s", name, &pid]).status();
-    assert!(sent.unwrap().success());
+    crate::support::run_with_input(&mut node.hark(&["pub", topic]), &lines).exits(0);
 }
 
 /// The code with which it ends soon, and what it has complained of.
 fn end(child: Child) -> (Option<i32>, String) {
     let mut child = Process(child);
-    let started = Instant::now();
-    while child.0.try_wait().unwrap().is_none() {
-        assert!(started.elapsed() < SOON, "it still runs");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    let mut said = String::new();
+    until("it ends", || child.0.try_wait().unwrap().is_some());
     let stderr = child.0.stderr.as_mut().unwrap();
-    stderr.read_to_string(&mut said).unwrap();
+    let said = read_to_string(stderr).unwrap();
     (child.0.wait().unwrap().code(), said)
 }
 
-pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < SOON, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
+    test_support::eventually(what, SOON, holds);
+}
+
+/// How many messages of `t` are read up to its end, with these options.
+fn count_to_end(node: &Node, more: &[&str]) -> usize {
+    let args = [
+        "sub", "t", "--until", "end", "--from", "earliest", "-t", "20",
+    ];
+    node.ok(&[&args, more].concat()).lines().count()
 }
 
 /// Members and commits of a group: how many, and the offset in partition 0.
@@ -68,10 +54,9 @@ fn group(node: &Node, name: &str) -> (usize, Option<u64>) {
 fn a_reader_that_ends_early_loses_nothing() {
     let (_data, node) = node();
     numbers(&node, "t", 500, 10);
-    let mut sub = start(&node, &["sub", "t", "--group", "g"]);
+    let mut sub = node.begin(&["sub", "t", "--group", "g"]);
     let mut output = BufReader::with_capacity(11, sub.stdout.take().unwrap());
-    let mut line = String::new();
-    output.read_line(&mut line).unwrap();
+    let line = next_line(&mut output);
     drop(output);
     assert_eq!((line.trim(), end(sub)), ("0", (Some(0), String::new())));
     assert_eq!(group(&node, "g").0, 0, "it has left");
@@ -91,7 +76,7 @@ fn it_ends_when_its_reader_has_gone() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t"]);
     for args in [&["sub", "t"][..], &["sub", "t", "--group", "g"]] {
-        let mut sub = start(&node, args);
+        let mut sub = node.begin(args);
         drop(sub.stdout.take());
         assert_eq!(end(sub), (Some(0), String::new()), "{args:?}");
     }
@@ -104,7 +89,7 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
     numbers(&node, "t", 3, 1);
     for (name, code) in [("INT", 130), ("TERM", 0)] {
         for args in [&["--from", "earliest"][..], &["--group", name]] {
-            let mut sub = start(&node, &[&["sub", "t"], args].concat());
+            let mut sub = node.begin(&[&["sub", "t"], args].concat());
             let output = BufReader::new(sub.stdout.take().unwrap());
             let (tell, lines) = mpsc::channel();
             let reader = spawn(move || output.lines().for_each(|line| tell.send(line).unwrap()));
@@ -125,7 +110,7 @@ fn a_signal_ends_it_and_it_leaves_its_group() {
 fn a_member_that_is_stopped_before_the_first_message_leaves_too() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t"]);
-    let sub = start(&node, &["sub", "t", "--group", "g"]);
+    let sub = node.begin(&["sub", "t", "--group", "g"]);
     until("it is a member", || group(&node, "g").0 == 1);
     signal(&sub, "INT");
     assert_eq!(end(sub), (Some(130), String::new()));
@@ -138,7 +123,7 @@ fn a_timeout_ends_it_also_while_nobody_takes_its_output() {
     numbers(&node, "t", 300, 1000);
     for group in [&[][..], &["--group", "g"]] {
         let args = [&["sub", "t", "--from", "earliest", "-t", "1"], group].concat();
-        let mut sub = start(&node, &args);
+        let mut sub = node.begin(&args);
         let output = sub.stdout.take();
         assert_eq!(end(sub), (Some(0), String::new()), "{group:?}");
         drop(output);
@@ -150,12 +135,7 @@ fn a_timeout_ends_it_also_while_nobody_takes_its_output() {
 fn it_ends_at_the_end() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--partitions", "3"]);
-    let read = |more: &[&str]| {
-        let args = [
-            "sub", "t", "--until", "end", "--from", "earliest", "-t", "20",
-        ];
-        node.ok(&[&args, more].concat()).lines().count()
-    };
+    let read = |more: &[&str]| count_to_end(&node, more);
     assert_eq!(read(&[]), 0, "an empty topic");
     numbers(&node, "t", 1200, 1);
     assert_eq!(node.ok(&["sub", "t", "--until", "end"]), "");
@@ -170,20 +150,14 @@ fn it_ends_at_the_end() {
         "{one} {others}"
     );
     assert_eq!(read(&["-p", "0", "-p", "2"]), others);
-    let answer = run(&mut node.hark(&["sub", "t", "--partition", "3"]));
-    assert_eq!(answer.code, Some(4), "{answer:?}");
+    run(&mut node.hark(&["sub", "t", "--partition", "3"])).exits(4);
 }
 
 #[test]
 fn the_end_is_also_that_of_what_a_topic_was_before() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--partitions", "3"]);
-    let read = |more: &[&str]| {
-        let args = [
-            "sub", "t", "--until", "end", "--from", "earliest", "-t", "20",
-        ];
-        node.ok(&[&args, more].concat()).lines().count()
-    };
+    let read = |more: &[&str]| count_to_end(&node, more);
     for (change, count) in [
         (&["topic", "config", "t", "--partitions", "5"][..], 10),
         (&["topic", "mode", "t", "gossip"], 20),
@@ -219,8 +193,8 @@ fn reading_begins_at_a_time() {
 
 #[test]
 fn a_wrong_beginning_is_told_before_any_server_is_asked() {
-    let answer = run(hark(&["sub", "t", "--from", "yesterday"]).env("HARK_SERVER", nobody()));
-    assert_eq!(answer.code, Some(2), "{answer:?}");
+    let answer =
+        run(hark(&["sub", "t", "--from", "yesterday"]).env("HARK_SERVER", nobody())).exits(2);
     for allowed in ["earliest", "latest", "an offset", "1h", "2026-01-31"] {
         assert!(answer.stderr.contains(allowed), "{allowed}: {answer:?}");
     }

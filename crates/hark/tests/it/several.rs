@@ -1,17 +1,14 @@
 //! Commands and several nodes: any of them answers, and one that dies is passed over.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::path::Path;
+use std::io::{BufReader, Read as _, Write as _, read_to_string};
 use std::process::{Child, ChildStdout, Stdio};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::eventually;
 
-use crate::support::{Node, Process, run};
+use crate::support::{Node, PATIENCE, Process, lines, next_line, run, until_acknowledged};
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const HALF: usize = 1000;
 
 /// A cluster of three.
@@ -50,17 +47,6 @@ fn start(node: &Node, args: &[&str]) -> (Process, BufReader<ChildStdout>) {
     (Process(child), stdout)
 }
 
-fn until_acknowledged(acks: &Path, lines: usize) {
-    eventually(&format!("{lines} lines are safe"), PATIENCE, || {
-        let acks = std::fs::read_to_string(acks).unwrap_or_default();
-        acks.ends_with(&format!(" {lines}\n"))
-    });
-}
-
-fn lines(range: std::ops::Range<usize>) -> String {
-    range.map(|n| format!("line {n}\n")).collect()
-}
-
 #[test]
 fn a_publisher_and_a_follower_go_on_when_the_only_server_they_know_dies() {
     let (directory, nodes) = cluster();
@@ -76,15 +62,13 @@ fn a_publisher_and_a_follower_go_on_when_the_only_server_they_know_dies() {
     input.write_all(lines(0..HALF).as_bytes()).unwrap();
     until_acknowledged(&acks, HALF);
     // Before it shows anything it knows where else to go.
-    let mut messages = String::new();
-    read.read_line(&mut messages).unwrap();
+    let mut messages = next_line(&mut read);
     other.signal("KILL");
     input.write_all(lines(HALF..2 * HALF).as_bytes()).unwrap();
     drop(input);
 
     assert!(publisher.0.wait().unwrap().success());
-    let mut summary = String::new();
-    said.read_to_string(&mut summary).unwrap();
+    let summary = read_to_string(&mut said).unwrap();
     assert!(
         summary.starts_with(&format!("published {count} lines")),
         "{summary}"
@@ -108,8 +92,7 @@ fn servers_are_named_one_by_one_or_together_and_a_dead_one_is_passed_over() {
     let one_by_one = ["--server", &nobody, "--server", &nodes[1].url];
     for servers in [&["--server", together.as_str()][..], &one_by_one] {
         let args = [&["status", "--output", "json"], servers].concat();
-        let answer = run(&mut crate::support::hark(&args));
-        assert_eq!(answer.code, Some(0), "{answer:?}");
+        let answer = run(&mut crate::support::hark(&args)).exits(0);
         let status: Value = serde_json::from_str(&answer.stdout).unwrap();
         assert_eq!(status["nodes"].as_array().unwrap().len(), 3, "{status}");
     }
@@ -177,9 +160,8 @@ fn a_drained_node_gets_nothing_new_and_can_be_removed_once_it_has_nothing() {
         (&["node", "remove", "1", "--yes"], "stop it first"),
     ];
     for (args, says) in refused {
-        let answer = run(&mut nodes[0].hark(args));
-        assert_eq!(answer.code, Some(5), "{answer:?}");
-        assert!(answer.stderr.contains(says), "{answer:?}");
+        let answer = run(&mut nodes[0].hark(args)).exits(5);
+        answer.warns(says);
     }
     // What it takes for gossiped topics must be elsewhere too, before and after it stops.
     nodes[0].ok(&["topic", "create", "g", "--mode", "gossip"]);
@@ -219,14 +201,12 @@ fn a_node_that_was_just_killed_can_be_given_up_in_a_moment() {
     nodes[0].ok(&["topic", "create", "g", "--mode", "gossip"]);
     nodes[2].signal("KILL");
     let replace = ["node", "replace", "2", "--lose-partitions", "--yes"];
-    let refused = run(&mut nodes[0].hark(&replace));
-    assert_eq!(refused.code, Some(5), "{refused:?}");
+    let refused = run(&mut nodes[0].hark(&replace)).exits(5);
     let says = "stop it first, and try again in a few seconds";
-    assert!(refused.stderr.contains(says), "{refused:?}");
+    refused.warns(says);
     // It may have taken messages that no other node has.
     eventually("its removal needs a confirmation", PATIENCE, || {
-        let refused = run(&mut nodes[0].hark(&["node", "remove", "2", "--yes"]));
-        assert_eq!(refused.code, Some(5), "{refused:?}");
+        let refused = run(&mut nodes[0].hark(&["node", "remove", "2", "--yes"])).exits(5);
         refused.stderr.contains("accept their loss")
     });
     eventually("the node is given up", PATIENCE, || {

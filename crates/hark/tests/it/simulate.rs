@@ -25,8 +25,7 @@ fn a_message_reaches_everybody_and_the_same_seed_tells_the_same() {
             "--picture",
             picture,
         ];
-        let answer = run(&mut hark(&args));
-        assert_eq!(answer.code, Some(0), "{answer:?}");
+        let answer = run(&mut hark(&args)).exits(0);
         (answer.stdout, std::fs::read_to_string(picture).unwrap())
     };
     let (report, svg) = simulated();
@@ -56,8 +55,7 @@ fn what_cannot_be_simulated_is_named() {
         (["--patience", "0s"], "--patience: more than nothing"),
     ];
     for (option, expected) in cases {
-        let answer = run(&mut hark(&[&["simulate"], &option[..]].concat()));
-        assert_eq!(answer.code, Some(2), "{answer:?}");
-        assert!(answer.stderr.contains(expected), "{answer:?}");
+        let answer = run(&mut hark(&[&["simulate"], &option[..]].concat())).exits(2);
+        answer.warns(expected);
     }
 }

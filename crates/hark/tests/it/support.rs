@@ -1,8 +1,8 @@
 //! Running the binary.
 
-use std::io::{BufRead as _, BufReader, Write as _, read_to_string};
+use std::io::{BufRead, BufReader, Write as _, read_to_string};
 use std::path::Path;
-use std::process::{ChildStdout, Command, Output, Stdio};
+use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -11,9 +11,13 @@ pub(crate) use harness::Process;
 use harness::Program;
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::eventually;
 
 /// How long a node may take to say that it runs.
 const START_PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long a test waits for a condition.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A command of the binary that sees none of the settings of the person who runs the tests.
 pub(crate) fn hark(args: &[&str]) -> Command {
@@ -33,6 +37,27 @@ pub(crate) struct Answer {
     pub(crate) stderr: String,
 }
 
+impl Answer {
+    /// Asserts the exit code.
+    #[track_caller]
+    pub(crate) fn exits(self, code: i32) -> Self {
+        assert_eq!(self.code, Some(code), "{self:?}");
+        self
+    }
+
+    /// Asserts that standard output contains the text.
+    #[track_caller]
+    pub(crate) fn prints(&self, text: &str) {
+        assert!(self.stdout.contains(text), "{text}: {self:?}");
+    }
+
+    /// Asserts that standard error contains the text.
+    #[track_caller]
+    pub(crate) fn warns(&self, text: &str) {
+        assert!(self.stderr.contains(text), "{text}: {self:?}");
+    }
+}
+
 /// Runs a command to its end.
 pub(crate) fn run(command: &mut Command) -> Answer {
     answer(command.output().unwrap())
@@ -40,16 +65,12 @@ pub(crate) fn run(command: &mut Command) -> Answer {
 
 /// Runs a command to its end with this standard input.
 pub(crate) fn run_with_input(command: &mut Command, input: &str) -> Answer {
-    let piped = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = piped.spawn().unwrap();
+    let mut child = piped(command);
     let mut stdin = child.stdin.take().unwrap();
     let input = input.to_owned();
     // From another thread: the command may answer before it has read everything.
     let writer = thread::spawn(move || stdin.write_all(input.as_bytes()));
-    let answer = answer(child.wait_with_output().unwrap());
+    let answer = finish(child);
     // A command that ends early closes the pipe; its answer says why.
     drop(writer.join().unwrap());
     answer
@@ -61,6 +82,41 @@ fn answer(output: Output) -> Answer {
         stdout: String::from_utf8(output.stdout).unwrap(),
         stderr: String::from_utf8(output.stderr).unwrap(),
     }
+}
+
+pub(crate) fn lines(range: std::ops::Range<usize>) -> String {
+    range.map(|n| format!("line {n}\n")).collect()
+}
+
+pub(crate) fn until_acknowledged(acks: &Path, lines: usize) {
+    eventually(&format!("{lines} lines are safe"), PATIENCE, || {
+        let acks = std::fs::read_to_string(acks).unwrap_or_default();
+        acks.ends_with(&format!(" {lines}\n"))
+    });
+}
+
+pub(crate) fn signal(child: &Child, name: &str) {
+    let pid = child.id().to_string();
+    let sent = Command::new("kill").args(["-s", name, &pid]).status();
+    assert!(sent.unwrap().success());
+}
+
+/// Starts a command with pipes for its input and both outputs.
+pub(crate) fn piped(command: &mut Command) -> Child {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.stderr(Stdio::piped()).spawn().unwrap()
+}
+
+/// Waits for the end of a [`piped`] command.
+pub(crate) fn finish(child: Child) -> Answer {
+    answer(child.wait_with_output().unwrap())
+}
+
+/// The next line, with its line end.
+pub(crate) fn next_line(from: &mut impl BufRead) -> String {
+    let mut line = String::new();
+    from.read_line(&mut line).unwrap();
+    line
 }
 
 /// A running node whose banner and pipes a test reads.
@@ -91,8 +147,7 @@ impl Node {
         let mut stdout = BufReader::new(process.0.stdout.take().unwrap());
         let (tell, told) = mpsc::channel();
         thread::spawn(move || {
-            let mut line = String::new();
-            stdout.read_line(&mut line).unwrap();
+            let line = next_line(&mut stdout);
             // Nobody listens any more after the deadline.
             let _ = tell.send((stdout, line));
         });
@@ -127,6 +182,11 @@ impl Node {
         answer.stdout
     }
 
+    /// Starts a command that talks to this node, with pipes.
+    pub(crate) fn begin(&self, args: &[&str]) -> Child {
+        piped(&mut self.hark(args))
+    }
+
     /// Its JSON output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         serde_json::from_str(&self.ok(&[&["--output", "json"], args].concat())).unwrap()
@@ -134,7 +194,7 @@ impl Node {
 
     /// Sends it a signal by name.
     pub(crate) fn signal(&self, name: &str) {
-        crate::reading::signal(&self.process.0, name);
+        signal(&self.process.0, name);
     }
 
     /// Waits for its end; the code and what else it printed.

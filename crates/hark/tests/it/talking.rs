@@ -102,12 +102,8 @@ fn the_newest_message_is_shown_of_all_or_of_a_key() {
     assert_eq!(node.ok(&["last", "t", "--key", "a b&c"]), "2\n");
     let json = node.json(&["last", "t", "--key", "d"]);
     assert_eq!((&json["message"], &json["key"]), (&"3".into(), &"d".into()));
-    let answer = run(&mut node.hark(&["last", "t", "--key", "e"]));
-    assert_eq!(answer.code, Some(4), "{answer:?}");
-    assert!(
-        answer.stderr.contains("no message with the key 'e'"),
-        "{answer:?}"
-    );
+    let answer = run(&mut node.hark(&["last", "t", "--key", "e"])).exits(4);
+    answer.warns("no message with the key 'e'");
 }
 
 #[test]
@@ -129,8 +125,7 @@ fn lines_go_in_and_come_out_in_order_per_key() {
         .collect();
     let acks = data.path().join("acks");
     let mut publish = node.hark(&["pub", "lines", "--key-separator", "\\t", "--acks-file"]);
-    let answer = run_with_input(publish.arg(&acks), &input);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    let answer = run_with_input(publish.arg(&acks), &input).exits(0);
     assert!(
         answer.stdout.starts_with("published 5000 lines"),
         "{answer:?}"
@@ -172,15 +167,13 @@ fn by_key(text: &str) -> std::collections::BTreeMap<&str, Vec<&str>> {
 fn a_line_that_cannot_be_taken_is_named_and_those_before_are_safe() {
     let (_data, node) = node();
     let mut publish = node.hark(&["pub", "t", "--key-separator", ":"]);
-    let answer = run_with_input(&mut publish, "a:1\nb:2\nnothing\nc:3\n");
-    assert_eq!(answer.code, Some(5), "{answer:?}");
-    assert!(answer.stderr.contains("line 3"), "{answer:?}");
+    let answer = run_with_input(&mut publish, "a:1\nb:2\nnothing\nc:3\n").exits(5);
+    answer.warns("line 3");
     assert!(answer.stdout.starts_with("published 2 lines"), "{answer:?}");
 
     let mut publish = node.hark(&["pub", "t"]);
     let large = "x".repeat(2 << 20);
-    let answer = run_with_input(&mut publish, &format!("small\n{large}\nsmall\n"));
-    assert_eq!(answer.code, Some(5), "{answer:?}");
+    let answer = run_with_input(&mut publish, &format!("small\n{large}\nsmall\n")).exits(5);
     assert!(answer.stderr.contains("line 2"), "{}", answer.stderr);
     assert!(answer.stdout.starts_with("published 1 line "), "{answer:?}");
 }
@@ -214,16 +207,14 @@ fn a_file_is_one_message() {
     let text = "\u{feff}one\r\ntwo\r\n";
     std::fs::write(&path, text).unwrap();
     node.ok(&["pub", "t", "--file", path.to_str().unwrap(), "--key", "k"]);
-    let answer = run_with_input(&mut node.hark(&["pub", "t", "--file", "-"]), text);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    run_with_input(&mut node.hark(&["pub", "t", "--file", "-"]), text).exits(0);
     for from in ["0", "1"] {
         let json = node.ok(&["sub", "t", "--from", from, "-n", "1", "--json"]);
         let record: Value = serde_json::from_str(&json).unwrap();
         assert_eq!(record["message"], text);
     }
-    let answer = run(&mut node.hark(&["pub", "t", "--file", "/nowhere/message"]));
-    assert_eq!(answer.code, Some(1), "{answer:?}");
-    assert!(answer.stderr.contains("/nowhere/message"), "{answer:?}");
+    let answer = run(&mut node.hark(&["pub", "t", "--file", "/nowhere/message"])).exits(1);
+    answer.warns("/nowhere/message");
 }
 
 #[test]
@@ -239,9 +230,8 @@ fn a_message_of_one_mebibyte_fits() {
 fn a_message_larger_than_the_topic_takes_is_refused() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t", "--max-message-bytes", "200B"]);
-    let answer = run(&mut node.hark(&["pub", "t", &"x".repeat(200)]));
-    assert_eq!(answer.code, Some(5), "{answer:?}");
-    assert!(answer.stderr.contains("message_too_large"), "{answer:?}");
+    let answer = run(&mut node.hark(&["pub", "t", &"x".repeat(200)])).exits(5);
+    answer.warns("message_too_large");
     node.ok(&["pub", "t", &"x".repeat(100)]);
 }
 
@@ -250,9 +240,8 @@ fn an_unknown_topic_is_not_made_where_that_is_switched_off() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--no-auto-create-topics"]);
     for args in [&["pub", "t", "m"][..], &["pub", "t"]] {
-        let answer = run_with_input(&mut node.hark(args), "line\n");
-        assert_eq!(answer.code, Some(4), "{answer:?}");
-        assert!(answer.stderr.contains("unknown_topic"), "{answer:?}");
+        let answer = run_with_input(&mut node.hark(args), "line\n").exits(4);
+        answer.warns("unknown_topic");
     }
 }
 
@@ -325,10 +314,10 @@ fn a_reading_without_enough_ends_with_7() {
 fn a_server_that_is_not_there_is_passed_over() {
     let (_data, node) = node();
     let servers = format!("{},{}", crate::support::nobody(), node.url);
-    let answer = run(node
+    run(node
         .hark(&["topic", "create", "t"])
-        .env("HARK_SERVER", servers));
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+        .env("HARK_SERVER", servers))
+    .exits(0);
 }
 
 #[test]
@@ -347,7 +336,7 @@ fn a_topic_that_a_publish_makes_is_told() {
     let publish = |input: &str| run_with_input(&mut node.hark(&["pub", "ordres"]), input);
     let first = publish("one\n");
     let says = "created topic 'ordres' with 1 partition";
-    assert!(first.stderr.contains(says), "{first:?}");
+    first.warns(says);
     assert_eq!(
         (first.code, publish("two\n").stderr.as_str()),
         (Some(0), "")

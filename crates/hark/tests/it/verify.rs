@@ -7,7 +7,7 @@ use serde_json::Value;
 use test_support::eventually;
 
 use crate::local::{Local, free_base};
-use crate::support::{Node, Process, hark, nobody, node, run};
+use crate::support::{Node, Process, hark, nobody, node, run, signal};
 
 /// A node is started again within a moment; a machine that does something else has longer.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -18,8 +18,7 @@ fn text(bytes: Vec<u8>) -> String {
 
 /// The report of a run that must succeed.
 fn verified(command: &mut Command) -> Value {
-    let answer = run(command);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    let answer = run(command).exits(0);
     let report: Value = serde_json::from_str(&answer.stdout).unwrap();
     assert_eq!(report["ok"], true, "{report}");
     assert_eq!(report["unanswered"], 0, "{report}");
@@ -91,8 +90,9 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
     let directory = tempfile::tempdir().unwrap();
     let local = Local(directory.path());
     let base = free_base(3);
-    let up = local.run(&["up", "--base-port", &base.to_string()]);
-    assert_eq!(up.code, Some(0), "{up:?}");
+    local
+        .run(&["up", "--base-port", &base.to_string()])
+        .exits(0);
     let command = |args: &[&str]| {
         let mut command = hark(&["verify", "--output", "json", "--dir"]);
         command.arg(directory.path()).args(args);
@@ -115,9 +115,7 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
     let child = command(&kill).stderr(Stdio::null()).spawn().unwrap();
     let mut child = Process(child);
     eventually("a node is killed", DEADLINE, || running() == 2);
-    let pid = child.0.id().to_string();
-    let told = Command::new("kill").args(["-s", "INT", &pid]).status();
-    assert!(told.unwrap().success());
+    signal(&child.0, "INT");
     assert_eq!(child.0.wait().unwrap().code(), Some(130));
     assert_eq!(
         running(),
@@ -125,9 +123,8 @@ fn nodes_are_killed_and_nothing_is_lost_and_all_of_them_run_afterwards() {
         "it is started again when the run is interrupted"
     );
 
-    let other = run(command(&kill).args(["--server", &nobody()]));
-    assert_eq!(other.code, Some(5), "{other:?}");
-    assert!(other.stderr.contains("hark local"), "{other:?}");
+    let other = run(command(&kill).args(["--server", &nobody()])).exits(5);
+    other.warns("hark local");
 }
 
 #[test]

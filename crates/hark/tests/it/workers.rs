@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::reading::{signal, until};
-use crate::support::{Node, Process, node, run, run_with_input};
+use crate::reading::until;
+use crate::support::{Node, Process, node, run, run_with_input, signal};
 
 /// A member of the group, whose session is short so that others soon take over.
 const SUB: [&str; 6] = [
@@ -73,8 +73,7 @@ impl Worker {
 
 fn publish(node: &Node, count: usize) {
     let lines: String = (0..count).map(|n| format!("job {n}\n")).collect();
-    let answer = run_with_input(&mut node.hark(&["pub", "jobs"]), &lines);
-    assert_eq!(answer.code, Some(0), "{answer:?}");
+    run_with_input(&mut node.hark(&["pub", "jobs"]), &lines).exits(0);
 }
 
 /// Who has handled each message.
@@ -88,7 +87,7 @@ fn by_message(handled: &Handled) -> BTreeMap<String, Vec<&'static str>> {
 }
 
 #[test]
-fn every_message_is_handled_whoever_ends() {
+fn every_message_is_handled_when_workers_end() {
     const MESSAGES: usize = 600;
     let (_data, node) = node();
     node.ok(&["topic", "create", "jobs", "--partitions", "8"]);

@@ -1,4 +1,4 @@
-//! Reading in process: what has settled, and the tail.
+//! Reading in process: flushed segments, and the tail.
 
 mod files;
 
@@ -69,15 +69,15 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     drop(broker);
     let broker = node::standalone_broker(scratch.path()).await?;
 
-    let settled = read_settled(&broker, &load, scratch.path()).await?;
-    let raw = settled.files.rate();
+    let flushed = read_flushed(&broker, &load, scratch.path()).await?;
+    let raw = flushed.files.rate();
     session
         .report
         .rate("machine: read segment files, uncached", raw, "");
-    let name = format!("read {} of settled data", args.bytes);
-    let beside = format!("{:.0} % of the files", 100.0 * settled.hark.rate() / raw);
-    session.report.rate(&name, settled.hark.rate(), beside);
-    let end = settled.end;
+    let name = format!("read {} of flushed data", args.bytes);
+    let beside = format!("{:.0} % of the files", 100.0 * flushed.hark.rate() / raw);
+    session.report.rate(&name, flushed.hark.rate(), beside);
+    let end = flushed.end;
     let load = Load {
         batches: BURST_BATCHES,
         ..load
@@ -90,8 +90,8 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     Ok(())
 }
 
-/// What reading the settled data took.
-struct Settled {
+/// What reading the flushed data took.
+struct Flushed {
     hark: Pace,
     files: Pace,
     end: Offset,
@@ -116,7 +116,7 @@ impl Pace {
 
 /// Reads every other segment through the broker, and the ones between as plain files. So both meet
 /// the disk in the same state, and neither finds what the other has left in some cache below.
-async fn read_settled(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Settled> {
+async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Flushed> {
     let bar = byte_bar("read", load.batches * load.batch.bytes().len() as u64);
     let (mut hark, mut files) = (Pace::default(), Pace::default());
     let segments = files::segments(dir).while_doing("list the segment files")?;
@@ -144,7 +144,7 @@ async fn read_settled(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Settl
         }
     }
     bar.finish_and_clear();
-    Ok(Settled { hark, files, end })
+    Ok(Flushed { hark, files, end })
 }
 
 /// Writes bursts, and reads each as soon as it is acknowledged; only the reading is timed.

@@ -111,7 +111,7 @@ async fn connect_all(
             let mut connection = Connection::open(address).await?;
             drop(turn);
             bar.inc(1);
-            poll_for_ever(&mut connection, &arrived, rounds).await
+            poll_rounds(&mut connection, &arrived, rounds).await
         }));
     }
     bar.finish_and_clear();
@@ -120,7 +120,7 @@ async fn connect_all(
 
 /// Polls once a round. The next poll begins when all have their answer: else the polls of those who
 /// were served first would compete with the answers of those who were not, on the same processors.
-async fn poll_for_ever(
+async fn poll_rounds(
     connection: &mut Connection,
     arrived: &mpsc::UnboundedSender<Instant>,
     mut rounds: watch::Receiver<()>,

@@ -44,11 +44,12 @@ pub(super) struct StartArgs {
     /// How much to publish before the kill, so that the journal holds something to recover.
     #[arg(
         long,
+        alias = "unsettled",
         env = "HARK_BENCH_START_UNSETTLED",
         value_name = "SIZE",
         default_value = "256MB"
     )]
-    unsettled: Size,
+    unflushed: Size,
 }
 
 /// Measures.
@@ -71,7 +72,7 @@ pub(super) async fn run(session: &mut Session, args: &StartArgs) -> Outcome {
     let memory = nodes::resident_bytes(&node)? as f64;
     session.report.bytes("an idle node's memory", memory, "");
 
-    publish(node.http, flood(&args.unsettled)).await?;
+    publish(node.http, flood(&args.unflushed)).await?;
     node.kill();
     let millis = start(&mut node).await?;
     let name = format!("start on {} after a kill", args.bytes);

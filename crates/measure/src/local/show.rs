@@ -199,6 +199,7 @@ pub(super) fn ended(roster: &Roster, node: &LocalNode) -> Failure {
     ))
 }
 
+/// Commands to try on a cluster that has just formed.
 pub fn try_out(roster: &Roster, took: Duration) -> String {
     let mut servers = roster.nodes().map(|node| node.http.to_string());
     let first = servers.next().unwrap_or_default();

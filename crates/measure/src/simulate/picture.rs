@@ -1,4 +1,4 @@
-//! A picture of how a message spread: a ring for each hop, and a line from everybody to whoever gave it to them.
+//! A picture of how a message spread: a ring for each hop, and a line from each node to its sender.
 
 use std::f64::consts::TAU;
 use std::fmt::Write as _;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use door_http::dto::RecordAnswer;
 
-use super::findings::{Findings, Place, Problem, Reading};
+use super::findings::{Findings, Location, Problem, Reading};
 use super::message::{Message, Series, Shape};
 
 /// Gaps remembered for one writer and partition; of more, the first counts as lost at once.
@@ -23,12 +23,12 @@ struct Known {
     /// One past the last message that must be there.
     end: u64,
     /// Those acknowledged, and where.
-    acknowledged: Places,
+    acknowledged: Locations,
 }
 
 /// Messages and their offsets, summed up: the same for the same places, in whatever order they are told.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Places {
+struct Locations {
     count: u64,
     sum: u64,
 }
@@ -66,9 +66,9 @@ struct Track {
     next: u64,
     /// Numbers below it that were not met: the first of each gap, and one past its last.
     gaps: BTreeMap<u64, u64>,
-    places: Places,
+    places: Locations,
     /// Whether some came more than once: then not all were counted where their acknowledgement says.
-    has_twins: bool,
+    has_duplicates: bool,
 }
 
 /// How a message came.
@@ -133,10 +133,10 @@ impl Check {
             let contents = self.contents.entry(record.partition).or_default();
             contents.add(record.offset, key, value);
         }
-        let mut place = Place {
+        let mut place = Location {
             partition: record.partition,
             offset: Some(record.offset),
-            ..Place::default()
+            ..Location::default()
         };
         let Some(message) = self.shape.read(key, value) else {
             findings.note(Problem::Corrupted, place, self.reading);
@@ -151,7 +151,7 @@ impl Check {
         let track = self.tracks.entry(message.series).or_default();
         let order = track.meet(message.number);
         if order == Order::Again {
-            track.has_twins = true;
+            track.has_duplicates = true;
         } else {
             track.places.add(message.number, record.offset);
         }
@@ -200,14 +200,14 @@ impl Check {
             }
             self.note_lost(series, (track.next, known.end), findings);
             // With other messages than the acknowledged ones the sums say nothing.
-            let is_same = track.places.count == known.acknowledged.count && !track.has_twins;
+            let is_same = track.places.count == known.acknowledged.count && !track.has_duplicates;
             // Two nodes may have taken a message, and a reader is given one of the two.
             let is_same = is_same && self.logs.is_none();
             if is_same && track.places != known.acknowledged {
-                let place = Place {
+                let place = Location {
                     partition: series.partition,
                     writer: Some(series.writer),
-                    ..Place::default()
+                    ..Location::default()
                 };
                 findings.note(Problem::Moved, place, self.reading);
             }
@@ -238,7 +238,7 @@ impl Check {
     }
 
     fn note_lost(&self, series: Series, (first, end): (u64, u64), findings: &mut Findings) {
-        let place = |number| Place {
+        let place = |number| Location {
             partition: series.partition,
             offset: None,
             writer: Some(series.writer),
@@ -269,7 +269,7 @@ impl Logs {
     }
 }
 
-impl Places {
+impl Locations {
     fn add(&mut self, number: u64, offset: u64) {
         let number = crc32c::crc32c(&number.to_le_bytes());
         let place = crc32c::crc32c_append(number, &offset.to_le_bytes());

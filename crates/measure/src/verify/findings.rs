@@ -31,7 +31,7 @@ pub(super) enum Problem {
 
 /// Which record, as far as that is known.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub partition: u32,
     /// Missing for one that is not there.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,13 +56,13 @@ pub(super) enum Reading {
 
 /// All that was found.
 #[derive(Debug, Default)]
-pub(super) struct Findings(BTreeMap<Problem, BTreeMap<Place, bool>>);
+pub(super) struct Findings(BTreeMap<Problem, BTreeMap<Location, bool>>);
 
 /// A record to show.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Example {
     #[serde(flatten)]
-    pub place: Place,
+    pub place: Location,
     /// Whether it was found so at the end, too; otherwise only readers that followed met it.
     pub at_end: bool,
 }
@@ -101,7 +101,7 @@ impl Problem {
 
 impl Findings {
     /// Counts a problem; false once the count for its kind is at its limit.
-    pub(super) fn note(&mut self, problem: Problem, place: Place, reading: Reading) -> bool {
+    pub(super) fn note(&mut self, problem: Problem, place: Location, reading: Reading) -> bool {
         let found = self.0.entry(problem).or_default();
         if found.len() >= COUNTED_MAX && !found.contains_key(&place) {
             return false;
@@ -118,7 +118,7 @@ impl Findings {
     /// Those of one kind.
     pub(super) fn of(&self, problem: Problem) -> Found {
         let found = self.0.get(&problem);
-        let example = |(&place, &at_end): (&Place, &bool)| Example { place, at_end };
+        let example = |(&place, &at_end): (&Location, &bool)| Example { place, at_end };
         let examples = found.into_iter().flatten().take(EXAMPLES_MAX).map(example);
         Found {
             count: found.map_or(0, BTreeMap::len),
@@ -134,9 +134,9 @@ mod tests {
     #[test]
     fn a_record_counts_once_and_the_count_has_an_end() {
         let mut findings = Findings::default();
-        let at = |offset| Place {
+        let at = |offset| Location {
             offset: Some(offset),
-            ..Place::default()
+            ..Location::default()
         };
         for reading in [Reading::AtEnd, Reading::Along] {
             for offset in 0..20 {

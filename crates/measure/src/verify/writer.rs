@@ -102,7 +102,7 @@ impl Writer<'_> {
                 return Ok(());
             }
             tokio::select! {
-                Some(delivery) = self.under_way.next() => self.settle(delivery)?,
+                Some(delivery) = self.under_way.next() => self.on_delivery(delivery)?,
                 () = tokio::time::sleep_until(self.due.min(self.run.ends.get())), if may_make => {}
             }
         }
@@ -167,7 +167,7 @@ impl Writer<'_> {
     }
 
     /// Takes note of what became of a batch.
-    fn settle(&mut self, delivery: Delivery) -> Outcome {
+    fn on_delivery(&mut self, delivery: Delivery) -> Outcome {
         let Delivery {
             load,
             from,

@@ -137,7 +137,7 @@ async fn send_all(
     let fixed = args.partition.map(PartitionIndex);
     let mut sender = Sender {
         producer: &producer,
-        lanes: Batcher::new(producer.terms(), fixed),
+        batcher: Batcher::new(producer.terms(), fixed),
         under_way: FuturesUnordered::new(),
         lines,
         read: 0,
@@ -162,10 +162,10 @@ type Delivery = (SealedBatch, Result<BatchReceipt, Undelivered>);
 /// The state of one run.
 struct Sender<'a> {
     producer: &'a Producer<'a>,
-    lanes: Batcher,
+    batcher: Batcher,
     under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
-    /// Lines that went into lanes.
+    /// Lines that went into batcher.
     read: u64,
     ended: bool,
     /// What ended the input, to be told once everything before it is safe.
@@ -181,9 +181,9 @@ impl Sender<'_> {
                 return self.failure.take().map_or(Ok(()), Err);
             }
             // Without room there is something under way, so one of the two always comes.
-            let may_take = !self.ended && self.has_room();
+            let may_take = !self.ended && self.has_capacity();
             tokio::select! {
-                Some(delivery) = self.under_way.next() => self.settle(delivery)?,
+                Some(delivery) = self.under_way.next() => self.on_delivery(delivery)?,
                 chunk = self.lines.recv(), if may_take => self.take(chunk),
             }
         }
@@ -191,9 +191,9 @@ impl Sender<'_> {
 
     /// Sends what can be sent. A batch that could still grow waits only for lines that are there.
     fn send(&mut self) {
-        let all = self.ended || self.lines.is_empty() || !self.has_room();
+        let all = self.ended || self.lines.is_empty() || !self.has_capacity();
         while self.under_way.len() < SENDS_MAX
-            && let Some(load) = self.lanes.next(all)
+            && let Some(load) = self.batcher.next(all)
         {
             self.progress.send(&load);
             let producer = self.producer;
@@ -205,9 +205,9 @@ impl Sender<'_> {
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         let lines_ahead = self.read - self.progress.complete();
-        self.lanes.bytes() < BYTES_AHEAD_MAX && lines_ahead < LINES_AHEAD_MAX
+        self.batcher.bytes() < BYTES_AHEAD_MAX && lines_ahead < LINES_AHEAD_MAX
     }
 
     fn take(&mut self, chunk: Option<Outcome<Chunk>>) {
@@ -238,7 +238,7 @@ impl Sender<'_> {
                 timestamp: record.timestamp.or(timestamp),
                 ..record
             };
-            let pushed = self.lanes.push(line, &record);
+            let pushed = self.batcher.push(line, &record);
             pushed.map_err(|unfit| {
                 Failure::new(Exit::Refused, format!("line {line} of the input: {unfit}"))
             })?;
@@ -253,10 +253,10 @@ impl Sender<'_> {
     }
 
     /// Takes note of what became of a batch.
-    fn settle(&mut self, (load, outcome): Delivery) -> Outcome {
+    fn on_delivery(&mut self, (load, outcome): Delivery) -> Outcome {
         match outcome {
             Ok(receipt) => {
-                self.lanes.done(&load);
+                self.batcher.done(&load);
                 if receipt.receipt.duplicate {
                     self.progress.recognise(&load);
                 }
@@ -279,7 +279,7 @@ impl Sender<'_> {
         let answers = async {
             while let Some(delivery) = self.under_way.next().await {
                 // The first failure is told already.
-                drop(self.settle(delivery));
+                drop(self.on_delivery(delivery));
             }
         };
         // What has no answer by then stays uncertain.

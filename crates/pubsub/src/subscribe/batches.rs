@@ -23,7 +23,7 @@ const WAIT: Duration = Duration::from_secs(20);
 /// The same for a reader that only wants what is there.
 const WAIT_BEFORE_END: Duration = Duration::from_millis(100);
 
-/// Reads until there is no more to read or the server fails.
+/// Reads until the end is reached or the server fails.
 pub(super) async fn read(
     reading: &mut Reading,
     position: &mut Position,
@@ -45,7 +45,7 @@ pub(super) async fn read(
         *position = after;
         reading.came_to(&head.cursor);
         reading.pass_on().await?;
-        reading.away.hear(head.unavailable);
+        reading.unavailable.hear(head.unavailable);
         reading.retry.succeeded();
     }
     Ok(Ok(()))
@@ -103,7 +103,7 @@ async fn show(
     head: &BatchesAnswer,
     mut batches: Bytes,
 ) -> Outcome<Result<(), CallError>> {
-    head.gaps.iter().for_each(|gap| reading.shower.gap(gap));
+    head.gaps.iter().for_each(|gap| reading.printer.gap(gap));
     for part in &head.batches {
         let size = usize::try_from(part.bytes).unwrap_or(usize::MAX);
         if size > batches.len() {
@@ -129,7 +129,7 @@ async fn show_batch(reading: &mut Reading, part: &BatchesPart, batch: &Batch) ->
         Err(error) => return pass_over(part, batch, &error),
     };
     for item in records {
-        if reading.shower.is_done() {
+        if reading.printer.is_done() {
             return Ok(());
         }
         if reading.context.out.kept().len() >= CHUNK_BYTES {
@@ -150,7 +150,7 @@ async fn show_batch(reading: &mut Reading, part: &BatchesPart, batch: &Batch) ->
             record,
         };
         reading
-            .shower
+            .printer
             .delivered(&mut reading.context.out, &delivered)?;
     }
     Ok(())

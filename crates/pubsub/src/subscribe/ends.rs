@@ -15,12 +15,12 @@ pub(crate) struct Ends {
     ends: BTreeMap<u32, u64>,
     /// The topic that they belong to. With another mode or number of partitions a topic has another identity.
     topic: Option<TopicId>,
-    place: Place,
+    phase: Phase,
 }
 
 /// Where a reader is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Phase {
     /// In what the topic was before.
     Before,
     /// In the topic whose ends are known.
@@ -58,36 +58,36 @@ impl Ends {
         Ok(Self {
             ends,
             topic: described.id.parse().ok(),
-            place: Place::Before,
+            phase: Phase::Before,
         })
     }
 
     /// The next messages are of this topic.
     pub(super) fn enter(&mut self, topic: TopicId) {
         let is_it = self.topic.is_none_or(|it| it == topic);
-        self.place = match self.place {
-            _ if is_it => Place::Within,
-            Place::Before => Place::Before,
-            Place::Within | Place::After => Place::After,
+        self.phase = match self.phase {
+            _ if is_it => Phase::Within,
+            Phase::Before => Phase::Before,
+            Phase::Within | Phase::After => Phase::After,
         };
     }
 
     /// Whether a message was published later.
     pub(super) fn is_beyond(&self, partition: u32, offset: u64) -> bool {
-        match self.place {
-            Place::Before => false,
-            Place::Within => self.ends.get(&partition).is_none_or(|end| offset >= *end),
-            Place::After => true,
+        match self.phase {
+            Phase::Before => false,
+            Phase::Within => self.ends.get(&partition).is_none_or(|end| offset >= *end),
+            Phase::After => true,
         }
     }
 
     /// Whether a reader at this cursor has read everything.
     pub(crate) fn is_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
-        match self.place {
-            Place::Before => false,
-            Place::Within => self.ends.keys().all(|index| self.is_read(*index, at)),
-            Place::After => true,
+        match self.phase {
+            Phase::Before => false,
+            Phase::Within => self.ends.keys().all(|index| self.is_read(*index, at)),
+            Phase::After => true,
         }
     }
 
@@ -95,10 +95,10 @@ impl Ends {
     pub(super) fn is_share_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
         let mut share = at.positions().iter();
-        match self.place {
-            Place::Before => false,
-            Place::Within => share.all(|(index, _)| self.is_read(index.0, at)),
-            Place::After => true,
+        match self.phase {
+            Phase::Before => false,
+            Phase::Within => share.all(|(index, _)| self.is_read(index.0, at)),
+            Phase::After => true,
         }
     }
 
@@ -142,7 +142,7 @@ mod tests {
         Ends {
             ends: BTreeMap::from([(0, 5), (2, 3)]),
             topic: Some(topic(1)),
-            place: Place::Before,
+            phase: Phase::Before,
         }
     }
 

@@ -149,11 +149,11 @@ impl Runner {
 
     /// Starts as many commands as may run at once.
     fn begin_work(&mut self) {
-        let left = self.reading.shower.left();
+        let left = self.reading.printer.left();
         let left = left.map_or(usize::MAX, |left| {
             usize::try_from(left).unwrap_or(usize::MAX)
         });
-        let most = match self.reading.shower.is_done() {
+        let most = match self.reading.printer.is_done() {
             true => 0,
             false => self.jobs.min(left),
         };
@@ -265,7 +265,7 @@ impl Runner {
                 self.queue.end(&message, is_done);
                 if is_done {
                     self.may_commit = true;
-                    self.reading.shower.count_one();
+                    self.reading.printer.count_one();
                 }
                 outcome.map(drop)
             }
@@ -283,14 +283,15 @@ impl Runner {
         let mut up_to = cursor(&answer.cursor)?;
         self.reading.enter(&answer.cursor);
         self.reading
-            .awaits
+            .missing_topic
             .hear(&answer.cursor, &self.reading.topic);
-        self.idle.hear(&answer, self.reading.awaits.is_awaited());
-        self.reading.away.hear(answer.unavailable);
+        self.idle
+            .hear(&answer, self.reading.missing_topic.is_awaited());
+        self.reading.unavailable.hear(answer.unavailable);
         answer
             .gaps
             .iter()
-            .for_each(|gap| self.reading.shower.gap(gap));
+            .for_each(|gap| self.reading.printer.gap(gap));
         if self.member.is_none() {
             let reading = &self.reading;
             let is_asked = |it: &RecordAnswer<'_>| !reading.is_beyond_end(it.partition, it.offset);
@@ -332,7 +333,7 @@ impl Runner {
         if self.running > 0 {
             return Ok(false);
         }
-        if self.reading.shower.is_done() {
+        if self.reading.printer.is_done() {
             return Ok(true);
         }
         let (Some(ends), Some(fetched)) = (&mut self.reading.until, &self.fetched) else {

@@ -52,7 +52,7 @@ async fn follow(reading: &mut Reading, position: &mut Position) -> Outcome<End> 
     Ok(End::Complete)
 }
 
-/// One connection, until it breaks or there is no more to read.
+/// One connection, until it breaks or the end is reached.
 async fn read_once(
     reading: &mut Reading,
     position: &mut Position,
@@ -98,7 +98,7 @@ async fn read_events(
             return Err(Failure::failed("the server sent an event without end"));
         }
         let ended = show_all(reading, &mut parser)?;
-        reading.away.look_again();
+        reading.unavailable.look_again();
         if !parser.last_id().is_empty() {
             *position = Position::After(parser.last_id().to_owned());
             reading.came_to(parser.last_id());
@@ -129,7 +129,7 @@ async fn next_chunk(response: &mut Response) -> Result<Bytes, CallError> {
 
 /// Shows the events that are there; gives what ended the stream, as when the topic was deleted.
 fn show_all(reading: &mut Reading, parser: &mut Parser) -> Outcome<Option<CallError>> {
-    while !reading.shower.is_done()
+    while !reading.printer.is_done()
         && let Some(event) = parser.next_event()
     {
         reading.enter(parser.last_id());
@@ -148,15 +148,15 @@ fn show(reading: &mut Reading, event: &Event) -> Outcome {
             if reading.is_beyond_end(record.partition, record.offset) {
                 return Ok(());
             }
-            reading.shower.record(&mut reading.context.out, &record)
+            reading.printer.record(&mut reading.context.out, &record)
         }
         "gap" => {
-            reading.shower.gap(&decode::<GapAnswer>(&event.data)?);
+            reading.printer.gap(&decode::<GapAnswer>(&event.data)?);
             Ok(())
         }
         "unavailable" => {
             if let SocketFrame::Unavailable { unavailable } = decode(&event.data)? {
-                reading.away.hear(unavailable);
+                reading.unavailable.hear(unavailable);
             }
             Ok(())
         }

@@ -13,12 +13,12 @@ use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 use wire::cursor::Cursor;
 
-use super::asking::Doing;
-use super::goodbye::READER_PATIENCE;
+use super::heartbeat::{Beat, Heartbeat};
 use super::idle::Idle;
+use super::leave::READER_PATIENCE;
 use super::membership::{Membership, cursor, is_out};
+use super::pipe_reader::Doing;
 use super::progress::{Progress, pass};
-use super::pulse::{Beat, Pulse};
 use super::{End, Ending, Reading, SubscribeArgs};
 use crate::group_request;
 
@@ -40,7 +40,7 @@ pub(super) struct Member {
     /// Fetched and not yet shown.
     ahead: VecDeque<RecordAnswer<'static>>,
     pub(super) progress: Progress,
-    pub(super) pulse: Pulse,
+    pub(super) heartbeat: Heartbeat,
     idle: Idle,
     /// The topic has become another one, and what was published before must be finished first.
     is_former: bool,
@@ -56,7 +56,7 @@ pub(super) async fn run(reading: Reading, group: &str, args: &SubscribeArgs) -> 
         has_asked: false,
         ahead: VecDeque::new(),
         progress: Progress::new(),
-        pulse: Pulse::new(membership.session()),
+        heartbeat: Heartbeat::new(membership.session()),
         idle: Idle::default(),
         is_former: false,
         membership,
@@ -83,7 +83,7 @@ pub(super) async fn run(reading: Reading, group: &str, args: &SubscribeArgs) -> 
 impl Member {
     async fn follow(&mut self) -> Outcome<End> {
         while !self.reading.is_done() && !self.has_come_to_end().await? {
-            if let Some(answer) = self.pulse.answer().await {
+            if let Some(answer) = self.heartbeat.answer().await {
                 self.hear(answer);
             }
             if self.reads_at_commits || self.holds_up_others().await {
@@ -152,7 +152,7 @@ impl Member {
             false => POLL_RECORDS_MAX,
         };
         let most = pace.clamp(POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX) as u64;
-        let left = self.reading.shower.left().unwrap_or(u64::MAX);
+        let left = self.reading.printer.left().unwrap_or(u64::MAX);
         self.request(left.min(most), wait)
     }
 
@@ -173,17 +173,18 @@ impl Member {
     /// Shows an answer as fast as the reader takes it, and stays a member meanwhile.
     async fn show(&mut self, answer: PollAnswer<'static>, after: Option<&Cursor>) -> Outcome {
         self.reading.retry.succeeded();
-        self.pulse.renew();
+        self.heartbeat.renew();
         if answer.generation == Some(0) {
             // The group still waits for others.
             return Ok(());
         }
         let gaps = answer.gaps.iter();
-        gaps.for_each(|gap| self.reading.shower.gap(gap));
+        gaps.for_each(|gap| self.reading.printer.gap(gap));
         self.reading
-            .awaits
+            .missing_topic
             .hear(&answer.cursor, &self.reading.topic);
-        self.idle.hear(&answer, self.reading.awaits.is_awaited());
+        self.idle
+            .hear(&answer, self.reading.missing_topic.is_awaited());
         self.progress.keep(&self.held(&answer));
         let fetched = cursor(&answer.cursor)?;
         let is_named = |held: &BTreeMap<_, _>| held.contains_key(self.reading.topic.as_str());
@@ -192,7 +193,7 @@ impl Member {
         self.progress.fetch(fetched, after);
         let came = answer.records.len();
         self.ahead = answer.records.into();
-        self.reading.away.hear(answer.unavailable);
+        self.reading.unavailable.hear(answer.unavailable);
         if let Some(after) = after {
             // A coordinator of an earlier release reads on at the commits.
             self.ahead.retain(|record| {
@@ -223,7 +224,7 @@ impl Member {
         for record in self.ahead.drain(..burst.min(self.ahead.len())) {
             pass(&mut up_to, record.partition, record.offset);
             let out = &mut self.reading.context.out;
-            self.reading.shower.record(out, &record)?;
+            self.reading.printer.record(out, &record)?;
         }
         if let Some(fetched) = &self.progress.fetched
             && self.ahead.is_empty()
@@ -245,7 +246,7 @@ impl Member {
                     self.note_taken();
                     return Ok(());
                 }
-                beat = self.pulse.next() => self.beat(beat),
+                beat = self.heartbeat.next() => self.beat(beat),
             }
         }
     }
@@ -255,7 +256,7 @@ impl Member {
         match beat {
             Beat::Due => {
                 let request = self.request(1, ZERO);
-                self.pulse.send(&self.reading.context.client, request);
+                self.heartbeat.send(&self.reading.context.client, request);
             }
             Beat::Answered(answer) => self.hear(answer),
         }

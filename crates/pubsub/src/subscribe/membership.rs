@@ -10,7 +10,7 @@ use wire::cursor::Cursor;
 
 use super::SubscribeArgs;
 
-/// How long a commit or a farewell may take.
+/// How long a commit or a leave may take.
 const LAST_WORD_MAX: Duration = Duration::from_secs(5);
 
 /// A consumer of a group.

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::asking::{Doing, look};
+use super::pipe_reader::{Doing, look};
 
 /// A pipe takes this much whole or not at all (`PIPE_BUF`), so no line is cut off when the command ends.
 const WHOLE_BYTES: usize = 4096;

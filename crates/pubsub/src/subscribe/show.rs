@@ -10,13 +10,13 @@ use terminal::output::{Out, note};
 
 /// How messages are shown, and how many still shall be.
 #[derive(Debug)]
-pub(crate) struct Shower {
+pub(crate) struct Printer {
     json: bool,
     key_separator: Option<String>,
     left: Option<u64>,
 }
 
-impl Shower {
+impl Printer {
     pub(crate) const fn new(json: bool, key_separator: Option<String>, count: Option<u64>) -> Self {
         Self {
             json,

@@ -1,4 +1,4 @@
-//! `hark node recover`: restart agreement from a survivor, when a majority of the voters is lost for ever.
+//! `hark node recover`: restart agreement from a survivor, when a majority of the voters is lost permanently.
 //!
 //! Works on the data directory of a node that does not run. Without `--yes` it only explains, so that the
 //! survivors can be compared.

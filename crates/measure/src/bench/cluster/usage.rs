@@ -15,7 +15,7 @@ const TICK: Duration = Duration::from_millis(10);
 pub(super) struct Usage {
     /// In user and system mode.
     pub processor: Duration,
-    /// Through the loopback interface, whoever sent them.
+    /// Through the loopback interface, from any process.
     pub loopback_bytes: u64,
     /// What they hold now.
     pub memory: u64,

@@ -1,4 +1,4 @@
-//! The limit for reading settled data: files of the same kind, read by nobody but the system.
+//! The limit for reading flushed data: files of the same kind, read by nobody but the system.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};

@@ -62,7 +62,7 @@ impl Topic {
     }
 
     /// How many records have each problem, and the place of the first of the last kind that has any.
-    fn checked(&self) -> ([usize; 7], Option<Place>) {
+    fn checked(&self) -> ([usize; 7], Option<Location>) {
         let mut findings = Findings::default();
         let mut check = Check::new(&self.shape, Reading::Along);
         for record in &self.records {
@@ -108,7 +108,7 @@ fn each_planted_mistake_is_found_where_it_is() {
         let at = place(seed);
         let whole = Topic::new();
         let (message, record) = (whole.say(at), whole.records[at].clone());
-        let here = Place {
+        let here = Location {
             partition: record.partition,
             offset: Some(record.offset),
             writer: Some(message.series.writer),
@@ -117,7 +117,7 @@ fn each_planted_mistake_is_found_where_it_is() {
 
         let mut topic = Topic::new();
         topic.records.remove(at);
-        let gone = Place {
+        let gone = Location {
             offset: None,
             ..here
         };
@@ -133,7 +133,7 @@ fn each_planted_mistake_is_found_where_it_is() {
             ..record.clone()
         };
         topic.records.push(again);
-        let twice = Place {
+        let twice = Location {
             offset: Some(9_999),
             ..here
         };
@@ -154,7 +154,7 @@ fn each_planted_mistake_is_found_where_it_is() {
 
         let mut topic = Topic::new();
         topic.records[at].partition = (record.partition + 1) % PARTITIONS;
-        let elsewhere = Place {
+        let elsewhere = Location {
             partition: topic.records[at].partition,
             ..here
         };

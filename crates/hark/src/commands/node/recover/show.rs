@@ -156,7 +156,7 @@ impl RecoverAnswer {
 }
 
 const RECOVER_LOSS: &str = "\
-A recovery makes this node the only voter. It is for a cluster that has lost a majority of its voters for ever.
+A recovery makes this node the only voter. It is for a cluster that has lost a majority of its voters permanently.
 What may be lost: changes that were agreed on and did not reach this node. Topics made last may be missing,
 deleted ones may be back, and settings, users and nodes may be as they were before. Records stay where they are:
 each node keeps those of its partitions, and those of lost nodes are gone with them.";

@@ -17,7 +17,7 @@ type Answer = Result<PollAnswer<'static>, CallError>;
 
 /// When the next sign of life is due, and the one that is on its way.
 #[derive(Debug)]
-pub(super) struct Pulse {
+pub(super) struct Heartbeat {
     interval: Duration,
     due: Instant,
     asked: Option<JoinHandle<Answer>>,
@@ -29,7 +29,7 @@ pub(super) enum Beat {
     Answered(Answer),
 }
 
-impl Pulse {
+impl Heartbeat {
     pub(super) fn new(session: Duration) -> Self {
         let interval = INTERVAL_MAX.min(session / 4);
         Self {
@@ -70,7 +70,7 @@ impl Pulse {
     }
 }
 
-impl Drop for Pulse {
+impl Drop for Heartbeat {
     fn drop(&mut self) {
         if let Some(asked) = &self.asked {
             asked.abort();

@@ -8,9 +8,9 @@ use terminal::output::note;
 use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::asking::Doing;
 use super::member::Member;
 use super::outlet::Reader;
+use super::pipe_reader::Doing;
 use super::{End, LAST_LINES_MAX};
 
 /// How long a reader may take for what it has when the command is stopped, or when nobody can see what it does.
@@ -32,7 +32,7 @@ impl Member {
             }
         }
         // A poll that arrives after the farewell would join again.
-        let _ = timeout(HURRY, self.pulse.answer()).await;
+        let _ = timeout(HURRY, self.heartbeat.answer()).await;
         let client = &self.reading.context.client;
         if !self.reading.retry.has_reached() {
             // The first one may not have come that far yet. Polls of one consumer join one after the other, so it has when
@@ -89,7 +89,7 @@ impl Member {
             tokio::select! {
                 biased;
                 () = reader.gone() => return false,
-                beat = self.pulse.next() => self.beat(beat),
+                beat = self.heartbeat.next() => self.beat(beat),
                 () = sleep(LOOK_INTERVAL.max(begun.elapsed() / 50)) => {}
             }
         }

@@ -6,7 +6,7 @@ use wire::cursor::Cursor;
 
 /// Whether the topic is there, as the last answer said.
 #[derive(Debug)]
-pub(super) struct Awaits {
+pub(super) struct MissingTopic {
     /// The cursor of those who wait.
     text: String,
     state: State,
@@ -19,7 +19,7 @@ enum State {
     There,
 }
 
-impl Default for Awaits {
+impl Default for MissingTopic {
     fn default() -> Self {
         Self {
             text: Cursor::awaiting().encode(),
@@ -28,7 +28,7 @@ impl Default for Awaits {
     }
 }
 
-impl Awaits {
+impl MissingTopic {
     /// Tells once when it turns out that there is no topic.
     pub(super) fn hear(&mut self, cursor: &str, topic: &TopicName) {
         let is_awaited = cursor == self.text;
