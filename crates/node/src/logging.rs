@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use terminal::exit::{Failure, Outcome, While as _};
 use tracing::Subscriber;
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::filter::{EnvFilter, LevelFilter, ParseError};
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
@@ -59,23 +59,32 @@ where
         .with_writer(to)
 }
 
-/// The consensus engine tells every step. Unless it is asked for by name, only its errors are shown:
-/// what concerns a person, control says.
-fn filter(level: &str) -> Result<EnvFilter, String> {
-    let mut words = level.split(',').map(str::trim);
-    // The library takes any other word for the name of a module, and shows nothing of all others.
-    let is_level = |word: &str| word.contains('=') || word.parse::<LevelFilter>().is_ok();
-    if let Some(word) = words.find(|word| !is_level(word)) {
-        return Err(format!(
-            "'{word}' is no level: write error, warn, info, debug, trace or off, or MODULE=LEVEL"
-        ));
+/// Parses `LEVEL` and `MODULE=LEVEL`, separated by commas. The consensus engine logs every step, so it shows only
+/// errors unless it is named.
+fn filter(text: &str) -> Result<Targets, String> {
+    let mut targets = Targets::new();
+    if !text.contains("openraft") {
+        targets = targets.with_target("openraft", LevelFilter::ERROR);
     }
-    let quiet = match level.contains("openraft") {
-        true => "",
-        false => "openraft=error,",
-    };
-    let filter = format!("{quiet}{level}").parse();
-    filter.map_err(|error: ParseError| error.to_string())
+    let words = text.split(',').map(str::trim);
+    for word in words.filter(|word| !word.is_empty()) {
+        let (module, level) = match word.split_once('=') {
+            Some((module, "")) => (module, "trace"),
+            pair => pair.unwrap_or(("", word)),
+        };
+        let level: LevelFilter = level.parse().map_err(|_| {
+            format!("'{word}' is no level: write error, warn, info, debug, trace or off, or MODULE=LEVEL")
+        })?;
+        targets = match module.split("::").next() {
+            Some("") => targets.with_default(level),
+            // Release 0.2 had this crate's modules in `hark`.
+            Some("hark") => targets
+                .with_target("node", level)
+                .with_target("terminal", level),
+            _ => targets.with_target(module, level),
+        };
+    }
+    Ok(targets)
 }
 
 /// A file that is set aside as `NAME.1` (and `NAME.1` as `NAME.2`, …) when it grows too large.
@@ -134,7 +143,27 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use tracing::Level;
+
     use super::*;
+
+    #[test]
+    fn levels_apply_to_their_modules() {
+        let cases = [
+            ("info", "broker::read", Level::DEBUG, false),
+            ("info,", "broker::read", Level::INFO, true),
+            ("info, broker=debug", "broker::read", Level::DEBUG, true),
+            ("info,broker=debug", "peer", Level::DEBUG, false),
+            ("broker=", "broker", Level::TRACE, true),
+            ("debug", "openraft::core", Level::WARN, false),
+            ("openraft=debug", "openraft::core", Level::DEBUG, true),
+            ("warn,hark=debug", "node::serve", Level::DEBUG, true),
+        ];
+        for (text, module, level, expected) in cases {
+            let is_shown = filter(text).unwrap().would_enable(module, &level);
+            assert_eq!(is_shown, expected, "{text}: {module}");
+        }
+    }
 
     #[test]
     fn a_word_that_is_no_level_is_refused() {
