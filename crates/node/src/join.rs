@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::SystemClock;
 use catalog::{Catalog, Node, Refusal};
 use control::{Control, ControlError, Introduction};
 use model::ClusterId;
 use peer::Target;
+use system::SystemClock;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output;
 

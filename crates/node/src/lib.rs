@@ -19,7 +19,6 @@ mod node;
 mod options;
 mod plan;
 mod ports;
-mod senses;
 mod serve;
 mod storage;
 mod transport;

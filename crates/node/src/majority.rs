@@ -63,7 +63,7 @@ mod tests {
             controller: controller.map(id),
             voters: voters.iter().copied().map(id).collect(),
             learners: BTreeSet::new(),
-            settled: true,
+            stable: true,
             last: None,
             committed: None,
             applied: None,

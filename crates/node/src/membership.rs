@@ -7,21 +7,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::SystemClock;
 use catalog::{Catalog, Node};
 use control::{Control, Liveliness};
-use model::NodeId;
+use model::{Entropy as _, NodeId};
 use peer::membership::{
     GossipInbox, GossipOptions, Liveness, MemberId, MemberRow, Membership as _, Profile, Registered,
 };
 use peer::{ClusterKeys, names};
+use system::{OsEntropy, SystemClock};
 use terminal::exit::Outcome;
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
 
 use crate::join::{PeerAddress, not_registered};
 use crate::ports::Own;
-use crate::senses::Senses;
 use crate::transport::Links;
 
 /// How long the start waits for the own address.
@@ -46,7 +45,6 @@ impl Membership {
         let identity = control.identity();
         let registered = identity.member.zip(identity.confirmed);
         let (member, confirmed) = registered.ok_or_else(not_registered)?;
-        let senses = Senses(self.clock);
         let options = GossipOptions {
             me: MemberId {
                 node: member.raft_id.node(),
@@ -58,12 +56,18 @@ impl Membership {
             cluster: member.cluster,
             keys: self.keys,
             profile: Profile::LAN,
-            seed: senses.seed(),
+            seed: OsEntropy.u64(),
         };
 
         set_roster(&control.view(), links);
         let (gossip, exchange) = (links.gossip(), Arc::new(links.clone()));
-        gossip.run(self.inbox, options, self.socket, Arc::new(senses), exchange);
+        gossip.run(
+            self.inbox,
+            options,
+            self.socket,
+            Arc::new(self.clock),
+            exchange,
+        );
         Ok(())
     }
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::SystemClock;
 use broker::{AllowAll, Broker};
 use control::{Control, Loaded, Seams};
 use door_http::{BrokerMapListener, ServerOptions};
@@ -11,6 +10,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use memory::Memory;
 use model::NodeId;
 use peer::membership::Gossip;
+use system::{OsEntropy, SystemClock};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{self, Format};
 use tokio::net::TcpListener;
@@ -24,7 +24,6 @@ use crate::join::{Join, not_registered};
 use crate::membership::{self, Membership};
 use crate::plan::NodePlan;
 use crate::ports::Ports;
-use crate::senses::Senses;
 use crate::storage;
 use crate::transport::{Links, services};
 
@@ -160,8 +159,8 @@ async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Out
     let seams = Seams {
         network: Arc::new(links.clone()),
         liveness: Arc::new(links.clone()),
-        clock: Arc::new(Senses(clock)),
-        entropy: Arc::new(Senses(clock)),
+        clock: Arc::new(clock),
+        entropy: Arc::new(OsEntropy),
     };
     let control = loaded.start(seams).await;
     control.map_err(|error| Failure::failed(error.to_string()))

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use broker::seams::{Cluster, OsEntropy, SystemClock};
+use broker::seams::Cluster;
 use broker::{Alone, Broker, OpenError};
 use clap::ValueEnum;
 use control::{Control, ControlOptions, Loaded, Timings};
@@ -14,6 +14,7 @@ use seglog::disk::{Disk as _, RealDisk};
 use seglog::log::{LogOptions, LogStore};
 use seglog::{Sealer, SqliteOptions, SqliteStore, Store, StoreError};
 use serde::Deserialize;
+use system::{OsEntropy, SystemClock};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -101,7 +102,7 @@ pub(crate) async fn load_control(data: &Path) -> Outcome<Loaded> {
         snapshot_after: None,
     };
 
-    let loaded = Control::load(options, &crate::senses::Senses(SystemClock::new())).await;
+    let loaded = Control::load(options, &OsEntropy).await;
     loaded.map_err(|error| Failure::failed(error.to_string()))
 }
 

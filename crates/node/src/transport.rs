@@ -12,13 +12,14 @@ use bytes::Bytes;
 use catalog::{Claim, Refusal};
 use control::Observer;
 use futures_util::future::BoxFuture;
-use model::NodeId;
+use model::{Entropy as _, NodeId};
 use parking_lot::Mutex;
 use peer::membership::{Exchange, Gossip, Liveness, Membership as _};
 use peer::{
     Admission, CallError, Delivery, Detours, Direct, Lane, PeerOptions, Peers, Rejection,
     RejectionCode, Security, Service, Side, Target,
 };
+use system::OsEntropy;
 use terminal::text::escaped;
 use tokio::time::Instant;
 
@@ -57,10 +58,7 @@ struct Gate(Observer);
 impl Links {
     /// Ready to call. Others can call after [`services::serve`].
     pub(crate) fn new(security: Security, state: Observer, gossip: Gossip) -> Self {
-        let mut options = PeerOptions::new(
-            security,
-            crate::senses::Senses(broker::seams::SystemClock::new()).seed(),
-        );
+        let mut options = PeerOptions::new(security, OsEntropy.u64());
         options.timings.backoff_max = BACKOFF_MAX;
         Self(Arc::new(Inner {
             peers: Peers::new(options, Arc::new(Gate(state.clone()))),

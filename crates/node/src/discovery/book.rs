@@ -35,7 +35,7 @@ impl Book {
         &self.0
     }
 
-    /// Takes a broker up. One at the same peer address is the same broker, and one of the same id is
+    /// Adds a broker. One at the same peer address is the same broker, and one of the same id is
     /// the same that has moved. Whether anything has changed.
     pub(super) fn register(&mut self, broker: BrokerEntry) -> Result<bool, RegistryError> {
         check(&broker)?;
@@ -43,9 +43,9 @@ impl Book {
         if brokers.contains(&broker) {
             return Ok(false);
         }
-        let place = brokers.iter().position(|known| known.peer == broker.peer);
+        let index = brokers.iter().position(|known| known.peer == broker.peer);
         // A node that starts without a cluster says no id; where one is known, it stays.
-        let known_id = place.and_then(|place| brokers.get(place)?.id);
+        let known_id = index.and_then(|index| brokers.get(index)?.id);
         let broker = BrokerEntry {
             id: broker.id.or(known_id),
             ..broker
@@ -54,7 +54,7 @@ impl Book {
             return Ok(false);
         }
         let is_full = brokers.len() >= PEERS_SOUGHT_MAX;
-        match place.and_then(|place| brokers.get_mut(place)) {
+        match index.and_then(|index| brokers.get_mut(index)) {
             Some(known) => *known = broker.clone(),
             None if is_full => {
                 let why = format!("the map is full: it has {PEERS_SOUGHT_MAX} brokers");

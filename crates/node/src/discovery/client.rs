@@ -4,15 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::{Entropy as _, OsEntropy};
 use catalog::Addresses;
 use client::url::{ServerUrl, UrlText};
 use control::Control;
 use door_http::dto::{BrokerEntry, BrokerMap};
-use model::NodeId;
 use model::limits::BROKER_MAP_BYTES_MAX;
+use model::{Entropy as _, NodeId, Rng};
 use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use system::OsEntropy;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::text::escaped;
 
@@ -75,7 +75,7 @@ impl Client {
 
     /// Registers a member periodically: the service may lose its map, and new nodes must find the cluster.
     pub(crate) async fn keep_registered(self, control: Control, id: NodeId) {
-        let mut is_away = false;
+        let (mut is_away, mut jitter) = (false, Rng::new(OsEntropy.u64()));
         loop {
             let registered = self.register(Some(id)).await;
             if let (Err(why), false) = (&registered, is_away) {
@@ -84,7 +84,7 @@ impl Client {
             is_away = registered.is_err();
             // Jitter, so that nodes that started together do not register together.
             let mean = super::pause(control.view().nodes().count());
-            tokio::time::sleep(mean.mul_f64(2.0 * chance())).await;
+            tokio::time::sleep(mean.mul_f64(2.0 * jitter.fraction())).await;
         }
     }
 
@@ -115,13 +115,6 @@ impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the discovery service {}", self.url)
     }
-}
-
-/// From 0 to 1.
-fn chance() -> f64 {
-    let mut bytes = [0; 4];
-    OsEntropy.fill(&mut bytes);
-    f64::from(u32::from_ne_bytes(bytes)) / f64::from(u32::MAX)
 }
 
 async fn body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {

@@ -3,12 +3,13 @@
 //! Numbers are big-endian. A text is its length in bytes as `u16` and so many bytes of UTF-8; an
 //! optional id is a byte 0, or a byte 1 and the id as `u16`.
 
-use bytes::{Buf, BufMut as _, Bytes, BytesMut};
-use catalog::{Command, DecodeError, Registration};
+use bytes::Bytes;
+use catalog::{Command, Registration};
 use control::{Joined, NotJoined};
 use model::limits::PEERS_SOUGHT_MAX;
 use model::{ClusterId, NodeId, StorageId};
 use thiserror::Error;
+use wire::codec::{self, Coded, DecodeError, Fault, Format};
 
 use super::PeerAddress;
 
@@ -69,87 +70,51 @@ pub(crate) enum MessageError {
     Damaged,
 }
 
-impl From<bytes::TryGetError> for MessageError {
-    fn from(_: bytes::TryGetError) -> Self {
-        Self::Damaged
-    }
-}
-
 impl From<DecodeError> for MessageError {
-    fn from(_: DecodeError) -> Self {
-        Self::Damaged
+    fn from(error: DecodeError) -> Self {
+        match error.fault {
+            Fault::Version(Finding::NAME, version) => Self::Version(version),
+            _ => Self::Damaged,
+        }
     }
 }
 
 impl Question {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::new();
-        bytes.put_u8(VERSION);
-        put_candidate(&mut bytes, &self.who);
-        put_text(&mut bytes, &self.address.to_string());
-        bytes.freeze()
+        Writer::default().u8(VERSION).put(self).finish().into()
     }
 
-    pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, MessageError> {
-        take_version(&mut bytes)?;
-        let question = Self {
-            who: take_candidate(&mut bytes)?,
-            address: take_address(&mut bytes)?,
-        };
-        end(bytes).map(|()| question)
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
+        Ok(Reader::new(bytes).version(VERSION)?.last()?)
     }
 }
 
 impl Answer {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::new();
-        bytes.put_u8(VERSION);
-        put_candidate(&mut bytes, &self.who);
-        match self.stage {
-            Stage::Fresh => bytes.put_u8(0),
-            Stage::Founding => bytes.put_u8(1),
-            Stage::Member(cluster) => {
-                bytes.put_u8(2);
-                bytes.put_slice(cluster.as_bytes());
-            }
-        }
         let known = self.known.iter().take(PEERS_SOUGHT_MAX);
-        bytes.put_u16(u16::try_from(known.len()).unwrap_or(u16::MAX));
-        known.for_each(|address| put_text(&mut bytes, &address.to_string()));
-        bytes.freeze()
+        let mut to = Writer::default();
+        to.u8(VERSION).put(&self.who).put(&self.stage);
+        to.put(&(known.len() as u16)).items(known).finish().into()
     }
 
-    pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, MessageError> {
-        take_version(&mut bytes)?;
-        let who = take_candidate(&mut bytes)?;
-        let stage = match bytes.try_get_u8()? {
-            0 => Stage::Fresh,
-            1 => Stage::Founding,
-            2 => Stage::Member(ClusterId::from_bytes(take_16(&mut bytes)?)),
-            _ => return Err(MessageError::Damaged),
-        };
-        let count = usize::from(bytes.try_get_u16()?);
-        if count > PEERS_SOUGHT_MAX {
-            return Err(MessageError::Damaged);
-        }
-        let known = (0..count).map(|_| take_address(&mut bytes));
-        let known = known.collect::<Result<_, _>>()?;
-        end(bytes).map(|()| Self { who, stage, known })
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
+        let mut from = Reader::new(bytes).version(VERSION)?;
+        let (who, stage, count) = (from.get()?, from.get()?, from.get::<u16>()?);
+        let known = from.items(count.into())?;
+        from.finish()?;
+        Ok(Self { who, stage, known })
     }
 }
 
 /// A request to join: `version u8`, then the command that registers, as the catalog writes it.
 pub(crate) fn encode_join(registration: Registration) -> Bytes {
-    let mut bytes = BytesMut::new();
-    bytes.put_u8(VERSION);
-    bytes.put_slice(&Command::Register(registration).encode());
-    bytes.freeze()
+    let command = Command::Register(registration).encode();
+    [&[VERSION], &*command].concat().into()
 }
 
 /// See [`encode_join`].
-pub(crate) fn decode_join(mut bytes: &[u8]) -> Result<Registration, MessageError> {
-    take_version(&mut bytes)?;
-    match Command::decode(bytes)? {
+pub(crate) fn decode_join(bytes: &[u8]) -> Result<Registration, MessageError> {
+    match Command::decode(Reader::new(bytes).version(VERSION)?.remaining())? {
         Command::Register(registration) => Ok(registration),
         _ => Err(MessageError::Damaged),
     }
@@ -158,101 +123,65 @@ pub(crate) fn decode_join(mut bytes: &[u8]) -> Result<Registration, MessageError
 /// The answer to a request to join: a byte 0 and the catalog's result; or a byte 1, ask again, or 2, never,
 /// and a text that says why.
 pub(crate) fn encode_joined(joined: &Joined) -> Bytes {
-    let mut bytes = BytesMut::new();
+    let mut to = Writer::default();
     match joined {
-        Ok(result) => {
-            bytes.put_u8(0);
-            bytes.put_slice(&catalog::encode_result(result));
-        }
-        Err(NotJoined::NotNow(why)) => {
-            bytes.put_u8(1);
-            put_text(&mut bytes, why);
-        }
-        Err(NotJoined::Never(why)) => {
-            bytes.put_u8(2);
-            put_text(&mut bytes, why);
-        }
-    }
-    bytes.freeze()
+        Ok(result) => to.u8(0).raw(&catalog::encode_result(result)),
+        Err(NotJoined::NotNow(why)) => write_text(to.u8(1), why),
+        Err(NotJoined::Never(why)) => write_text(to.u8(2), why),
+    };
+    to.finish().into()
 }
 
 /// See [`encode_joined`].
-pub(crate) fn decode_joined(mut bytes: &[u8]) -> Result<Joined, MessageError> {
-    let kind: fn(String) -> NotJoined = match bytes.try_get_u8()? {
-        0 => return Ok(Ok(catalog::decode_result(bytes)?)),
-        1 => NotJoined::NotNow,
-        2 => NotJoined::Never,
+pub(crate) fn decode_joined(bytes: &[u8]) -> Result<Joined, MessageError> {
+    let mut from = Reader::new(bytes);
+    let refusal = match from.u8()? {
+        0 => return Ok(Ok(catalog::decode_result(from.remaining())?)),
+        1 => NotJoined::NotNow(read_text(&mut from)?.to_owned()),
+        2 => NotJoined::Never(read_text(&mut from)?.to_owned()),
         _ => return Err(MessageError::Damaged),
     };
-    let why = take_text(&mut bytes)?;
-    end(bytes).map(|()| Err(kind(why)))
+    from.finish()?;
+    Ok(Err(refusal))
 }
 
-fn put_candidate(bytes: &mut BytesMut, candidate: &Candidate) {
-    bytes.put_slice(candidate.storage.as_bytes());
-    match candidate.wanted {
-        None => bytes.put_u8(0),
-        Some(id) => {
-            bytes.put_u8(1);
-            bytes.put_u16(id.0);
-        }
+/// The format of these messages.
+struct Finding;
+
+type Reader<'a> = codec::Reader<'a, Finding>;
+type Writer = codec::Writer<Finding>;
+
+impl Format for Finding {
+    const NAME: &str = "the protocol for finding peers";
+    const LIST_MAX: usize = PEERS_SOUGHT_MAX;
+}
+
+wire::coded! { Finding:
+    struct Candidate { storage, wanted }
+    struct Question { who, address }
+    enum Stage { 0 => Fresh, 1 => Founding, 2 => Member(cluster) }
+}
+
+impl Coded<Finding> for PeerAddress {
+    fn write(&self, to: &mut Writer) {
+        write_text(to, &self.to_string());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let address = read_text(from)?.parse();
+        address.map_err(|_| from.invalid("address"))
     }
 }
 
-/// Cuts what is too long to be said.
-fn put_text(bytes: &mut BytesMut, text: &str) {
-    let mut length = text.len().min(usize::from(u16::MAX));
-    while !text.is_char_boundary(length) {
-        length -= 1;
-    }
-    bytes.put_u16(u16::try_from(length).unwrap_or(u16::MAX));
-    bytes.put_slice(text.get(..length).unwrap_or_default().as_bytes());
+/// Cuts a text that is too long.
+fn write_text<'a>(to: &'a mut Writer, text: &str) -> &'a mut Writer {
+    let (text, _) = text.split_at(text.floor_char_boundary(u16::MAX.into()));
+    to.put(&(text.len() as u16)).raw(text.as_bytes())
 }
 
-fn take_version(bytes: &mut &[u8]) -> Result<(), MessageError> {
-    match bytes.try_get_u8()? {
-        VERSION => Ok(()),
-        other => Err(MessageError::Version(other)),
-    }
-}
-
-fn take_candidate(bytes: &mut &[u8]) -> Result<Candidate, MessageError> {
-    let storage = StorageId::from_bytes(take_16(bytes)?);
-    let wanted = match bytes.try_get_u8()? {
-        0 => None,
-        1 => Some(NodeId(bytes.try_get_u16()?)),
-        _ => return Err(MessageError::Damaged),
-    };
-    Ok(Candidate { wanted, storage })
-}
-
-fn take_address(bytes: &mut &[u8]) -> Result<PeerAddress, MessageError> {
-    let text = take_text(bytes)?;
-    text.parse().map_err(|_| MessageError::Damaged)
-}
-
-fn take_text(bytes: &mut &[u8]) -> Result<String, MessageError> {
-    let length = usize::from(bytes.try_get_u16()?);
-    let (text, rest) = bytes
-        .split_at_checked(length)
-        .ok_or(MessageError::Damaged)?;
-    *bytes = rest;
-    let text = std::str::from_utf8(text).map_err(|_| MessageError::Damaged)?;
-    Ok(text.to_owned())
-}
-
-fn take_16(bytes: &mut &[u8]) -> Result<[u8; 16], MessageError> {
-    let mut taken = [0; 16];
-    bytes.try_copy_to_slice(&mut taken)?;
-    Ok(taken)
-}
-
-const fn end(rest: &[u8]) -> Result<(), MessageError> {
-    if rest.is_empty() {
-        Ok(())
-    } else {
-        Err(MessageError::Damaged)
-    }
+fn read_text<'a>(from: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
+    let length: u16 = from.get()?;
+    str::from_utf8(from.raw(length.into())?).map_err(|_| from.invalid("text"))
 }
 
 #[cfg(test)]
@@ -304,6 +233,16 @@ mod tests {
     }
 
     #[test]
+    fn the_bytes_stay_as_released() {
+        let (who, address) = (candidate(Some(5)), "a:1".parse::<PeerAddress>().unwrap());
+        let (stage, known) = (Stage::Founding, vec![address.clone()]);
+        let with_head = |rest: &[u8]| [&[1][..], &[7; 16], &[1, 0, 5], rest].concat();
+        assert_eq!(Question { who, address }.encode(), with_head(b"\0\x03a:1"));
+        let answer = Answer { who, stage, known }.encode();
+        assert_eq!(answer, with_head(b"\x01\0\x01\0\x03a:1"));
+    }
+
+    #[test]
     fn damage_is_told_and_never_a_panic() {
         for answer in answers() {
             let bytes = answer.encode();
@@ -312,10 +251,10 @@ mod tests {
             }
             let longer = [&bytes[..], &[0]].concat();
             assert_eq!(Answer::decode(&longer), Err(MessageError::Damaged));
-            for place in 0..bytes.len() {
+            for index in 0..bytes.len() {
                 for bit in 0..8 {
                     let mut damaged = bytes.to_vec();
-                    damaged[place] ^= 1 << bit;
+                    damaged[index] ^= 1 << bit;
                     // It may still mean something; it must only not fail in another way.
                     drop(Answer::decode(&damaged));
                     drop(Question::decode(&damaged));

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::seams::Clock;
 use catalog::Outcome as Taken;
 use control::{Joined, NotJoined};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use model::ClusterId;
+use model::{Clock, ClusterId};
 use parking_lot::Mutex;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output;
@@ -239,9 +238,9 @@ fn looks(sources: Sources) -> impl futures_util::Stream<Item = Vec<Entry>> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use broker::seams::SystemClock;
     use catalog::Refusal;
     use model::{NodeId, StorageId};
+    use system::SystemClock;
 
     use super::super::{Candidate, Stage};
     use super::*;

@@ -183,7 +183,7 @@ fn one_that_is_silent_holds_everybody_back() {
 }
 
 #[test]
-fn a_cluster_is_joined_whoever_is_silent() {
+fn a_cluster_is_joined_despite_silent_peers() {
     let member = answered(4, Stage::Member(cluster(1)), &[3]);
     let inputs = vec![listed(&[3, 4]), silent(3), member, silent(4)];
     check(
@@ -213,7 +213,7 @@ fn two_clusters_are_a_question_for_a_person() {
 }
 
 #[test]
-fn whoever_asks_counts_and_so_does_whom_a_peer_knows() {
+fn nodes_that_ask_and_nodes_that_a_peer_knows_count() {
     let inputs = vec![
         listed(&[3]),
         asked(1),
