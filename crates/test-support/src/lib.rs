@@ -45,12 +45,14 @@ pub fn allow_open_files(wanted: u64) {
 
 /// Checks a codec against bytes that an earlier release wrote. Never regenerate these; add lines for new messages.
 ///
-/// Each line has a kind, the bytes in hexadecimal and, optionally, the value as `Debug` prints it. `reread` decodes the
-/// bytes of a kind, and returns the value encoded again and printed.
+/// Each line of `tests/golden/NAME.txt` has a kind, the bytes in hexadecimal and, optionally, the value as `Debug`
+/// prints it. `reread` decodes the bytes of a kind, and returns the value encoded again and printed.
 ///
 /// # Panics
 /// When bytes or value differ.
-pub fn check_golden<B: AsRef<[u8]>>(lines: &str, reread: impl Fn(&str, Vec<u8>) -> (B, String)) {
+pub fn check_golden<B: AsRef<[u8]>>(name: &str, reread: impl Fn(&str, Vec<u8>) -> (B, String)) {
+    let lines = std::fs::read_to_string(format!("tests/golden/{name}.txt")).unwrap_or_default();
+    assert!(!lines.is_empty(), "no samples named {name}");
     for line in lines.lines() {
         let (kind, rest) = line.split_once(' ').unwrap_or_default();
         let (hex, value) = rest.split_once(' ').unwrap_or((rest, ""));

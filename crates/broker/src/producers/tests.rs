@@ -261,8 +261,7 @@ proptest! {
 
 #[test]
 fn released_bytes_keep_their_meaning() {
-    let golden = include_str!("../../tests/golden/producers.txt");
-    test_support::check_golden(golden, |_, bytes| {
+    test_support::check_golden("producers", |_, bytes| {
         let it = ProducerTable::decode(&bytes).unwrap();
         (it.encode(Offset::MAX), format!("{it:?}"))
     });

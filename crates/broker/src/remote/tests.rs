@@ -122,8 +122,7 @@ fn another_version_is_named() {
 
 #[test]
 fn released_bytes_keep_their_meaning() {
-    let golden = include_str!("../../tests/golden/messages.txt");
-    test_support::check_golden(golden, |kind, bytes| {
+    test_support::check_golden("messages", |kind, bytes| {
         let read = match kind {
             "request" => Request::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}"))),
             _ => Response::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}"))),

@@ -255,8 +255,7 @@ proptest! {
 
 #[test]
 fn released_bytes_keep_their_meaning() {
-    let golden = include_str!("../golden/catalog.txt");
-    test_support::check_golden(golden, |kind, bytes| {
+    test_support::check_golden("catalog", |kind, bytes| {
         let read = match kind {
             "command" => Command::decode(&bytes).map(|it| (it.encode(), format!("{it:?}"))),
             "result" => decode_result(&bytes).map(|it| (encode_result(&it), format!("{it:?}"))),

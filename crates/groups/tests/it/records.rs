@@ -221,7 +221,7 @@ fn another_version_is_not_guessed_at() {
 /// Each sample is the length of the key, the key and the value.
 #[test]
 fn released_bytes_keep_their_meaning() {
-    test_support::check_golden(include_str!("../golden/records.txt"), |_, bytes| {
+    test_support::check_golden("records", |_, bytes| {
         let (key, value) = bytes[1..].split_at(bytes[0].into());
         let it = StateRecord::decode(key, Some(value)).unwrap();
         let again = [&bytes[..1], &it.key(), &it.value().unwrap()].concat();

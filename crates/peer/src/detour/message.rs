@@ -168,8 +168,7 @@ mod tests {
 
     #[test]
     fn released_bytes_keep_their_meaning() {
-        let golden = include_str!("../../tests/golden/detour.txt");
-        test_support::check_golden(golden, |kind, bytes| {
+        test_support::check_golden("detour", |kind, bytes| {
             let read = match kind {
                 "relayed" => {
                     Relayed::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}")))

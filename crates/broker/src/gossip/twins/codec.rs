@@ -81,8 +81,7 @@ wire::coded! { Saved: struct Run { log, from, to } }
 mod tests {
     #[test]
     fn released_bytes_keep_their_meaning() {
-        let golden = include_str!("../../../tests/golden/duplicates.txt");
-        test_support::check_golden(golden, |_, bytes| {
+        test_support::check_golden("duplicates", |_, bytes| {
             let it = super::Twins::decode(&bytes).unwrap();
             let ends = it.known.lock().ends.clone();
             let runs = format!("{:?}", it.known.lock().runs);

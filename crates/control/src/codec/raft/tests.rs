@@ -86,8 +86,7 @@ fn a_count_is_never_believed_beyond_the_bytes_there_are() {
 
 #[test]
 fn released_bytes_keep_their_meaning() {
-    let golden = include_str!("../../../tests/golden/stored.txt");
-    test_support::check_golden(golden, |kind, bytes| {
+    test_support::check_golden("stored", |kind, bytes| {
         let read = match kind {
             "entry" => unsealed::<Entry>(bytes).map(|it| (sealed(&it), format!("{it:?}"))),
             "identity" => Identity::decode(bytes).map(|it| (it.encode(), format!("{it:?}"))),

@@ -144,8 +144,7 @@ fn an_announce_is_padded_with_zeros_only() {
 
 #[test]
 fn released_bytes_keep_their_meaning() {
-    let golden = include_str!("../../../tests/golden/membership.txt");
-    test_support::check_golden(golden, |_, bytes| {
+    test_support::check_golden("membership", |_, bytes| {
         let it = read(&bytes).unwrap();
         (
             match &it {

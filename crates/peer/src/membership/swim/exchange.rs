@@ -319,8 +319,7 @@ mod tests {
 
     #[test]
     fn released_bytes_keep_their_meaning() {
-        let golden = include_str!("../../../tests/golden/exchange.txt");
-        test_support::check_golden(golden, |_, bytes| {
+        test_support::check_golden("exchange", |_, bytes| {
             let it = read(&bytes).unwrap();
             (write(&it), format!("{it:?}"))
         });
