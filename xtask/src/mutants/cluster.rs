@@ -14,8 +14,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "vote-answered-before-sync",
         file: LOG,
-        find: "self.write(Change::Put(Key::Vote, seal(bytes))).await",
-        replace: "self.writer.submit(vec![Change::Put(Key::Vote, seal(bytes))], \
+        find: "self.write(Change::Put(Key::Vote, sealed(vote))).await",
+        replace: "self.writer.submit(vec![Change::Put(Key::Vote, sealed(vote))], \
                   Box::new(|_| {})); Ok(())",
         caught_by: &["M5"],
         why: "after a power cut the same voter elects a second leader",

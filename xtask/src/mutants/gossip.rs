@@ -89,8 +89,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "offsets-left-out-are-damage",
         file: "seglog/src/log/read.rs",
-        find: "Some(next) if next.begins_epoch() => Place::Later(next),",
-        replace: "Some(next) if next.begins_epoch() && false => Place::Later(next),",
+        find: "Some(next) if next.begins_epoch() => Source::Later(next),",
+        replace: "Some(next) if next.begins_epoch() && false => Source::Later(next),",
         caught_by: &["G6", "G7", "S2"],
         why: "every other log is without holes",
     },

@@ -16,7 +16,7 @@ pub(super) struct Calls {
 
 /// Whether there was a place for a call.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(super) enum CallPermit {
     Taken,
     Full,
     Duplicate,
@@ -32,17 +32,17 @@ impl Calls {
         &mut self,
         call: u64,
         answer: impl Future<Output = ()> + Send + 'static,
-    ) -> Admission {
+    ) -> CallPermit {
         if self.running.contains_key(&call) {
-            return Admission::Duplicate;
+            return CallPermit::Duplicate;
         }
         if self.running.len() >= limits::PEER_CALLS_IN_FLIGHT_MAX {
-            return Admission::Full;
+            return CallPermit::Full;
         }
         let task = self.tasks.spawn(answer);
         self.numbers.insert(task.id(), call);
         self.running.insert(call, task);
-        Admission::Taken
+        CallPermit::Taken
     }
 
     /// Drops the answer, if it is not there yet. Its place is free at once.

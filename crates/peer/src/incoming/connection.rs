@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{Id, JoinError};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
-use super::calls::{Admission, Calls};
+use super::calls::{CallPermit, Calls};
 use super::{Door, stopping};
 use crate::activity::Activity;
 use crate::error::Rejection;
@@ -183,12 +183,12 @@ impl<'a> Connection<'a> {
             drop(held);
         };
         match self.calls.begin(call, answer) {
-            Admission::Taken => Ok(()),
-            Admission::Full => {
+            CallPermit::Taken => Ok(()),
+            CallPermit::Full => {
                 self.not_taken(call, "too many calls at once");
                 Ok(())
             }
-            Admission::Duplicate => Err(FrameError::Unexpected.to_string()),
+            CallPermit::Duplicate => Err(FrameError::Unexpected.to_string()),
         }
     }
 
