@@ -3,7 +3,7 @@
 
 #![no_main]
 
-use broker::testing::{reread_producers, reread_subscriptions, reread_twins};
+use broker::testing::{reread_producers, reread_subscriptions, reread_duplicates};
 use bytes::Bytes;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
@@ -26,7 +26,7 @@ fuzz_target!(|input: &[u8]| {
     for bytes in [input.to_vec(), [&[1], input].concat()] {
         check(&bytes, reread_subscriptions);
         check(&bytes, reread_producers);
-        check(&bytes, reread_twins);
+        check(&bytes, reread_duplicates);
     }
 });
 

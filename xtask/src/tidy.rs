@@ -3,6 +3,7 @@
 
 mod docs;
 mod layers;
+mod modules;
 mod sources;
 
 use std::fs;
@@ -16,6 +17,7 @@ use crate::say;
 pub(crate) fn run(root: &Path) -> Result<()> {
     let mut found = Vec::new();
     found.extend(layers::check(root)?);
+    found.extend(modules::check(root)?);
     found.extend(docs::check(root)?);
     found.extend(sources::check(root)?);
     for line in &found {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::blocking::unblock;
-use crate::bond::bind;
+use crate::bond::{ALONE, bind};
 use crate::error::OpenError;
 use crate::seams::{
     CallError, Clock, Cluster, ClusterError, ClusterOverview, Entropy, Liveness, NodeOverview,
@@ -46,7 +46,7 @@ struct Agreed {
 impl Alone {
     /// The name of every cluster that is not one: a node that later joins a real cluster brings the
     /// topics along that it made alone.
-    pub const CLUSTER: ClusterId = ClusterId::from_bytes([0; 16]);
+    pub const CLUSTER: ClusterId = ALONE;
 
     /// Opens the catalog in `data`, or begins one, and [binds](bind) the `hark.db` beside it.
     pub async fn open(
@@ -81,7 +81,7 @@ impl Alone {
 }
 
 impl Agreed {
-    /// Runs off the async workers, and to its end even if whoever asked has gone away.
+    /// Runs off the async workers, and to its end even if the caller has gone away.
     fn carry_out(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let _turn = self.turn.lock();
         let mut catalog = Catalog::clone(&self.newest.borrow());

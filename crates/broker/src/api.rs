@@ -1,7 +1,9 @@
 //! The nouns of the API: what is asked, and what is answered.
 
 mod groups;
+mod health;
 mod read;
+pub(crate) mod settings;
 mod share;
 
 use std::time::Duration;
@@ -16,7 +18,9 @@ pub use catalog::{CopyChanges, CopySettings, TopicChanges, TopicSettings};
 pub use replica::Lag;
 
 pub use self::groups::*;
+pub use self::health::{Condition, NodeHealth};
 pub use self::read::*;
+pub use self::settings::check_settings;
 pub use self::share::Share;
 
 /// What a broker is told at its start.
@@ -24,11 +28,11 @@ pub use self::share::Share;
 pub struct BrokerOptions {
     /// Whether a publish to an unknown topic makes it.
     pub auto_create_topics: bool,
-    /// Partitions of a topic whose maker does not say.
+    /// Partitions of a new topic, unless set.
     pub default_partitions: u32,
     /// Copies of each partition of a topic that does not say, as far as there are nodes for them.
     pub default_copies: u16,
-    /// The promise of a topic that does not say.
+    /// The mode of a new topic, unless set.
     pub default_mode: Mode,
     /// How long the copies of a partition must be steady before its home leads it again.
     pub home_patience: Duration,
@@ -39,7 +43,7 @@ pub struct BrokerOptions {
     /// How long the first members of a group wait for each other.
     pub initial_rebalance_delay: Duration,
     /// What holds for topics that set nothing themselves. May differ from start to start: topics that
-    /// are there already follow. A topic that is to keep its records for ever on a node that does
+    /// are there already follow. A topic that is to keep its records permanently on a node that does
     /// not says so with a very long time.
     pub topic_defaults: TopicSettings,
     /// What its parts may take.
@@ -49,7 +53,7 @@ pub struct BrokerOptions {
 /// The settings that hold for a topic: its own, and defaults where it has none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EffectiveSettings {
-    /// How long records are kept; `None` for ever.
+    /// How long records are kept; `None` without a limit.
     pub retention: Option<Duration>,
     /// How many bytes each partition keeps; `None` without end.
     pub retention_bytes: Option<u64>,
@@ -140,7 +144,7 @@ pub struct PartitionDescription {
     pub index: PartitionIndex,
     /// Who takes appends, if anybody may.
     pub leader: Option<NodeId>,
-    /// The reign of its leader.
+    /// Its leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// Who keeps copies; the first is its home.
     pub replicas: Vec<NodeId>,
@@ -202,7 +206,7 @@ pub enum Acks {
     /// As the topic promises: of a gossiped one once it is on the disk of the node that takes it, else as `All`.
     #[default]
     Usual,
-    /// Once it is on so many disks. For gossiped topics only.
+    /// Once it is on this many disks. For gossiped topics only.
     Copies(u16),
 }
 
@@ -215,7 +219,7 @@ pub struct Receipt {
     pub partition: PartitionIndex,
     /// Its offset (of a batch: its first record's).
     pub offset: Offset,
-    /// The reign under which it was accepted.
+    /// The leader epoch under which it was accepted.
     pub leader_epoch: LeaderEpoch,
     /// On how many disks it is.
     pub copies: u16,

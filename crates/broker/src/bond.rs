@@ -8,10 +8,13 @@
 use std::path::Path;
 
 use catalog::Claim;
+use model::ClusterId;
 
 use crate::error::OpenError;
 use crate::metadata::{Metadata, Owner};
-use crate::reconcile::Made;
+
+/// The cluster id of a node that has joined none.
+pub(crate) const ALONE: ClusterId = ClusterId::from_bytes([0; 16]);
 
 /// Notes in the `hark.db` in `data` that it is used by this start from here on; makes it for a node that
 /// was never registered. Blocks.
@@ -28,7 +31,7 @@ pub fn bind(data: &Path, start: &Claim) -> Result<(), OpenError> {
     let read = |what| move |source| OpenError::Control { what, source };
     let owner = metadata.owner().map_err(read("reading the identity"))?;
     // One that belongs to no cluster yet comes along.
-    if was_registered || !Made::stood_alone(owner.cluster) {
+    if was_registered || !stood_alone(owner.cluster) {
         check(&owner, start)?;
     }
     let noted = metadata.set_start(start.storage, start.boot);
@@ -50,4 +53,10 @@ fn check(owner: &Owner, start: &Claim) -> Result<(), OpenError> {
         "hark.db {what}; restore the whole data directory, or run `hark node replace ID` \
          on another node of its cluster, empty this directory, and start the node with --id ID"
     )))
+}
+
+/// Whether a `hark.db` that follows this cluster is that of a node that stood alone: its topics are to
+/// be told to the catalog, those of another cluster are not.
+pub(crate) fn stood_alone(cluster: Option<ClusterId>) -> bool {
+    cluster.is_none_or(|cluster| cluster == ALONE)
 }

@@ -12,15 +12,15 @@ use seglog::Store;
 use crate::api::BrokerOptions;
 use crate::client::{AllowAll, Client, Monitor, Policy};
 use crate::error::OpenError;
-use crate::inner::{Inner, Seams};
-use crate::open::open;
+use crate::node::Seams;
 use crate::seams::{Clock, Cluster, Entropy};
+use crate::services::Services;
 use crate::tasks::Tasks;
 
 /// A running broker. Cheap to clone; all clones are one broker.
 #[derive(Debug, Clone)]
 pub struct Broker {
-    inner: Arc<Inner>,
+    services: Arc<Services>,
     owner: Client,
     /// They end with the last clone.
     tasks: Arc<Tasks>,
@@ -44,11 +44,11 @@ impl Broker {
             clock,
             entropy,
         };
-        let (inner, tasks) = open(data, seams, options).await?;
+        let (services, tasks) = Services::start(data, seams, options).await?;
         let tasks = Arc::new(tasks);
-        let owner = Client::new(Arc::clone(&inner), Arc::new(AllowAll));
+        let owner = Client::new(Arc::clone(&services), Arc::new(AllowAll));
         Ok(Self {
-            inner,
+            services,
             owner,
             tasks,
         })
@@ -57,32 +57,28 @@ impl Broker {
     /// Lets other nodes lead what they have copies of. To be called before the doors close: until then this
     /// node passes on what it is asked.
     pub async fn leave(&self) {
-        self.inner.leave().await;
+        self.services.replication.leave().await;
     }
 
     /// Stops the tasks, finishes what was accepted, closes the store.
     pub async fn close(&self) {
-        self.inner.begin_close();
-        self.inner.until_copied().await;
-        self.inner.until_handed_on().await;
-        self.tasks.stop().await;
-        self.inner.close().await;
+        self.services.close(&self.tasks).await;
     }
 
     /// Answers a request of another node's broker. The caller has verified that it comes from `from`. Dropping the future
     /// cancels a wait.
     pub fn serve_peer(&self, from: NodeId, request: Bytes) -> BoxFuture<'_, Bytes> {
-        Box::pin(self.inner.serve_peer(from, request))
+        Box::pin(self.services.serve_peer(from, request))
     }
 
     /// An anonymous client under `policy`, for a door. It does not keep the broker running.
     pub fn client(&self, policy: Arc<dyn Policy>) -> Client {
-        Client::new(Arc::clone(&self.inner), policy)
+        Client::new(Arc::clone(&self.services), policy)
     }
 
     /// The state and the figures of the node.
     pub fn monitor(&self) -> Monitor {
-        Monitor(Arc::clone(&self.inner))
+        Monitor(Arc::clone(&self.services))
     }
 }
 

@@ -2,6 +2,7 @@
 //! is stable and is what every door shows.
 
 use model::{Offset, PartitionIndex};
+use seglog::StoreError;
 use thiserror::Error;
 
 macro_rules! codes {
@@ -25,6 +26,12 @@ mod node;
 
 pub use self::node::{NodeError, OpenError};
 
+/// Why what needs a fresh catalog cannot be said or done.
+pub(crate) const NO_MAJORITY: &str = "no majority of the cluster answers this node now";
+
+/// Why a leader that may be out of date refuses nothing for what its log lacks.
+pub(crate) const REPLACED: &str = "it may have been replaced by another one";
+
 /// Whose fault an error is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -40,7 +47,7 @@ pub enum Fault {
     TooLarge,
     /// The node cannot now; the same request may succeed later.
     Busy,
-    /// The node cannot until somebody mends it.
+    /// The node cannot until somebody repairs it.
     Node,
 }
 
@@ -363,6 +370,37 @@ fn not_registered(waits_for: &str) -> String {
         "this node only reads until its cluster has registered it: it waits for {waits_for}; try \
          again"
     )
+}
+
+impl From<StoreError> for TopicError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Full => Self::Full,
+            StoreError::Stopped(why) => Self::Stopped(why),
+            StoreError::TooMany(why) => Self::TooMany(why),
+            other => Self::Stopped(other.to_string()),
+        }
+    }
+}
+
+/// A topic that was not found, to a reader.
+impl From<TopicError> for FetchError {
+    fn from(error: TopicError) -> Self {
+        match error {
+            TopicError::Unknown(name) => Self::UnknownTopic(name),
+            other => Self::Unavailable(other.to_string()),
+        }
+    }
+}
+
+impl FetchError {
+    /// Why, without the words that are put around it for somebody who reads nothing else.
+    pub(crate) fn into_reason(self) -> String {
+        match self {
+            Self::LeaderUnavailable(why) | Self::Unavailable(why) => why,
+            other => other.to_string(),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@
 //! the async workers, through [`Metadata::run`].
 
 mod awaited;
-mod rows;
+pub(crate) mod rows;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -33,10 +33,10 @@ use parking_lot::Mutex;
 use rusqlite::{OptionalExtension, Params, Transaction, params};
 use statedb::StateDb;
 
-use crate::ages::SavedAges;
+use self::rows::SavedAges;
 use crate::api::TopicSettings;
 use crate::blocking::unblock;
-use crate::error::OpenError;
+use crate::error::{OpenError, PublishError, TopicError};
 
 /// A topic of which the store holds something.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,7 +148,7 @@ impl Metadata {
         self.execute(change, [])
     }
 
-    /// Takes note of the node's defaults for topics. If those that concern the store are not the ones
+    /// Records the node's defaults for topics. If those that concern the store are not the ones
     /// it was last told of, it has yet to be told of every topic that follows any of them.
     pub(crate) fn set_topic_defaults(&self, defaults: &TopicSettings) -> rusqlite::Result<()> {
         let [retention, retention_bytes, segment_bytes, _] = rows::settings(defaults);
@@ -390,6 +390,24 @@ impl From<rusqlite::Error> for MetadataError {
             Self::Full
         } else {
             Self::Failed(format!("hark.db: {error}"))
+        }
+    }
+}
+
+impl From<MetadataError> for TopicError {
+    fn from(error: MetadataError) -> Self {
+        match error {
+            MetadataError::Full => Self::Full,
+            MetadataError::Failed(why) => Self::Stopped(why),
+        }
+    }
+}
+
+impl From<MetadataError> for PublishError {
+    fn from(error: MetadataError) -> Self {
+        match error {
+            MetadataError::Full => Self::Full,
+            MetadataError::Failed(why) => Self::Stopped(why),
         }
     }
 }

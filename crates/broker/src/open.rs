@@ -1,4 +1,4 @@
-//! Brings a broker up from what is on the disk.
+//! Reads what a broker needs from the disk before its services start.
 //!
 //! What the store holds of which topics stands in `hark.db`, which topics there are in the catalog, and
 //! their ends in the store. What idempotent producers wrote is the last snapshot in `hark.db` and,
@@ -15,62 +15,47 @@ use model::{BootId, PartitionId, TopicId};
 use seglog::Store;
 
 use crate::api::BrokerOptions;
+use crate::api::settings::{check_settings, effective};
 use crate::blocking::unblock;
+use crate::bond::stood_alone;
 use crate::error::OpenError;
-use crate::group;
-use crate::inner::{Inner, Makers, Restored, Seams};
+use crate::groups::old_log;
+use crate::metadata::rows::SavedAges;
 use crate::metadata::{Metadata, Owner, TopicRow};
-use crate::reconcile::Made;
+use crate::node::Seams;
+use crate::node::registration::Registration;
 use crate::seams::Cluster;
-use crate::settings::{check_settings, effective};
-use crate::signing::Signing;
-use crate::tasks::{self, Tasks};
+use crate::topics::applied::Inventory;
+use crate::topics::internal::defaults_of;
 
-/// Opens everything and starts the tasks.
-pub(crate) async fn open(
+/// The parts that were restored from the disk.
+pub(crate) struct Restored {
+    pub(crate) metadata: Metadata,
+    pub(crate) registration: Registration,
+    pub(crate) inventory: Inventory,
+    pub(crate) ages: SavedAges,
+}
+
+pub(crate) async fn restore(
     data: &Path,
-    seams: Seams,
-    options: BrokerOptions,
-) -> Result<(Arc<Inner>, Tasks), OpenError> {
+    seams: &Seams,
+    options: &BrokerOptions,
+) -> Result<Restored, OpenError> {
     check_settings(&options.topic_defaults).map_err(OpenError::Defaults)?;
-    let makers = Makers::new(seams.cluster.me(), options.topic_defaults.clone());
     let opening = Opening {
         store: Arc::clone(&seams.store),
         cluster: Arc::clone(&seams.cluster),
         options: options.clone(),
-        makers: makers.clone(),
     };
     let data = data.to_owned();
     let restored = unblock(move || opening.restore(&data)).await;
-    let restored = match restored {
-        Ok(restored) => restored?,
-        Err(_) => return Err(OpenError::Corrupt("the start was interrupted".to_owned())),
-    };
-    let inner = Arc::new(Inner::new(restored, seams, options, makers));
-    inner.open_topics().await?;
-    let tasks = tasks::start(&inner);
-    Ok((inner, tasks))
-}
-
-impl Inner {
-    /// Serves what the catalog says, as far as this node knows it. What cannot be made now is made
-    /// later; what is there and cannot be read stops the start.
-    async fn open_topics(&self) -> Result<(), OpenError> {
-        let catalog = self.cluster.catalog();
-        let dropped = self.drop_strays(&catalog).await;
-        dropped.map_err(|error| OpenError::Corrupt(error.to_string()))?;
-        self.reconcile(&catalog).await;
-        // What was made before this node belonged to the cluster is in the catalog only now.
-        self.reconcile(&self.cluster.catalog()).await;
-        self.reconciler.check()
-    }
+    restored.map_err(|_| OpenError::Corrupt("the start was interrupted".to_owned()))?
 }
 
 struct Opening {
     store: Arc<dyn Store>,
     cluster: Arc<dyn Cluster>,
     options: BrokerOptions,
-    makers: Makers,
 }
 
 impl Opening {
@@ -96,15 +81,14 @@ impl Opening {
         let saved = saved.into_iter().map(|saved| (saved.partition, saved));
         Ok(Restored {
             metadata,
-            storage_id: owner.storage,
-            boot,
-            signing: Signing::new(data),
+            registration: Registration::new(Arc::clone(&self.cluster), owner.storage, boot),
             ages,
-            made: Made {
+            inventory: Inventory {
                 rows,
                 saved_producers: saved.collect(),
-                is_import_due: Made::stood_alone(owner.cluster),
+                is_import_due: stood_alone(owner.cluster),
                 undropped: BTreeSet::new(),
+                slots: 0,
             },
         })
     }
@@ -126,7 +110,7 @@ impl Opening {
                 "another process has been registered as this node since it started".to_owned(),
             ));
         };
-        let is_of_users = |id: &PartitionId| *id != group::old_log();
+        let is_of_users = |id: &PartitionId| *id != old_log();
         if owner.is_opened || !self.store.partitions().iter().any(is_of_users) {
             return Ok(boot);
         }
@@ -162,7 +146,8 @@ impl Opening {
     ) -> Result<(), OpenError> {
         let mut told = false;
         for row in rows.values().filter(|row| !row.applied) {
-            let settings = effective(&row.settings, self.makers.defaults_of(&row.name));
+            let defaults = defaults_of(&row.name, &self.options);
+            let settings = effective(&row.settings, &defaults);
             self.store
                 .create_partitions(&row.held_ids(), settings.of_store())?;
             told = true;

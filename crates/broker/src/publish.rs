@@ -1,46 +1,66 @@
 //! Publishes records and batches.
+//!
+//! ```text
+//! records ─► check ─► batches ─► append ─► local replica, or its leader ─► receipts
+//! ```
 
-mod accepting;
-mod sending;
+mod append;
+pub(crate) mod check;
+mod gossiped;
+pub(crate) mod producer_ids;
+pub(crate) mod sources;
 mod stuck;
-mod turns;
+mod successor;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use model::{Mode, PartitionIndex, Record, Timestamp, TopicId, TopicName};
-use tokio::time::Instant;
-use wire::{Batch, BatchError, BatchHeader};
+use model::limits::BATCH_RECORDS_MAX;
+use model::{PartitionIndex, Record, Timestamp, TopicId, TopicName};
+use wire::{Batch, BatchBuilder, BatchError};
 
-pub(crate) use self::sending::Senders;
-pub(crate) use self::turns::Turns;
-
+use self::check::{Checked, Route, check_flags, check_size};
+use self::gossiped::is_drained;
+use self::producer_ids::ProducerIds;
+use self::sources::Publishers;
 use crate::api::{Acks, Publish, Receipt};
-use crate::batches::{self, Cut};
 use crate::error::{PublishError, TopicError};
-use crate::gossip::{Disks, is_drained, split};
-use crate::inner::Inner;
-use crate::partition::Place;
-use crate::seat::Seat;
+use crate::gossip::Gossip;
+use crate::node::Node;
+use crate::remote::Remote;
+use crate::replica::Appended;
 use crate::topic::Topic;
+use crate::topics::Topics;
 
-/// How long other nodes have to say what became of a publish, or to confirm that they have it too.
-/// Less than most clients wait: whoever hears nothing knows less than whoever hears that it is not known.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
-/// Attribute bits that only a broker may write.
-const TRANSACTIONAL_BIT: u16 = 1 << 4;
-const CONTROL_BIT: u16 = 1 << 5;
-const SIGNED_BIT: u16 = 1 << 15;
-
-/// How a publisher waits.
-#[derive(Debug, Clone, Copy)]
-struct Asked {
-    acks: Acks,
-    /// Until then it can be told what became of it.
-    until: Instant,
+/// Takes what clients and other nodes publish.
+#[derive(Debug)]
+pub(crate) struct Publishing {
+    node: Arc<Node>,
+    remote: Remote,
+    topics: Arc<Topics>,
+    gossip: Arc<Gossip>,
+    pub(crate) producer_ids: ProducerIds,
+    pub(crate) publishers: Publishers,
 }
 
-impl Inner {
+impl Publishing {
+    pub(crate) fn new(
+        node: Arc<Node>,
+        remote: Remote,
+        topics: Arc<Topics>,
+        gossip: Arc<Gossip>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            producer_ids: ProducerIds::new(Arc::clone(&node.cluster), node.metadata.clone()),
+            publishers: Publishers::default(),
+            node,
+            remote,
+            topics,
+            gossip,
+        })
+    }
+
+    /// Publishes records, and returns a receipt for each in their order; none with [`Acks::None`].
     pub(crate) async fn publish(
         &self,
         publish: Publish,
@@ -49,69 +69,58 @@ impl Inner {
         if publish.records.is_empty() {
             return Err(PublishError::Empty);
         }
-        let topic = self.topic_to_publish(&publish.topic).await?;
-        let asked_acks = acks;
-        let (acks, disks) = split(acks, &topic)?;
-        self.check_disks(&topic, disks)?;
-        if !topic.is_open() {
-            Box::pin(self.until_open(&topic)).await;
-        }
-        let passes_on = topic.is_gossiped && self.passes_on(topic.id);
-        if topic.is_gossiped && !passes_on {
-            self.begin_own_log(&topic).await?;
-        }
-        let until = Instant::now() + ANSWER_PATIENCE;
-        let now = topic.time_of_next(self.time());
-        let cut = batches::cut(&topic, &publish, now).inspect_err(|_| self.count_refusal())?;
-        let times = publish
-            .records
-            .iter()
-            .map(|record| record.timestamp.unwrap_or(now));
-        let times: Vec<_> = times.collect();
+        let topic = self.topics.topic_to_publish(&publish.topic).await?;
+        let checked = self.check(&topic, acks).await?;
+        let now = topic.time_of_next(self.node.time());
+        let (batches, entries) =
+            build(checked, &publish, now).inspect_err(|_| self.count_refusal())?;
         // Kept where another node may know that the topic has just changed its mode.
         let publish = topic.has_copies().then_some(publish);
-        let Cut { batches, places } = cut;
-        let (outcomes, disks) = match passes_on {
-            // The other node waits for the disks.
-            true => {
-                let passed_on = self.append_all_elsewhere(&topic, batches, asked_acks);
-                (Box::pin(passed_on).await, Disks::Own)
-            }
-            false => (self.append_all(&topic, batches, acks).await, disks),
-        };
+        let outcomes = self.append_all(checked, batches).await;
+        let refusal = outcomes.iter().find_map(|it| it.as_ref().err());
         if acks == Acks::None {
-            let refused = outcomes.into_iter().find_map(Result::err);
-            return refused.map_or(Ok(Vec::new()), Err);
+            return refusal.cloned().map_or(Ok(Vec::new()), Err);
         }
-        let (taken, mut receipts) = receipts_of(&topic, &places, times, &outcomes);
-        if let Some(last) = receipts.iter().max_by_key(|receipt| receipt.offset) {
-            let (log, end) = (topic.partition_id(last.partition), last.offset);
-            let copied = self.until_on_disks(log, end.saturating_add(1), disks, until);
-            let copies = copied.await?;
+        let mut receipts: Vec<_> = entries.iter().map(|it| it.receipt(&outcomes)).collect();
+        if let Some(last) = receipts.iter().flatten().next_back() {
+            let copies = self.until_spread(checked, *last, 1).await?;
             receipts
                 .iter_mut()
-                .for_each(|receipt| receipt.copies = receipt.copies.max(copies));
+                .flatten()
+                .for_each(|it| it.copies = it.copies.max(copies));
         }
-        match outcomes.into_iter().find_map(Result::err) {
-            None => Ok(receipts),
-            Some(cause) if goes_on_elsewhere(&cause) && publish.is_some() => {
-                if cause == PublishError::Succeeded {
-                    self.successor_of(&topic).await?;
-                }
-                let rest = publish.and_then(|publish| not_taken(publish, &taken));
-                let Some(rest) = rest else {
-                    return Ok(receipts);
-                };
-                let more = Box::pin(self.publish(rest, asked_acks)).await?;
-                Ok(in_order(receipts, more, &taken))
+        match (refusal, publish) {
+            (None, _) => Ok(receipts.into_iter().flatten().collect()),
+            (Some(PublishError::Succeeded), Some(publish)) => {
+                self.topics.successor_of(&topic).await?;
+                Box::pin(self.publish_rest(publish, receipts, acks)).await
             }
-            Some(cause) if receipts.is_empty() => Err(cause),
-            Some(cause) => Err(PublishError::Partial {
-                acknowledged: receipts.len(),
-                of: places.len(),
-                cause: cause.to_string(),
+            (Some(cause), Some(publish)) if is_drained(cause) => {
+                Box::pin(self.publish_rest(publish, receipts, acks)).await
+            }
+            (Some(cause), _) => Err(match receipts.iter().flatten().count() {
+                0 => cause.clone(),
+                acknowledged => PublishError::Partial {
+                    acknowledged,
+                    of: receipts.len(),
+                    cause: cause.to_string(),
+                },
             }),
         }
+    }
+
+    /// Publishes the records that have no receipt yet: another topic or another node takes them now.
+    async fn publish_rest(
+        &self,
+        mut publish: Publish,
+        receipts: Vec<Option<Receipt>>,
+        acks: Acks,
+    ) -> Result<Vec<Receipt>, PublishError> {
+        let mut of_record = receipts.iter();
+        publish.records.retain(|_| of_record.next() == Some(&None));
+        let mut rest = self.publish(publish, acks).await?.into_iter();
+        let all = receipts.into_iter();
+        Ok(all.filter_map(|it| it.or_else(|| rest.next())).collect())
     }
 
     pub(crate) async fn append(
@@ -125,7 +134,7 @@ impl Inner {
         check_flags(&batch)?;
         let topic = match id {
             Some(id) => self.topic_meant(name, id).await?,
-            None => self.topic_to_publish(name).await?,
+            None => self.topics.topic_to_publish(name).await?,
         };
         // A batch that nobody else holds is given its place without being copied.
         let is_held = topic.is_former() || topic.has_copies();
@@ -144,9 +153,9 @@ impl Inner {
             return Ok(topic);
         }
         if self.topics.by_name(name).is_some() {
-            self.look_again().await?;
+            self.topics.refresh().await?;
         }
-        let topic = self.find_topic(name).await?;
+        let topic = self.topics.find_topic(name).await?;
         if topic.id == id {
             Ok(topic)
         } else {
@@ -154,319 +163,152 @@ impl Inner {
         }
     }
 
-    pub(crate) async fn append_in(
+    async fn append_in(
         &self,
         topic: &Topic,
         index: PartitionIndex,
         batch: Batch,
         acks: Acks,
     ) -> Result<Option<Receipt>, PublishError> {
-        let (size, max) = (batch.bytes().len(), topic.max_message_bytes());
-        if size > max {
-            self.count_refusal();
-            return Err(PublishError::TooLarge { size, max });
-        }
-        let asked_acks = acks;
-        let (acks, disks) = split(acks, topic)?;
-        self.check_disks(topic, disks)?;
-        if !topic.is_open() {
-            Box::pin(self.until_open(topic)).await;
-        }
-        if topic.is_gossiped
-            && self.passes_on(topic.id)
-            && let Some(taken) = Box::pin(self.passed_on(topic, &batch, asked_acks)).await
-        {
-            return taken;
-        }
-        let seat = self.partition_to_publish(topic, index).await?;
-        let index = seat.index;
-        let header = batch.header();
-        let until = Instant::now() + ANSWER_PATIENCE;
-        if let Some((index, mut place)) = topic.place_elsewhere(index, &batch) {
-            let end = place.offset.saturating_add(header.record_count.into());
-            let copied = self.until_on_disks(topic.partition_id(index), end, disks, until);
-            place.copies = place.copies.max(copied.await?);
-            return Ok(Some(receipt(topic, index, place)));
-        }
-        if topic.is_gossiped
-            && let Some((index, place)) = self.find_elsewhere(topic, index, &batch).await
-        {
-            return Ok(Some(receipt(topic, index, place)));
-        }
-        seat.turns.wait(&header).await;
-        let asked = Asked { acks, until };
-        let again = topic.is_gossiped.then(|| batch.clone());
-        let accepted = match (self.accept(topic, seat, batch, asked).await, again) {
-            (Err(error), Some(again)) if is_drained(&error) => {
-                let taken = Box::pin(self.append_elsewhere(topic, again, asked_acks)).await?;
-                return Ok((acks != Acks::None).then_some(taken));
-            }
-            (accepted, _) => accepted?,
-        };
-        seat.turns.pass(&header);
-        if acks == Acks::None {
-            return Ok(None);
-        }
-        let place = self.outcome(topic, seat, accepted, asked).await;
-        let mut place = place.map_err(|error| self.named(error, topic))?;
-        if topic.is_gossiped && header.producer.is_some() && !place.duplicate {
-            // Another node may have got it at the same moment.
-            let placed = BatchHeader {
-                base_offset: place.offset,
-                ..header
+        check_size(topic, &batch).inspect_err(|_| self.count_refusal())?;
+        loop {
+            let checked = self.check(topic, acks).await?;
+            return match checked.route {
+                Route::Leaders => self.append_one(checked, index, batch).await,
+                Route::OwnLog(..) => Box::pin(self.append_own(checked, index, batch)).await,
+                Route::OtherNode => {
+                    match Box::pin(self.append_elsewhere(topic, batch.clone(), acks)).await {
+                        // All others run an older release, so this node takes it.
+                        Err(error) if is_drained(&error) => continue,
+                        taken => taken.map(|receipt| (acks != Acks::None).then_some(receipt)),
+                    }
+                }
             };
-            let log = topic.partition_id(index);
-            Box::pin(self.note_twins(log, &[placed])).await;
         }
-        let end = place.offset.saturating_add(header.record_count.into());
-        let copied = self.until_on_disks(topic.partition_id(index), end, disks, until);
-        place.copies = place.copies.max(copied.await?);
-        Ok(Some(receipt(topic, index, place)))
     }
 
-    /// The partition that a client means. To clients, a gossiped topic has one.
-    async fn partition_to_publish<'a>(
+    /// Appends a batch after the earlier ones of its producer.
+    async fn append_one(
         &self,
-        topic: &'a Topic,
-        index: PartitionIndex,
-    ) -> Result<&'a Seat, PublishError> {
-        let own = match topic.is_gossiped {
-            true => Some(self.begin_own_log(topic).await?),
-            false => None,
-        };
-        let is_possible = own.is_none_or(|own| [PartitionIndex(0), own].contains(&index));
-        let seat = topic.seat(own.unwrap_or(index)).filter(|_| is_possible);
-        seat.ok_or_else(|| PublishError::Partition {
-            topic: topic.name.to_string(),
-            partition: index,
-        })
-    }
-
-    /// Appends a batch that is published again to the topic that came after the one it was in. Does not wait until that one is
-    /// complete, which may depend on this batch.
-    pub(crate) async fn append_again(
-        &self,
-        topic: &Topic,
+        checked: Checked<'_>,
         index: PartitionIndex,
         batch: Batch,
-    ) -> Result<(), PublishError> {
-        let Some(seat) = topic.seat(index) else {
-            return Err(PublishError::stopping());
-        };
-        let acks = match topic.is_gossiped {
-            true => Acks::Leader,
-            false => Acks::All,
-        };
-        let until = Instant::now() + ANSWER_PATIENCE;
-        let asked = Asked { acks, until };
-        let appended = match self.accept(topic, seat, batch.clone(), asked).await {
-            Ok(accepted) => self.outcome(topic, seat, accepted, asked).await.map(drop),
-            Err(error) => Err(error),
-        };
-        match appended {
-            // It was taken before a crash, and later ones too.
-            Err(PublishError::OutOfOrder { .. }) => Ok(()),
-            Err(error) if is_drained(&error) => {
-                let taken = self.append_elsewhere(topic, batch, Acks::Usual);
-                taken.await.map(drop)
-            }
-            appended => appended,
+    ) -> Result<Option<Receipt>, PublishError> {
+        let Checked { topic, asked, .. } = checked;
+        let (partition, header) = (checked.partition(index)?, batch.header());
+        partition.sequencer.wait(&header).await;
+        let accepted = self.accept(topic, partition, batch, asked).await?;
+        partition.sequencer.pass(&header);
+        if asked.acks == Acks::None {
+            return Ok(None);
         }
+        let outcome = self.outcome(topic, partition, accepted, asked).await;
+        outcome
+            .map(Some)
+            .map_err(|it| self.or_unknown_topic(it, topic))
     }
 
-    /// The same through another node, for one that is drained.
-    async fn append_all_elsewhere(
-        &self,
-        topic: &Topic,
-        batches: Vec<(PartitionIndex, Batch)>,
-        acks: Acks,
-    ) -> Vec<Result<(PartitionIndex, Place), PublishError>> {
+    /// Appends batches in order and waits for all of them. After a refusal, later batches are not tried.
+    async fn append_all(&self, checked: Checked<'_>, batches: Vec<Addressed>) -> Vec<Appended> {
+        let Checked { topic, asked, .. } = checked;
         let mut outcomes = Vec::with_capacity(batches.len());
-        for (_, batch) in batches {
-            let taken = self.append_elsewhere(topic, batch, acks).await;
-            let is_refused = taken.is_err();
-            outcomes.push(taken.map(|taken| (taken.partition, Place::from(taken))));
-            if is_refused {
-                break;
-            }
-        }
-        outcomes
-    }
-
-    /// Appends batches in order and waits for all of them. What was accepted before a refusal stays
-    /// accepted, and what comes after it is not tried.
-    async fn append_all(
-        &self,
-        topic: &Topic,
-        batches: Vec<(PartitionIndex, Batch)>,
-        acks: Acks,
-    ) -> Vec<Result<(PartitionIndex, Place), PublishError>> {
         let mut accepted = Vec::with_capacity(batches.len());
-        let mut refused = None;
-        let until = Instant::now() + ANSWER_PATIENCE;
-        let asked = Asked { acks, until };
-        for (index, batch) in batches {
-            let Some(seat) = topic.seat(index) else {
-                continue;
-            };
-            match self.accept(topic, seat, batch, asked).await {
-                Ok(accept) => accepted.push((index, seat, accept)),
-                Err(error) => {
-                    refused = Some(error);
-                    break;
+        let accepting = async {
+            for (index, batch) in batches {
+                if let Route::OtherNode = checked.route {
+                    let taken = Box::pin(self.append_elsewhere(topic, batch, checked.acks));
+                    outcomes.push(Ok(taken.await?));
+                } else {
+                    let partition = checked.partition(index)?;
+                    accepted.push((
+                        partition,
+                        self.accept(topic, partition, batch, asked).await?,
+                    ));
                 }
             }
+            Ok(())
+        };
+        let refusal = accepting.await.err();
+        if asked.acks != Acks::None {
+            for (partition, accepted) in accepted {
+                outcomes.push(self.outcome(topic, partition, accepted, asked).await);
+            }
         }
-        let mut outcomes = Vec::with_capacity(accepted.len() + 1);
-        if acks == Acks::None {
-            accepted.clear();
-        }
-        for (index, seat, accepted) in accepted {
-            let place = self.outcome(topic, seat, accepted, asked).await;
-            outcomes.push(place.map(|place| (index, place)));
-        }
-        outcomes.extend(refused.map(Err));
-        let named = |outcome: Result<_, _>| outcome.map_err(|error| self.named(error, topic));
+        outcomes.extend(refusal.map(Err));
+        let named = |it: Appended| it.map_err(|error| self.or_unknown_topic(error, topic));
         outcomes.into_iter().map(named).collect()
     }
 
-    /// Appends batches that brokers of other nodes pass on. Each is taken or refused by itself, for they
-    /// are of different publishers; those that are taken keep their order.
-    pub(crate) async fn append_each(
-        &self,
-        topic: &Topic,
-        seat: &Seat,
-        batches: Vec<Batch>,
-        acks: Acks,
-    ) -> Vec<Result<Place, PublishError>> {
-        let max = topic.max_message_bytes();
-        let mut accepted = Vec::with_capacity(batches.len());
-        for batch in batches {
-            let size = batch.bytes().len();
-            accepted.push(match size > max {
-                true => Err(PublishError::TooLarge { size, max }),
-                false => self.accept_here(seat, batch, acks).await,
-            });
-        }
-        let mut fates = Vec::with_capacity(accepted.len());
-        for accepted in accepted {
-            let fate = match accepted {
-                Ok(batch) => batch.outcome().await,
-                Err(error) => Err(error),
-            };
-            fates.push(fate.map_err(|error| self.named(error, topic)));
-        }
-        fates
-    }
-
-    /// A partition that is gone, or that nobody leads any more, may mean that its topic is.
-    fn named(&self, error: PublishError, topic: &Topic) -> PublishError {
-        let is_gone = match &error {
-            PublishError::Topic(TopicError::Unknown(_)) => true,
-            PublishError::LeaderUnavailable(_) => self.cluster.catalog().is_deleted(topic.id),
-            _ => false,
-        };
-        if is_gone {
-            TopicError::Unknown(topic.name.to_string()).into()
-        } else {
-            error
-        }
-    }
-
     fn count_refusal(&self) {
-        self.counts().publishes_failed.add(1);
+        self.node.counts.publishes_failed.add(1);
     }
 }
 
-/// Checks what a batch's own checks leave out: that its records can be read, one by one, within the
-/// limits. A door that takes batches from outside asks this before it appends them, once. Takes as
-/// long as decompressing the batch does.
-pub fn check_records(batch: &Batch) -> Result<(), PublishError> {
-    let records = compress::records(batch);
-    let mut records = records.map_err(|error| PublishError::Undecodable(error.to_string()))?;
-    let fault = records.find_map(Result::err);
-    fault.map_or(Ok(()), |error| {
-        Err(PublishError::Undecodable(error.to_string()))
-    })
+/// A batch and its partition.
+type Addressed = (PartitionIndex, Batch);
+
+/// In which batch of a publish a record is, and as which of its records.
+struct Entry {
+    batch: usize,
+    index: u32,
+    timestamp: Timestamp,
 }
 
-/// Clients may not write to transactions, which this node does not have. The marks between them hold no messages, and
-/// come with batches that are copied from Kafka.
-fn check_flags(batch: &Batch) -> Result<(), PublishError> {
-    let header = batch.header();
-    let is_mark = batch.is_kafka_control();
-    let forbidden = [
-        (header.is_transactional && !is_mark, TRANSACTIONAL_BIT),
-        (header.is_control && !is_mark, CONTROL_BIT),
-        (header.is_signed, SIGNED_BIT),
-    ];
-    let bits = forbidden
-        .iter()
-        .filter(|(is_set, _)| *is_set)
-        .map(|(_, bit)| bit)
-        .sum();
-    if bits == 0 {
-        Ok(())
-    } else {
-        Err(PublishError::Invalid(BatchError::Attributes(bits)))
-    }
-}
-
-/// Which records were taken, and their receipts.
-fn receipts_of(
-    topic: &Topic,
-    places: &[(u32, u32)],
-    times: Vec<Timestamp>,
-    outcomes: &[Result<(PartitionIndex, Place), PublishError>],
-) -> (Vec<bool>, Vec<Receipt>) {
-    let place_of = |batch: u32| outcomes.get(batch as usize)?.as_ref().ok();
-    let taken = places.iter().map(|(batch, _)| place_of(*batch).is_some());
-    let receipts = places.iter().zip(times).map(|((batch, index), timestamp)| {
-        let (partition, place) = place_of(*batch)?;
+impl Entry {
+    fn receipt(&self, outcomes: &[Appended]) -> Option<Receipt> {
+        let of_batch = *outcomes.get(self.batch)?.as_ref().ok()?;
         Some(Receipt {
-            offset: place.offset.saturating_add(u64::from(*index)),
-            timestamp,
-            ..receipt(topic, *partition, *place)
+            offset: of_batch.offset.saturating_add(self.index.into()),
+            timestamp: self.timestamp,
+            ..of_batch
         })
-    });
-    (taken.collect(), receipts.flatten().collect())
-}
-
-/// Whether another topic, or another node, takes what was refused.
-fn goes_on_elsewhere(cause: &PublishError) -> bool {
-    is_drained(cause) || *cause == PublishError::Succeeded
-}
-
-/// What was not taken of a publish, in its order.
-fn not_taken(publish: Publish, taken: &[bool]) -> Option<Publish> {
-    let records = publish.records.into_iter().zip(taken);
-    let rest = records.filter(|(_, is_taken)| !**is_taken);
-    let records: Vec<Record> = rest.map(|(record, _)| record).collect();
-    (!records.is_empty()).then_some(Publish { records, ..publish })
-}
-
-/// The receipts of those that were taken at first, and of the rest, in the order of the records.
-fn in_order(first: Vec<Receipt>, rest: Vec<Receipt>, taken: &[bool]) -> Vec<Receipt> {
-    let (mut first, mut rest) = (first.into_iter(), rest.into_iter());
-    let receipts = taken.iter().map(|is_taken| match is_taken {
-        true => first.next(),
-        false => rest.next(),
-    });
-    receipts.flatten().collect()
-}
-
-pub(crate) fn receipt(topic: &Topic, partition: PartitionIndex, place: Place) -> Receipt {
-    Receipt {
-        mode: if topic.is_gossiped {
-            Mode::Gossip
-        } else {
-            Mode::Leader
-        },
-        partition,
-        offset: place.offset,
-        leader_epoch: place.leader_epoch,
-        copies: place.copies,
-        timestamp: place.timestamp,
-        duplicate: place.duplicate,
     }
+}
+
+/// Builds the batches of a publish, so that nothing is written unless all records fit. `now` is the time of records
+/// that have none.
+fn build(
+    checked: Checked<'_>,
+    publish: &Publish,
+    now: Timestamp,
+) -> Result<(Vec<Addressed>, Vec<Entry>), PublishError> {
+    let (max, mut spread) = (checked.topic.max_message_bytes(), checked.topic.spread());
+    let mut entries = Vec::with_capacity(publish.records.len());
+    let (mut open, mut full) = (BTreeMap::new(), Vec::new());
+    for record in &publish.records {
+        let partition = checked.choose(publish.partition, record, &mut spread)?;
+        let (size, number) = (size_at_most(record), open.len() + full.len());
+        let new = || (number, BatchBuilder::with_capacity(now, size, max));
+        let current = open.entry(partition).or_insert_with(new);
+        let count = current.1.record_count() as usize;
+        if count >= BATCH_RECORDS_MAX || count > 0 && current.1.size() + size > max {
+            full.push((partition, std::mem::replace(current, new())));
+        }
+        let (batch, builder) = current;
+        entries.push(Entry {
+            batch: *batch,
+            index: builder.record_count(),
+            timestamp: record.timestamp.unwrap_or(now),
+        });
+        builder.push(record).map_err(|error| unfit(error, max))?;
+    }
+    full.extend(open);
+    full.sort_unstable_by_key(|(_, (number, _))| *number);
+    let built = full.into_iter();
+    let built = built.filter_map(|(partition, (_, builder))| Some((partition, builder.build()?)));
+    Ok((built.collect(), entries))
+}
+
+/// A record that no batch of any topic can hold is too large, like one that this topic does not take.
+fn unfit(error: BatchError, max: usize) -> PublishError {
+    match error {
+        BatchError::TooLarge { bytes } => PublishError::TooLarge { size: bytes, max },
+        other => PublishError::Invalid(other),
+    }
+}
+
+/// No record takes more bytes in a batch: each length is at most five bytes long, each delta ten.
+fn size_at_most(record: &Record) -> usize {
+    let headers = record.headers.len() * 10;
+    record.size() + headers + 40
 }

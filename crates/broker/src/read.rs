@@ -9,6 +9,7 @@
 //! that ten thousand waiting reads take little memory.
 
 mod by_time;
+mod confirm;
 mod decode;
 mod last;
 mod output;
@@ -16,6 +17,7 @@ mod peer;
 mod scan;
 mod start;
 mod stored;
+mod unavailable;
 mod wait;
 
 use std::future::pending;
@@ -36,11 +38,25 @@ use self::stored::Stored;
 use self::wait::Interrupt;
 pub(crate) use self::wait::{FIRST_ANSWER_WAIT_MAX, Read};
 use crate::api::{Batches, Poll, Polled, Positions, ReadRequest, Start, deadline};
-use crate::budget::AnswerRoom;
 use crate::error::FetchError;
-use crate::inner::Inner;
-use crate::interest::is_quiet;
+use crate::gossip::Gossip;
+use crate::gossip::interest::is_quiet;
+use crate::node::Node;
+use crate::node::budget::AnswerMemory;
+use crate::remote::Remote;
+use crate::replicate::Replication;
 use crate::topic::Topic;
+use crate::topics::Topics;
+
+/// Reads records for clients, groups and other nodes.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    pub(crate) node: Arc<Node>,
+    pub(crate) remote: Remote,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) replication: Arc<Replication>,
+    pub(crate) gossip: Arc<Gossip>,
+}
 
 /// What the reads of several topics share when they make one answer.
 #[derive(Debug, Clone, Default)]
@@ -56,7 +72,7 @@ impl SharedAnswer {
     }
 }
 
-impl Inner {
+impl Reading {
     /// Reads stored batches for one topic of an answer.
     pub(crate) async fn read(
         &self,
@@ -66,7 +82,7 @@ impl Inner {
         let output =
             |request: &ReadRequest| Stored::new(request.min_bytes, Arc::clone(&shared.bytes));
         let interrupt = pin!(shared.is_due.wait().map(|()| ()));
-        let (until, known) = (deadline(request.wait), self.cluster.catalog());
+        let (until, known) = (deadline(request.wait), self.node.catalog());
         let Some(mut read) = self.run(&mut request, output, until, interrupt).await? else {
             return Ok(Batches::before_topic());
         };
@@ -88,7 +104,7 @@ impl Inner {
         // A quiet read stays on this node, because the other one would subscribe to the topic.
         if let Some(node) = request
             .copy
-            .filter(|node| *node != self.cluster.me() && !is_quiet())
+            .filter(|node| *node != self.node.id() && !is_quiet())
             && let Some(polled) = Box::pin(self.forward(node, &mut request, until)).await?
         {
             return Ok(polled);
@@ -105,8 +121,8 @@ impl Inner {
     }
 
     pub(crate) fn count_delivery(&self, (records, bytes): (usize, usize)) {
-        self.counts().records_delivered.add(records as u64);
-        self.counts().bytes_delivered.add(bytes as u64);
+        self.node.counts.records_delivered.add(records as u64);
+        self.node.counts.bytes_delivered.add(bytes as u64);
     }
 
     /// Reads by the topic's name, which passes to another topic when that is created again or changes its mode.
@@ -129,18 +145,20 @@ impl Inner {
                     return Ok(None);
                 }
             }
-            let known = self.cluster.catalog();
+            let known = self.node.catalog();
             let read = async {
                 let read =
                     Box::pin(self.open_read(request, successor.take(), output(request), until))
                         .await?;
-                self.wait(read, &mut AnswerRoom::default(), interrupt.as_mut())
+                self.wait(read, &mut AnswerMemory::default(), interrupt.as_mut())
                     .await
             };
             match read.await {
                 Ok(read) => {
                     let may_move_on = named.is_some() && read.scan.output.is_empty();
-                    let next = self.next_after(&read.scan.topic, &read.scan.positions);
+                    let next = self
+                        .topics
+                        .next_after(&read.scan.topic, &read.scan.positions);
                     let Some(next) = next.filter(|_| may_move_on) else {
                         return Ok(Some(read));
                     };
@@ -165,7 +183,7 @@ impl Inner {
     fn may_return(&self, topic: &Topic, error: &FetchError) -> bool {
         matches!(error, FetchError::UnknownTopic(_))
             && topic.is_deleted()
-            && self.would_make(&topic.name)
+            && self.topics.would_create(&topic.name)
     }
 
     /// Points a request at the start of the topic that follows a finished one.
@@ -175,10 +193,10 @@ impl Inner {
         finished: &Topic,
         next: TopicId,
     ) -> Result<Arc<Topic>, FetchError> {
-        self.look_for(next).await?;
+        self.topics.look_for(next).await?;
         let gone = || FetchError::UnknownTopic(finished.name.to_string());
         let next = self.topics.by_id(next).ok_or_else(gone)?;
-        match finished.is_gossiped || next.is_gossiped {
+        match finished.is_gossiped() || next.is_gossiped() {
             // Partition numbers mean something else there.
             true => request.positions = Start::Earliest.into(),
             false => request.positions.rewind(),
@@ -199,7 +217,7 @@ impl Inner {
         let Some(topic) = self.expect(&request.topic, start, until, pending()).await? else {
             return Ok(None);
         };
-        let known = self.cluster.catalog();
+        let known = self.node.catalog();
         let poll = Poll {
             topic: request.topic.clone(),
             partitions: partitions.clone(),

@@ -10,173 +10,93 @@
 //! Records go only when the catalog says that their topic was deleted. A topic that it does not know is
 //! kept and not served: the catalog may be behind, or another one than it was.
 
-mod importing;
-mod making;
-mod moving;
+mod import;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use catalog::Catalog;
-use model::{PartitionId, TopicId};
-use parking_lot::Mutex;
+use model::{NodeId, PartitionIndex, TopicId};
 use tokio::time::sleep;
 
-pub(crate) use self::making::{Failure, twins_id};
-
 use crate::error::{OpenError, TopicError};
-use crate::group::old_log;
-use crate::inner::Inner;
-use crate::metadata::{SavedProducers, TopicRow};
-use crate::revision::{News, Revision};
+use crate::gossip::Gossip;
+use crate::groups::{Groups, carry_over, old_log};
+use crate::node::Node;
+use crate::revision::News;
 use crate::topic::Topic;
+use crate::topic::duplicates::{Duplicates, duplicates_id};
+use crate::topic::gossiped::Gossiped;
+use crate::topics::Topics;
+use crate::topics::applied::Inventory;
+use crate::topics::internal::{GROUPS_ID, defaults_of};
+use crate::topics::replicas::{Failure, Prefill};
 
 /// How long after a failure it is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// A revision that no catalog reaches: nobody reconciles any more.
-const NEVER_AGAIN: u64 = u64::MAX;
 
-/// How far this node is what the catalog says.
+/// Applies the catalog to this node, and tells gossip and groups what has changed.
 #[derive(Debug)]
 pub(crate) struct Reconciler {
-    /// Held while anything is made or dropped.
-    pub(crate) made: tokio::sync::Mutex<Made>,
-    /// The revision that this node's topics are of.
-    done: Revision,
-    /// Grows when a topic has changed of which this node copies something from another one.
-    copies: Revision,
-    /// Topics whose part here is not made, and why.
-    failures: Mutex<BTreeMap<TopicId, Failure>>,
-}
-
-/// What is in the store, as `hark.db` says.
-#[derive(Debug, Default)]
-pub(crate) struct Made {
-    pub(crate) rows: BTreeMap<TopicId, TopicRow>,
-    /// Of partitions that were not opened yet.
-    pub(crate) saved_producers: BTreeMap<PartitionId, SavedProducers>,
-    /// Whether topics that were made before there was a cluster have yet to be told to it.
-    pub(crate) is_import_due: bool,
-    /// Deleted topics of which something is left here, because `hark.db` did not take the change.
-    pub(crate) undropped: BTreeSet<TopicId>,
+    pub(crate) node: Arc<Node>,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) groups: Arc<Groups>,
 }
 
 impl Reconciler {
-    pub(crate) fn new(made: Made) -> Self {
-        Self {
-            made: tokio::sync::Mutex::new(made),
-            done: Revision::default(),
-            copies: Revision::default(),
-            failures: Mutex::default(),
+    /// Follows the catalog until it is stopped.
+    pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: News) {
+        let mut changes = self.node.cluster.changes();
+        let mut has_told = false;
+        loop {
+            let catalog = Arc::clone(&changes.borrow_and_update());
+            let is_reconciled = self.reconcile(&catalog).await;
+            // The last changes before a crash are in the catalog once this start is.
+            if !has_told && self.node.registration.check().is_ok() {
+                has_told = true;
+                self.tell_unknown(&self.node.catalog()).await;
+            }
+            let is_done = is_reconciled && has_told;
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                changed = changes.changed() => if changed.is_err() { return },
+                () = sleep(RETRY_INTERVAL), if !is_done => {}
+            }
         }
-    }
-
-    /// Waits until this node's topics are at least as new as this revision of the catalog, or nobody
-    /// sees to it any more.
-    pub(crate) async fn reached(&self, revision: u64) {
-        self.done.reached(revision).await;
-    }
-
-    /// Rings whenever this node's topics have changed.
-    pub(crate) fn news(&self) -> News {
-        self.done.news()
-    }
-
-    /// Rings when this node may have to copy something else than before: to find out costs a look at all topics.
-    pub(crate) fn news_of_copies(&self) -> News {
-        self.copies.news()
-    }
-
-    /// The revision that this node's topics are of.
-    pub(crate) fn revision(&self) -> u64 {
-        self.done.get()
-    }
-
-    /// Why this node's part of a topic is not made, if it is not.
-    pub(crate) fn failure(&self, topic: TopicId) -> Option<TopicError> {
-        let failures = self.failures.lock();
-        failures.get(&topic).cloned().map(TopicError::from)
-    }
-
-    /// Sends home who waits.
-    pub(crate) fn stop(&self) {
-        self.done.raise(NEVER_AGAIN);
-    }
-
-    /// What stopped a broker that was just opened from serving what it has.
-    pub(crate) fn check(&self) -> Result<(), OpenError> {
-        let failures = self.failures.lock();
-        let mut unreadable = failures.values().filter_map(|failure| match failure {
-            Failure::Unreadable(why) => Some(why.clone()),
-            Failure::Topic(_) => None,
-        });
-        unreadable
-            .next()
-            .map_or(Ok(()), |why| Err(OpenError::Corrupt(why)))
-    }
-
-    fn is_complete(&self) -> bool {
-        self.failures.lock().is_empty()
-    }
-}
-
-/// Follows the catalog until it is stopped.
-pub(crate) async fn run(broker: Arc<Inner>, mut stopped: News) {
-    let mut changes = broker.cluster.changes();
-    let mut has_told = false;
-    loop {
-        let catalog = Arc::clone(&changes.borrow_and_update());
-        let is_reconciled = broker.reconcile(&catalog).await;
-        // The last changes before a crash are in the catalog once this start is.
-        if !has_told && broker.standing.check().is_ok() {
-            has_told = true;
-            broker.tell_unknown(&broker.cluster.catalog()).await;
-        }
-        let is_done = is_reconciled && has_told;
-        tokio::select! {
-            biased;
-            () = stopped.changed() => return,
-            changed = changes.changed() => if changed.is_err() { return },
-            () = sleep(RETRY_INTERVAL), if !is_done => {}
-        }
-    }
-}
-
-impl Inner {
-    /// Waits until this node's topics are at least as new as this revision of the catalog. Returns at
-    /// once when the broker is closed.
-    pub(crate) async fn reconciled(&self, revision: u64) {
-        self.reconciler.reached(revision).await;
     }
 
     /// Makes this node what the catalog says. False when something could not be done and is to be
     /// tried again.
     pub(crate) async fn reconcile(&self, catalog: &Catalog) -> bool {
-        let mut made = self.reconciler.made.lock().await;
-        if self.is_closed() {
+        let mut inventory = self.topics.applied.inventory.lock().await;
+        if self.node.is_closed() {
             return true;
         }
-        let is_imported = self.import(catalog, &mut made).await;
-        let due = self.topics_due(catalog, &made);
+        let is_imported = self.import(catalog, &mut inventory).await;
+        let due = self.topics_due(catalog, &inventory);
         let mut has_copies = self.copies_any(&due);
-        self.withdraw(catalog, &due, &mut made).await;
+        self.withdraw(catalog, &due, &mut inventory).await;
         for agreed in due.iter().filter_map(|id| catalog.topic_by_id(*id)) {
-            let settled = self.settle(agreed, &mut made).await;
-            self.note(agreed, settled);
+            let applied = self.apply_topic(agreed, &mut inventory).await;
+            self.note(agreed, applied);
         }
         has_copies |= self.copies_any(&due);
-        self.reconciler.done.raise(catalog.revision());
+        self.add_slots(&mut inventory);
+        self.topics.applied.done.raise(catalog.revision());
         if has_copies {
-            self.reconciler.copies.advance();
+            self.topics.applied.copies.advance();
         }
-        is_imported && made.undropped.is_empty() && self.reconciler.is_complete()
+        is_imported && inventory.undropped.is_empty() && self.topics.applied.is_complete()
     }
 
     /// The topics that may be other here than in the catalog: those that have changed since the last time, and those
     /// with which something went wrong. All, if it is not known which have changed.
-    fn topics_due(&self, catalog: &Catalog, made: &Made) -> BTreeSet<TopicId> {
-        let before = self.reconciler.done.get();
+    fn topics_due(&self, catalog: &Catalog, inventory: &Inventory) -> BTreeSet<TopicId> {
+        let before = self.topics.applied.done.get();
         let touched = catalog.touched_since(before).filter(|_| before > 0);
         let mut due: BTreeSet<TopicId> = match touched {
             Some(touched) => touched.collect(),
@@ -186,41 +106,46 @@ impl Inner {
                 let agreed = catalog.topics().map(|topic| topic.id);
                 agreed
                     .chain(known)
-                    .chain(made.rows.keys().copied())
+                    .chain(inventory.rows.keys().copied())
                     .collect()
             }
         };
-        due.extend(self.reconciler.failures.lock().keys());
-        due.extend(&made.undropped);
+        due.extend(self.topics.applied.failures.lock().keys());
+        due.extend(&inventory.undropped);
         due
     }
 
     /// Whether this node copies a partition of one of these topics from another one.
     fn copies_any(&self, topics: &BTreeSet<TopicId>) -> bool {
-        let me = self.cluster.me();
+        let me = self.node.id();
         let is_copied = |topic: Arc<Topic>| {
-            let mut states = topic.seats.iter().map(|seat| seat.agreed());
+            let mut states = topic.partitions.iter().map(|partition| partition.agreed());
             states.any(|state| state.is_held_by(me) && !state.is_led_by(me))
         };
         let mut topics = topics.iter().filter_map(|id| self.topics.any_by_id(*id));
         topics.any(is_copied)
     }
 
-    fn note(&self, agreed: &catalog::Topic, settled: Result<(), Failure>) {
-        let mut failures = self.reconciler.failures.lock();
-        match settled {
+    fn note(&self, agreed: &catalog::Topic, applied: Result<(), Failure>) {
+        let mut failures = self.topics.applied.failures.lock();
+        match applied {
             Ok(()) => {
                 failures.remove(&agreed.id);
             }
             Err(failure) => {
-                tracing::warn!(topic = %agreed.name, ?failure, "this node's part of a topic is not made");
+                tracing::warn!(topic = %agreed.name, ?failure, "could not create this node's part of a topic");
                 failures.insert(agreed.id, failure);
             }
         }
     }
 
     /// Takes away those of these topics that the catalog does not have any more.
-    async fn withdraw(&self, catalog: &Catalog, due: &BTreeSet<TopicId>, made: &mut Made) {
+    async fn withdraw(
+        &self,
+        catalog: &Catalog,
+        due: &BTreeSet<TopicId>,
+        inventory: &mut Inventory,
+    ) {
         let is_gone = |id: &&TopicId| catalog.topic_by_id(**id).is_none();
         for topic in due.iter().filter(is_gone) {
             if let Some(topic) = self.topics.any_by_id(*topic) {
@@ -228,11 +153,11 @@ impl Inner {
             }
         }
         for id in due.iter().filter(|id| catalog.is_deleted(**id)) {
-            let is_done = !made.rows.contains_key(id) || self.drop_topic(*id, made).await;
+            let is_done = !inventory.rows.contains_key(id) || self.drop_topic(*id, inventory).await;
             if is_done {
-                made.undropped.remove(id);
+                inventory.undropped.remove(id);
             } else {
-                made.undropped.insert(*id);
+                inventory.undropped.insert(*id);
             }
         }
     }
@@ -241,9 +166,9 @@ impl Inner {
     fn close_topic(&self, topic: &Topic, is_deleted: bool) {
         self.topics.remove(topic);
         topic.delete();
-        self.reconciler.failures.lock().remove(&topic.id);
+        self.topics.applied.failures.lock().remove(&topic.id);
         if is_deleted {
-            self.coordinators.partitions_changed(topic, 0);
+            self.groups.coordinators.partitions_changed(topic, 0);
             tracing::debug!(topic = %topic.name, id = %topic.id, "topic is gone");
         } else {
             tracing::error!(
@@ -254,18 +179,21 @@ impl Inner {
     }
 
     /// Drops what this node has of a deleted topic.
-    async fn drop_topic(&self, id: TopicId, made: &mut Made) -> bool {
-        if let Err(error) = self.metadata.run(move |db| db.delete_topic(id)).await {
+    async fn drop_topic(&self, id: TopicId, inventory: &mut Inventory) -> bool {
+        if let Err(error) = self.node.metadata.run(move |db| db.delete_topic(id)).await {
             tracing::warn!(%id, ?error, "a deleted topic still stands in hark.db; tried again later");
             return false;
         }
-        let Some(row) = made.rows.remove(&id) else {
+        let Some(row) = inventory.rows.remove(&id) else {
             return true;
         };
-        made.saved_producers
+        inventory
+            .saved_producers
             .retain(|partition, _| partition.topic != id);
         let ids = row.held_ids();
-        let dropped = self.change_store(move |store| store.drop_partitions(&ids));
+        let dropped = self
+            .node
+            .change_store(move |store| store.drop_partitions(&ids));
         if let Err(error) = dropped.await {
             // The topic is gone for everybody; its bytes go at the next start.
             tracing::warn!(topic = %row.name, %error, "records of a deleted topic are still on disk");
@@ -275,10 +203,10 @@ impl Inner {
 
     /// Drops what earlier deletions left in the store.
     pub(crate) async fn drop_strays(&self, catalog: &Catalog) -> Result<(), TopicError> {
-        let made = self.reconciler.made.lock().await;
-        let mut deleted = self.store.partitions();
+        let inventory = self.topics.applied.inventory.lock().await;
+        let mut deleted = self.node.store.partitions();
         deleted.retain(|id| {
-            let row = made.rows.get(&id.topic);
+            let row = inventory.rows.get(&id.topic);
             let is_held = row.is_some_and(|row| row.held.contains(&id.index));
             // Of a known topic: a start or a move that broke off.
             let is_known = catalog.topic_by_id(id.topic).is_some();
@@ -291,22 +219,155 @@ impl Inner {
             partitions = deleted.len(),
             "dropping what deleted topics and moved copies left"
         );
-        self.change_store(move |store| store.drop_partitions(&deleted))
+        self.node
+            .change_store(move |store| store.drop_partitions(&deleted))
             .await
     }
     /// Says which topics are on this disk and in no catalog.
     async fn tell_unknown(&self, catalog: &Catalog) {
-        let made = self.reconciler.made.lock().await;
-        let stored = self.store.partitions().into_iter();
+        let inventory = self.topics.applied.inventory.lock().await;
+        let stored = self.node.store.partitions().into_iter();
         let stored = stored.filter(|id| *id != old_log()).map(|id| id.topic);
-        let stored: BTreeSet<TopicId> = stored.chain(made.rows.keys().copied()).collect();
+        let stored: BTreeSet<TopicId> = stored.chain(inventory.rows.keys().copied()).collect();
         let is_known = |id: &TopicId| catalog.topic_by_id(*id).is_some() || catalog.is_deleted(*id);
         for id in stored.iter().filter(|id| !is_known(id)) {
-            let name = made.rows.get(id).map(|row| row.name.as_str());
+            let name = inventory.rows.get(id).map(|row| row.name.as_str());
             tracing::error!(
                 %id, name,
                 "the catalog does not know this topic; its records are kept and not served"
             );
         }
     }
+
+    /// Makes this node's part of a topic what the catalog says.
+    pub(super) async fn apply_topic(
+        &self,
+        agreed: &Arc<catalog::Topic>,
+        inventory: &mut Inventory,
+    ) -> Result<(), Failure> {
+        let known = self.topics.any_by_id(agreed.id);
+        if let Some(topic) = &known
+            && (Arc::ptr_eq(&topic.agreed(), agreed) || topic.agreed() == *agreed)
+            && self.topics.applied.failure(agreed.id).is_none()
+        {
+            return Ok(());
+        }
+        let topic = known
+            .clone()
+            .unwrap_or_else(|| self.new_topic(agreed, inventory));
+        if agreed.name.is_former() && !topic.is_former() {
+            topic.state.former.store(true, Ordering::SeqCst);
+            self.topics.retire(&topic);
+        }
+        // Before anything is made, so that no partition takes a batch under an old leader epoch.
+        let copies = self.node.catalog().copies_of(agreed.id);
+        let (me, now) = (self.node.id(), self.node.now());
+        topic.agree(Arc::clone(agreed), copies, me, now);
+        if known.is_some() {
+            self.topics.note_copies(&topic);
+        }
+        let mine = match topic.is_gossiped() {
+            true => self.known_logs(&topic, inventory),
+            false => missing_replicas(&topic, me),
+        };
+        let prefill = (topic.id == GROUPS_ID).then_some(carry_over as Prefill);
+        let opened = self
+            .topics
+            .open_replicas(&topic, agreed, &mine, inventory, prefill)
+            .await;
+        if known.is_none() {
+            self.topics.insert(&topic);
+            self.topics.note_copies(&topic);
+            if topic.is_gossiped() {
+                self.gossip.enter_topic(&topic);
+            }
+            let partitions = self.topics.partitions_of(agreed);
+            if !topic.name.is_internal() {
+                self.groups
+                    .coordinators
+                    .partitions_changed(&topic, partitions);
+                self.topics.expected.notify(&topic.name);
+                if self.gossip.interests.awaited.has_some() {
+                    self.gossip.interests.changed.notify_one();
+                }
+            }
+            tracing::debug!(topic = %topic.name, id = %topic.id, partitions, "topic is known");
+        } else {
+            // Who waits may find a partition where there was none.
+            topic.waiters.notify_all();
+            if agreed.name.is_former() {
+                // Groups that have not read all of it know it by its other name.
+                let partitions = self.topics.partitions_of(agreed);
+                self.groups
+                    .coordinators
+                    .partitions_changed(&topic, partitions);
+            }
+        }
+        opened
+    }
+
+    fn new_topic(&self, agreed: &Arc<catalog::Topic>, inventory: &mut Inventory) -> Arc<Topic> {
+        let saved = inventory.saved_producers.remove(&duplicates_id(agreed.id));
+        let duplicates = saved.and_then(|saved| Duplicates::decode(&saved.table));
+        let name = self.node.catalog().public_name(agreed);
+        let is_signed = self.node.catalog().is_signed(agreed.id);
+        Arc::new(Topic::new(
+            Arc::clone(agreed),
+            name,
+            Gossiped::new(is_signed, duplicates.unwrap_or_default()),
+            self.node.id(),
+            defaults_of(&agreed.name, &self.node.options),
+            self.topics.shared.waiters(),
+        ))
+    }
+
+    /// The logs of a topic that are on this disk and not open.
+    pub(crate) fn known_logs(&self, topic: &Topic, inventory: &Inventory) -> Vec<PartitionIndex> {
+        let slots = self.node.catalog().slots();
+        let held = inventory.rows.get(&topic.id).map(|row| &row.held);
+        let held: Vec<PartitionIndex> = held.into_iter().flatten().copied().collect();
+        let last = held.last().map(|PartitionIndex(last)| last + 1);
+        topic.grow(slots.max(last.unwrap_or_default()));
+        let is_missing = |index: &PartitionIndex| {
+            topic
+                .partition(*index)
+                .is_some_and(|partition| partition.replica().is_none())
+        };
+        held.into_iter().filter(is_missing).collect()
+    }
+
+    /// Gives each gossiped topic a partition for every node that has joined.
+    fn add_slots(&self, inventory: &mut Inventory) {
+        let slots = self.node.catalog().slots();
+        if std::mem::replace(&mut inventory.slots, slots) == slots {
+            return;
+        }
+        for topic in self.topics.gossiped() {
+            topic.grow(slots);
+            if !topic.name.is_internal() {
+                self.groups.coordinators.partitions_changed(&topic, slots);
+            }
+        }
+    }
+
+    /// Serves what the catalog says, as far as this node knows it. What cannot be made now is made
+    /// later; what is there and cannot be read stops the start.
+    pub(crate) async fn open_topics(&self) -> Result<(), OpenError> {
+        let catalog = self.node.catalog();
+        let dropped = self.drop_strays(&catalog).await;
+        dropped.map_err(|error| OpenError::Corrupt(error.to_string()))?;
+        self.reconcile(&catalog).await;
+        // What was made before this node belonged to the cluster is in the catalog only now.
+        self.reconcile(&self.node.catalog()).await;
+        self.topics.applied.check()
+    }
+}
+
+/// The partitions that are to be on this node and are not.
+fn missing_replicas(topic: &Topic, me: NodeId) -> Vec<PartitionIndex> {
+    let partitions = topic.partitions.iter();
+    let missing = partitions.filter(|partition| {
+        partition.replica().is_none() && partition.agreed().replicas.contains(&me)
+    });
+    missing.map(|partition| partition.index).collect()
 }

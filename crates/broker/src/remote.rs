@@ -1,7 +1,7 @@
 //! What other nodes hold: asks the brokers that lead it.
 //!
 //! ```text
-//! append ─► lane of the partition ─► one call at a time, with all that waits ─► fates
+//! append ─► lane of the partition ─► one call at a time, with all that waits ─► outcomes
 //! read   ─► who leads what, by the catalog ─► one call for each leader, all at once ─► parts
 //! group  ─► partition of `__groups` ─► its leader, the coordinator ─► answer
 //! ```
@@ -11,25 +11,18 @@
 //! again by itself, except for batches that a second try cannot append twice. One that is known to be
 //! down is not asked at all.
 
-mod answer;
+pub(crate) mod answer;
 mod append;
 mod codec;
-mod copying;
+pub(crate) mod copying;
 mod fetches;
-mod follow;
 mod gather;
-mod groups;
-mod health;
-mod lending;
-mod listing;
-mod message;
-mod publishers;
-mod serve;
+pub(crate) mod message;
 mod spread;
+mod status;
 #[cfg(test)]
 mod tests;
-mod time;
-mod visits;
+pub(crate) mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,17 +33,14 @@ use model::{NodeId, PartitionIndex, TopicId};
 use tokio::time::timeout;
 
 pub(crate) use self::answer::Answered;
+use self::append::Lanes;
 pub(crate) use self::append::too_late;
 pub(crate) use self::fetches::{FetchSize, Fetches};
-pub(crate) use self::follow::Followers;
-pub(crate) use self::groups::partition_of;
+use self::message::{Ask, Request};
 pub(crate) use self::message::{
     Copied, Followed, Following, GroupAsk, Lane, Led, Moved, Next, Pushed, Response, Session,
 };
-
-use self::append::Lanes;
-use self::message::{Ask, Request};
-use crate::counts::Counts;
+use crate::node::counts::Counts;
 use crate::seams::Cluster;
 
 /// How long a fresh catalog is waited for.
@@ -74,7 +64,7 @@ pub fn reread(bytes: &Bytes) -> [Option<Bytes>; 2] {
 /// The brokers of the other nodes. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Remote {
-    cluster: Arc<dyn Cluster>,
+    pub(crate) cluster: Arc<dyn Cluster>,
     lanes: Arc<Lanes>,
     counts: Arc<Counts>,
 }
@@ -91,7 +81,7 @@ struct Leaders {
 
 /// Why there is no answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Trouble {
+pub(crate) enum Trouble {
     /// It has done nothing: it does not lead, or does not know yet that it does.
     Moved(String),
     /// It has done nothing: it was not reached, or did not understand.
@@ -101,7 +91,7 @@ enum Trouble {
 }
 
 impl Trouble {
-    fn into_text(self) -> String {
+    pub(crate) fn into_text(self) -> String {
         match self {
             Self::Moved(why) | Self::Unavailable(why) | Self::Unknown(why) => why,
         }
@@ -151,7 +141,7 @@ impl Remote {
     }
 
     /// How long this node is given to answer.
-    fn patience(&self, node: NodeId) -> Duration {
+    pub(crate) fn patience(&self, node: NodeId) -> Duration {
         match self.cluster.catalog().node(node) {
             Some(node) if !node.fenced => ANSWER_PATIENCE,
             _ => FENCED_PATIENCE,
@@ -159,7 +149,7 @@ impl Remote {
     }
 
     /// One question, and an answer that is one. A node that is known to be down is not asked.
-    async fn ask(
+    pub(crate) async fn ask(
         &self,
         to: NodeId,
         revision: u64,
@@ -201,24 +191,28 @@ impl Remote {
                 false => Trouble::Unavailable(why),
             }
         })?;
-        Response::decode(answer).map_err(|error| {
-            Trouble::Unknown(format!("node {to} answered what is no answer: {error}"))
-        })
+        Response::decode(answer)
+            .map_err(|error| Trouble::Unknown(format!("node {to} sent an invalid answer: {error}")))
     }
 
     /// Learns what the cluster has agreed on meanwhile, as far as that can be had.
-    async fn refresh(&self) {
-        // Whoever asks again tells what is wrong, if it still is.
+    pub(crate) async fn refresh(&self) {
+        // The next attempt reports what is still wrong.
         let _ = timeout(REFRESH_PATIENCE, self.cluster.fresh()).await;
     }
 }
 
 /// Nobody can be asked.
-fn nobody() -> Trouble {
+pub(crate) fn nobody() -> Trouble {
     Trouble::Unavailable("no node leads it at the moment".to_owned())
 }
 
 /// An answer to something else than what was asked.
-fn unfitting(to: NodeId) -> Trouble {
+pub(crate) fn unfitting(to: NodeId) -> Trouble {
     Trouble::Unknown(format!("node {to} answered another question"))
+}
+
+/// Why an answer is not the expected one.
+fn unexpected(from: NodeId, answer: Result<Response, Trouble>) -> String {
+    answer.err().unwrap_or_else(|| unfitting(from)).into_text()
 }

@@ -1,12 +1,14 @@
-//! A revision that only grows, and a bell for each time that it does.
+//! A revision that only grows, and a notification for each time that it does.
 //!
 //! A `watch` of tokio wakes those who wait in an order drawn at random, which no seed of a simulation
 //! reaches. Here they are woken in the order in which they began to wait.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// The newest revision. Clones are the same one.
 #[derive(Debug, Clone, Default)]
@@ -69,7 +71,7 @@ impl Revision {
 }
 
 impl News {
-    /// What came until now needs no bell any more.
+    /// What came until now is no longer signalled.
     pub(crate) fn mark_seen(&mut self) {
         self.seen = self.revision.get();
     }
@@ -80,4 +82,20 @@ impl News {
         self.revision.wait_for(|newest| newest > seen).await;
         self.mark_seen();
     }
+
+    /// Runs `work`, unless a new revision comes first.
+    pub(crate) async fn unless_changed<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.changed() => None,
+            done = work => Some(done),
+        }
+    }
+}
+
+/// Ticks at once, then at this interval. Missed ticks are not made up for.
+pub(crate) fn every(period: Duration) -> Interval {
+    let mut ticks = interval(period.max(Duration::from_millis(1)));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::Offset;
 
-use crate::gossip::Twins;
-use crate::interest;
-use crate::producers::ProducerTable;
+use crate::gossip::interest;
+use crate::replica::producers::ProducerTable;
+use crate::topic::duplicates::Duplicates;
 
 type Draw = Box<dyn FnMut() -> Duration>;
 
@@ -42,7 +42,7 @@ pub fn reread_producers(bytes: &[u8]) -> Option<Bytes> {
 
 /// The same for what it keeps of batches that stand in two logs, without how far these were read.
 #[must_use]
-pub fn reread_twins(bytes: &[u8]) -> Option<Bytes> {
-    let twins = Twins::decode(bytes)?;
-    Some(twins.encode(std::iter::empty()).into())
+pub fn reread_duplicates(bytes: &[u8]) -> Option<Bytes> {
+    let duplicates = Duplicates::decode(bytes)?;
+    Some(duplicates.encode(std::iter::empty()).into())
 }

@@ -1,21 +1,51 @@
-//! Which topics there are, as this node knows.
+//! The topics of this node: finds, creates, configures and switches them, and opens their replicas.
+
+pub(crate) mod applied;
+pub(crate) mod change;
+mod expected;
+pub(crate) mod internal;
+pub(crate) mod placement;
+pub(crate) mod replicas;
+mod snapshots;
+mod switch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use model::{TopicId, TopicName};
+use model::{Mode, PartitionId, TopicId, TopicName};
 use parking_lot::RwLock;
+use tokio::time::{Instant, timeout_at};
 
-use crate::expected::Expected;
+use self::applied::{Applied, Inventory};
+use self::expected::Expected;
+use self::replicas::Shared;
+use self::snapshots::Snapshots;
+use crate::ages::Ages;
+use crate::api::TopicDescription;
+use crate::error::{NO_MAJORITY, TopicError};
+use crate::metadata::rows::SavedAges;
+use crate::node::Node;
+use crate::remote::Remote;
+use crate::replica::Replica;
+use crate::seams::ClusterError;
 use crate::topic::Topic;
 
-/// The topics, by name and by id. Clients find those of users only; the internal ones are there for the
-/// tasks that keep partitions.
-#[derive(Debug, Default)]
+/// How long the cluster is asked for a topic that this node does not know.
+const LOOK_AGAIN_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The topics, by name and by id. Clients find only those of users.
+#[derive(Debug)]
 pub(crate) struct Topics {
+    node: Arc<Node>,
+    remote: Remote,
     maps: RwLock<Maps>,
-    /// Those that do not exist yet, and have readers.
+    /// Topics that do not exist yet, and have readers.
     pub(crate) expected: Expected,
+    pub(crate) applied: Applied,
+    pub(crate) ages: Ages,
+    pub(crate) shared: Shared,
+    snapshots: Snapshots,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +69,24 @@ impl Maps {
 }
 
 impl Topics {
+    pub(crate) fn new(
+        node: Arc<Node>,
+        remote: Remote,
+        inventory: Inventory,
+        ages: SavedAges,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            maps: RwLock::default(),
+            expected: Expected::default(),
+            applied: Applied::new(inventory),
+            ages: Ages::new(ages),
+            shared: Shared::new(&node),
+            snapshots: Snapshots::default(),
+            node,
+            remote,
+        })
+    }
+
     pub(crate) fn by_name(&self, name: &TopicName) -> Option<Arc<Topic>> {
         let found = self.maps.read().by_name.get(name).cloned();
         found.filter(|topic| !topic.name.is_internal())
@@ -60,6 +108,23 @@ impl Topics {
         self.maps.read().by_id.get(&id).cloned()
     }
 
+    /// A gossiped topic, of users or internal.
+    pub(crate) fn gossiped_by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
+        self.any_by_id(id).filter(|topic| topic.is_gossiped())
+    }
+
+    /// All gossiped topics, internal and former ones too.
+    pub(crate) fn gossiped(&self) -> Vec<Arc<Topic>> {
+        let mut topics = self.with_internal();
+        topics.retain(|topic| topic.is_gossiped());
+        topics
+    }
+
+    /// This node's replica of a partition.
+    pub(crate) fn replica(&self, id: PartitionId) -> Option<Arc<Replica>> {
+        self.any_by_id(id.topic)?.replica(id.index)
+    }
+
     /// All topics, those too whose name another one has now.
     pub(crate) fn with_internal(&self) -> Vec<Arc<Topic>> {
         self.maps.read().by_id.values().cloned().collect()
@@ -75,7 +140,7 @@ impl Topics {
         self.maps.read().led.values().cloned().collect()
     }
 
-    /// Takes note of where the copies of a known topic are now.
+    /// Records where the copies of a known topic are now.
     pub(crate) fn note_copies(&self, topic: &Arc<Topic>) {
         let mut maps = self.maps.write();
         let Maps { copied, led, .. } = &mut *maps;
@@ -107,5 +172,67 @@ impl Topics {
         maps.copied.remove(&topic.id);
         maps.led.remove(&topic.id);
         maps.forget_name(topic);
+    }
+
+    /// A topic of users, as far as this node knows.
+    pub(crate) fn topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
+        let found = self.by_name(name);
+        found.ok_or_else(|| TopicError::Unknown(name.to_string()))
+    }
+
+    /// A topic of users. One that this node does not know may have been made through another node a
+    /// moment ago: the cluster is asked once before it is said not to exist.
+    pub(crate) async fn find_topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
+        match self.by_name(name) {
+            Some(topic) => Ok(topic),
+            None if name.is_internal() => Err(TopicError::Unknown(name.to_string())),
+            None => {
+                Box::pin(self.refresh()).await?;
+                self.topic(name)
+            }
+        }
+    }
+
+    /// Waits until this node knows every topic that was acknowledged before.
+    pub(crate) async fn refresh(&self) -> Result<(), TopicError> {
+        let until = Instant::now() + LOOK_AGAIN_PATIENCE;
+        let unavailable = |why: String| Err(TopicError::Unavailable(why));
+        let catalog = match timeout_at(until, self.node.cluster.fresh()).await {
+            Ok(Ok(catalog)) => catalog,
+            Ok(Err(ClusterError::Unavailable(why))) => return unavailable(why),
+            Err(_) => return unavailable(NO_MAJORITY.to_owned()),
+        };
+        match timeout_at(until, self.applied.reached(catalog.revision())).await {
+            Ok(()) => Ok(()),
+            Err(_) => unavailable("this node has not applied the change yet".to_owned()),
+        }
+    }
+
+    /// Asks the cluster once for the topic of this identity, if nobody here has ever heard of it.
+    pub(crate) async fn look_for(&self, id: TopicId) -> Result<(), TopicError> {
+        if self.by_id(id).is_none() && !self.node.catalog().is_deleted(id) {
+            Box::pin(self.refresh()).await?;
+        }
+        Ok(())
+    }
+
+    /// A topic as far as this node knows it by itself.
+    pub(crate) fn described(&self, topic: &Topic) -> TopicDescription {
+        let mut described = topic.describe();
+        described.is_compacted = self.node.catalog().is_compacted(topic.id);
+        if topic.is_gossiped() {
+            described.is_signed = self.node.catalog().is_signed(topic.id);
+            described.homes = self.homes(topic).len();
+        }
+        described
+    }
+
+    /// How many partitions groups share: of a gossiped topic, one for each node that there ever was.
+    pub(crate) fn partitions_of(&self, topic: &catalog::Topic) -> u32 {
+        match topic.mode {
+            Mode::Gossip => self.node.catalog().slots(),
+            // At most PARTITIONS_PER_TOPIC_MAX.
+            Mode::Leader => topic.partitions.len() as u32,
+        }
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::task::yield_now;
 
-use crate::counts::Counts;
+use crate::node::counts::Counts;
 
 /// The notifier itself wakes up to this many waiters. A task wakes larger numbers, so that the thread that makes records
 /// durable is not delayed.

@@ -3,7 +3,7 @@
 use super::Mutant;
 
 const LOGS: &str = "broker/src/gossip/logs.rs";
-const ORIGIN: &str = "broker/src/partition/origin.rs";
+const ORIGIN: &str = "broker/src/replica/origin.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -40,7 +40,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "two-nodes-write-one-log",
-        file: LOGS,
+        file: "broker/src/node.rs",
         find: "PartitionIndex(node.slot.0)",
         replace: "PartitionIndex(node.slot.0 / 2)",
         caught_by: &["G1", "G2", "G4", "G5", "G7"],
@@ -64,17 +64,17 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "retry-is-another-message",
-        file: "broker/src/partition.rs",
+        file: "broker/src/replica.rs",
         find: "if let Some(original) = judged? {",
-        replace: "if let Some(original) = judged?.filter(|_| !self.is_gossiped) {",
+        replace: "if let Some(original) = judged?.filter(|_| !self.is_gossiped()) {",
         caught_by: &["G2", "G7"],
         why: "the answer was lost, and the message was not",
     },
     Mutant {
         name: "cut-off-start-takes-nothing",
-        file: "broker/src/publish/accepting.rs",
-        find: "true => self.standing.check_alone()?,",
-        replace: "true => self.standing.check()?,",
+        file: "broker/src/publish/append.rs",
+        find: "true => self.node.registration.check_alone()?,",
+        replace: "true => self.node.registration.check()?,",
         caught_by: &["G5"],
         why: "a quorum is asked where none is needed",
     },

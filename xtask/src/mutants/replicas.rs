@@ -6,20 +6,20 @@ use super::Mutant;
 const REPLICA: &str = "replica/src/lib.rs";
 const HISTORY: &str = "replica/src/history.rs";
 const COPIES: &str = "catalog/src/apply/copies.rs";
-const CONFIRM: &str = "broker/src/confirm.rs";
-const PARTITION: &str = "broker/src/partition.rs";
-const COPY: &str = "broker/src/partition/copying.rs";
+const CONFIRM: &str = "broker/src/read/confirm.rs";
+const PARTITION: &str = "broker/src/replica.rs";
+const COPY: &str = "broker/src/replica/copying.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "follower-cuts-at-its-committed-end",
-        file: "broker/src/copying.rs",
+        file: "broker/src/replicate/follow.rs",
         find: "self.until_written(copies).await;",
         replace: "self.until_written(copies).await;
         for copy in copies.iter() {
-            let partition = Arc::clone(&copy.partition);
+            let partition = Arc::clone(&copy.replica);
             let any = LeaderEpoch(u32::MAX);
-            self.change_copy(move |store| partition.cut(store, partition.end(), any)).await?;
+            self.node.try_on_disk(move |store| partition.cut(store, partition.end(), any)).await?;
         }",
         caught_by: &["L1"],
         why: "KIP-101: the follower has not heard yet that more is committed",
@@ -43,8 +43,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "reader-refused-by-a-replaced-leader",
         file: CONFIRM,
-        find: "Some((id, epoch, 2..)) if wanted > end && !self.is_epoch_now(id, epoch).await => {",
-        replace: "Some((id, epoch, 2..)) if wanted > end && !self.is_epoch_now(id, epoch).await && false => {",
+        find: "Some((id, epoch, 2..)) if wanted > end && !self.node.is_epoch_now(id, epoch).await => {",
+        replace: "Some((id, epoch, 2..)) if wanted > end && !self.node.is_epoch_now(id, epoch).await && false => {",
         caught_by: &["L2"],
         why: "KIP-320: the reader knows a later epoch than the leader that it asks",
     },
@@ -91,7 +91,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "next-leader-still-resigns",
         file: PARTITION,
-        find: "self.resigns.store(false, Ordering::Release); }",
+        find: "self.role.resigns.store(false, Ordering::Release); }",
         replace: "}",
         caught_by: &["V4"],
         why: "it led before and handed over, and nobody told it that this is past",
@@ -114,15 +114,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "late-write-is-acknowledged",
-        file: "broker/src/partition/fate.rs",
-        find: "let moved = (!outcome.replica.leads()).then(|| Self::give_up(&mut outcome, MOVED));",
+        file: "broker/src/replica/outcome.rs",
+        find: "let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));",
         replace: "let moved: Option<Due> = None;",
         caught_by: &["L1", "L2"],
         why: "made here: the next leader had committed another record at that offset",
     },
     Mutant {
         name: "publisher-refused-by-a-replaced-leader",
-        file: CONFIRM,
+        file: "broker/src/publish/stuck.rs",
         find: "if !is_by_content",
         replace: "if is_by_content || !is_by_content",
         caught_by: &["L3"],
@@ -130,9 +130,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "group-commits-are-on-one-disk",
-        file: "broker/src/group/log.rs",
-        find: "partition.append(store, batch, Acks::All, ())",
-        replace: "partition.append(store, batch, Acks::Leader, ())",
+        file: "broker/src/groups/log.rs",
+        find: "replica.append(store, batch, Acks::All, ())",
+        replace: "replica.append(store, batch, Acks::Leader, ())",
         caught_by: &["C3"],
         why: "small and often, so they should be quick",
     },

@@ -1,7 +1,7 @@
 //! The time that a node has lived: how long it has run, and how long it was away in between.
 //!
 //! It needs no clock that anybody can set. While the node runs, the monotonic clock counts, and between two of its processes
-//! the uptime of the machine. Only if that was started anew, the time away is the difference of two civil times, and then of
+//! the uptime of the machine. Only if that was started again, the time away is the difference of two civil times, and then of
 //! those that [the clocks of the cluster](crate::clocks) agree on.
 
 use std::time::Duration;
@@ -84,7 +84,7 @@ impl Lifetime {
         self.begun
     }
 
-    /// Takes note of what time it was when this run began, as far as the cluster is sure of it: how long the node was away
+    /// Records what time it was when this run began, as far as the cluster is sure of it: how long the node was away
     /// follows from that. It may be told again, and otherwise.
     pub(crate) fn began_at(&mut self, began: &Seen) {
         let Some(millis) = began.since(&self.last_seen) else {
@@ -270,7 +270,7 @@ mod tests {
             // The clock was set meanwhile.
             (seen(1, 12, 999), 2),
             (seen(1, 12, 0), 2),
-            // The machine was started anew, or the uptime is that of a container.
+            // The machine was started again, or the uptime is that of a container.
             (seen(2, 1, 105), 5),
             (seen(1, 1, 105), 5),
             (time(107 * HOUR), 7),

@@ -59,7 +59,7 @@ impl Marks {
         self.marks.last().map_or(Offset::ZERO, |mark| mark.end)
     }
 
-    /// Takes note of where the log begins and ends now.
+    /// Records where the log begins and ends now.
     pub(crate) fn note(&mut self, (start, end): (Offset, Offset), now: Moment, spacing: Spacing) {
         let gone = self.marks.partition_point(|mark| mark.end <= start);
         if gone > 0 {
@@ -74,15 +74,15 @@ impl Marks {
     }
 
     /// A log was opened, and reaches to `end`. What nothing is known of counts as new.
-    pub(super) fn found(&mut self, end: Offset, now: Moment) {
+    pub(crate) fn found(&mut self, end: Offset, now: Moment) {
         if end > self.end() {
             self.marks.push(Mark { end, at: now });
             self.is_changed = true;
         }
     }
 
-    /// Takes note of what somebody else knows of the same log. Of two marks the one that says more counts.
-    pub(super) fn learn(&mut self, others: impl IntoIterator<Item = Mark>) {
+    /// Records what somebody else knows of the same log. Of two marks the one that says more counts.
+    pub(crate) fn learn(&mut self, others: impl IntoIterator<Item = Mark>) {
         let mut all = self.marks.clone();
         let end = self.end();
         // Of a log that goes on elsewhere.
@@ -120,7 +120,7 @@ impl Marks {
     }
 
     /// All of them.
-    pub(super) fn all(&self) -> &[Mark] {
+    pub(crate) fn all(&self) -> &[Mark] {
         &self.marks
     }
 

@@ -11,12 +11,12 @@ use wire::cursor::Cursor;
 use super::{Caller, Operation, Policy, Resource};
 use crate::api::{GroupList, TopicDescription, TopicSubscribers};
 use crate::error::Denied;
-use crate::inner::Inner;
+use crate::services::Services;
 
 /// The broker as one caller may use it. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Client {
-    inner: Arc<Inner>,
+    services: Arc<Services>,
     policy: Arc<dyn Policy>,
     caller: Caller,
 }
@@ -33,9 +33,9 @@ pub struct Readiness {
 }
 
 impl Client {
-    pub(crate) fn new(inner: Arc<Inner>, policy: Arc<dyn Policy>) -> Self {
+    pub(crate) fn new(services: Arc<Services>, policy: Arc<dyn Policy>) -> Self {
         Self {
-            inner,
+            services,
             policy,
             caller: Caller::default(),
         }
@@ -46,7 +46,7 @@ impl Client {
     pub fn for_caller(&self, caller: Caller) -> Self {
         Self {
             caller,
-            ..Self::new(Arc::clone(&self.inner), Arc::clone(&self.policy))
+            ..Self::new(Arc::clone(&self.services), Arc::clone(&self.policy))
         }
     }
 
@@ -65,10 +65,10 @@ impl Client {
         &self,
         operation: Operation,
         resource: Resource<'_>,
-    ) -> Result<&Arc<Inner>, Denied> {
+    ) -> Result<&Arc<Services>, Denied> {
         let principal = &self.caller.principal;
         match self.policy.allows(principal, operation, resource) {
-            true => Ok(&self.inner),
+            true => Ok(&self.services),
             false => Err(Denied(format!(
                 "{principal} may not {operation} {resource}"
             ))),
@@ -86,27 +86,32 @@ impl Client {
 impl Client {
     /// The topics of users, by name, as far as this node knows them.
     pub fn topics(&self) -> Vec<TopicDescription> {
-        let topics = self.visible(self.inner.topics.all(), |it| Resource::Topic(&it.name));
-        topics.iter().map(|it| self.inner.described(it)).collect()
+        let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
+        topics
+            .iter()
+            .map(|it| self.services.topics.described(it))
+            .collect()
     }
 
     /// The same, with what the leaders of their partitions hold.
     pub fn topics_detailed(&self) -> BoxFuture<'_, Vec<TopicDescription>> {
         Box::pin(async {
-            let topics = self.inner.topics_detailed().await;
+            let topics = self.services.admin.topics_detailed().await;
             self.visible(topics, |it| Resource::Topic(&it.name))
         })
     }
 
     /// The gossiped topics and the nodes that keep them, by name.
     pub fn subscribers(&self) -> Vec<TopicSubscribers> {
-        self.visible(self.inner.subscribers(), |it| Resource::Topic(&it.topic))
+        self.visible(self.services.gossip.subscribers(), |it| {
+            Resource::Topic(&it.topic)
+        })
     }
 
     /// The groups, and the coordinators whose groups are missing.
     pub fn groups(&self) -> BoxFuture<'_, GroupList> {
         Box::pin(async {
-            let mut list = self.inner.all_groups().await;
+            let mut list = self.services.groups.all_groups().await;
             list.groups = self.visible(list.groups, |it| Resource::Group(&it.name));
             list
         })
@@ -117,38 +122,38 @@ impl Client {
 impl Client {
     /// The time that a record would get now.
     pub fn now(&self) -> Timestamp {
-        self.inner.time()
+        self.services.node.time()
     }
 
     /// The id of this node.
     pub fn node(&self) -> NodeId {
-        self.inner.cluster.me()
+        self.services.node.id()
     }
 
     /// The mode of a new topic, unless set.
     pub fn default_mode(&self) -> Mode {
-        self.inner.options.default_mode
+        self.services.node.options.default_mode
     }
 
     /// Where clients reach the nodes that have announced an address.
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
-        let nodes = self.inner.cluster.overview().nodes.into_iter();
+        let nodes = self.services.node.cluster.overview().nodes.into_iter();
         let all = nodes.map(|node| (node.id, node.addresses.http));
         all.filter(|(_, address)| !address.is_empty()).collect()
     }
 
     /// Whether the node can serve clients.
     pub fn readiness(&self) -> Readiness {
-        let status = self.inner.status();
+        let status = self.services.admin.status();
         Readiness {
             health: status.health,
             waits_for: status.waits_for,
-            has_majority: self.inner.cluster.overview().has_majority,
+            has_majority: self.services.node.cluster.overview().has_majority,
         }
     }
 
     /// Whether the topic of a cursor exists. It may have another name by now, after a change of its mode.
     pub fn has_topic(&self, cursor: &Cursor) -> bool {
-        !self.inner.is_of_none(cursor)
+        !self.services.topics.is_of_none(cursor)
     }
 }

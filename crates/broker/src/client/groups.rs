@@ -21,8 +21,8 @@ impl Client {
         let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
         let granted = readable.and(self.authorize(Read, Group(&subscribe.group)));
         let ask = GroupAsk::Subscribe(subscribe);
-        call(granted, |inner| async {
-            inner.ask_group(ask).await?.assigned()
+        call(granted, |services| async {
+            services.groups.ask_group(ask).await?.assigned()
         })
     }
 
@@ -31,8 +31,8 @@ impl Client {
         let granted = self.authorize(Read, Group(group));
         let (group, consumer) = (group.to_owned(), consumer.to_owned());
         let ask = GroupAsk::Unsubscribe { group, consumer };
-        call(granted, |inner| async {
-            inner.ask_group(ask).await?.done()
+        call(granted, |services| async {
+            services.groups.ask_group(ask).await?.done()
         })
     }
 
@@ -47,20 +47,22 @@ impl Client {
         let readable = self.check(Read, Topic(&poll.topic));
         let granted = readable.and(self.authorize(Read, Group(&poll.group)));
         let address = self.caller().address;
-        call(granted, |inner| inner.group_poll_of(address, poll, after))
+        call(granted, |services| {
+            services.groups.group_poll_of(address, poll, after)
+        })
     }
 
     /// Records progress, durably.
     pub fn commit(&self, commit: Commit) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(&commit.group));
-        call(granted, |inner| inner.commit_of(commit))
+        call(granted, |services| services.groups.commit_of(commit))
     }
 
     /// One group.
     pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
         let granted = self.authorize(Describe, Group(name));
         let ask = GroupAsk::Describe { group: name.into() };
-        call(granted, |inner| inner.group_in_full(ask))
+        call(granted, |services| services.groups.group_in_full(ask))
     }
 
     /// Sets an empty group's progress on one topic to `start`.
@@ -77,15 +79,15 @@ impl Client {
             topic: topic.clone(),
             start: start.clone(),
         };
-        call(granted, |inner| inner.group_in_full(ask))
+        call(granted, |services| services.groups.group_in_full(ask))
     }
 
     /// Deletes an empty group.
     pub fn delete_group(&self, name: &str) -> GroupCall<'_, ()> {
         let granted = self.authorize(Delete, Group(name));
         let ask = GroupAsk::Delete { group: name.into() };
-        call(granted, |inner| async {
-            inner.ask_group(ask).await?.done()
+        call(granted, |services| async {
+            services.groups.ask_group(ask).await?.done()
         })
     }
 }

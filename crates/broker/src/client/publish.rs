@@ -8,8 +8,8 @@ use super::Resource::{Cluster, Topic};
 use super::{Call, Client, call};
 use crate::api::{Acks, ProducerGrant, Publish, Receipt, TopicDescription};
 use crate::error::PublishError;
-use crate::inner::Inner;
-use crate::publishers::Source;
+use crate::publish::sources::Source;
+use crate::services::Services;
 
 /// A new producer, and the topic that it will publish to.
 #[derive(Debug, Clone)]
@@ -26,11 +26,14 @@ impl<'a> Client {
     /// Publishes records. Gives one receipt each, in their order; none with [`Acks::None`].
     pub fn publish(&'a self, publish: Publish, acks: Acks) -> Call<'a, Vec<Receipt>, PublishError> {
         let (topic, count) = (publish.topic.clone(), publish.records.len());
-        call(self.authorize(Write, Topic(&topic)), |inner| async move {
-            let receipts = inner.publish(publish, acks).await?;
-            self.note(inner, &topic, None, count as u64);
-            Ok(receipts)
-        })
+        call(
+            self.authorize(Write, Topic(&topic)),
+            |services| async move {
+                let receipts = services.publish.publish(publish, acks).await?;
+                self.note(services, &topic, None, count as u64);
+                Ok(receipts)
+            },
+        )
     }
 
     /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in which
@@ -47,16 +50,21 @@ impl<'a> Client {
         acks: Acks,
     ) -> Call<'a, Option<Receipt>, PublishError> {
         let (count, producer) = (batch.header().record_count, batch.header().producer);
-        call(self.authorize(Write, Topic(topic)), |inner| async move {
-            let receipt = inner.append(topic, id, partition, batch, acks).await?;
-            self.note(inner, topic, producer.map(|it| it.id), count.into());
+        call(self.authorize(Write, Topic(topic)), |services| async move {
+            let receipt = services
+                .publish
+                .append(topic, id, partition, batch, acks)
+                .await?;
+            self.note(services, topic, producer.map(|it| it.id), count.into());
             Ok(receipt)
         })
     }
 
     /// A new idempotent producer.
     pub fn new_producer(&'a self) -> Call<'a, ProducerGrant, PublishError> {
-        call(self.authorize(Write, Cluster), |inner| grant(inner))
+        call(self.authorize(Write, Cluster), |services| {
+            services.publish.new_producer()
+        })
     }
 
     /// The same for one topic, which is created as by a first publish. For a gossiped topic it works without a majority.
@@ -64,12 +72,12 @@ impl<'a> Client {
         &'a self,
         name: &'a TopicName,
     ) -> Call<'a, TopicProducer, PublishError> {
-        call(self.authorize(Write, Topic(name)), |inner| async move {
-            let (topic, is_new) = inner.topic_found_or_made(name).await?;
-            let topic = inner.described(&topic);
+        call(self.authorize(Write, Topic(name)), |services| async move {
+            let (topic, is_new) = services.topics.topic_found_or_created(name).await?;
+            let topic = services.topics.described(&topic);
             let grant = match topic.mode {
-                Mode::Gossip => inner.new_gossip_producer().await?,
-                Mode::Leader => grant(inner).await?,
+                Mode::Gossip => services.publish.new_gossip_producer().await?,
+                Mode::Leader => services.publish.new_producer().await?,
             };
             Ok(TopicProducer {
                 grant,
@@ -80,7 +88,13 @@ impl<'a> Client {
     }
 
     /// Adds the caller to the topic's recent publishers.
-    fn note(&self, inner: &Inner, topic: &TopicName, producer: Option<ProducerId>, count: u64) {
+    fn note(
+        &self,
+        services: &Services,
+        topic: &TopicName,
+        producer: Option<ProducerId>,
+        count: u64,
+    ) {
         if let Some(address) = self.caller().address.filter(|_| count > 0) {
             let source = Source {
                 // An IPv4 client of an IPv6 socket is shown with its IPv4 address.
@@ -88,12 +102,7 @@ impl<'a> Client {
                 agent: self.caller().agent.as_deref(),
                 producer,
             };
-            inner.note_publisher(topic, &source, count);
+            services.publish.note_publisher(topic, &source, count);
         }
     }
-}
-
-async fn grant(inner: &Inner) -> Result<ProducerGrant, PublishError> {
-    inner.standing.check()?;
-    inner.producer_ids.grant().await
 }

@@ -25,7 +25,9 @@ impl<'a> Client {
         let reads = requests.into_iter().map(|mut request| {
             request.wait = self.caller().limit(request.wait);
             let granted = self.authorize(Read, Topic(&request.topic));
-            let read = call(granted, |inner| inner.read(request, shared.clone()));
+            let read = call(granted, |services| {
+                services.read.read(request, shared.clone())
+            });
             let shared = shared.clone();
             read.inspect(move |_| shared.end_waits())
         });
@@ -38,7 +40,7 @@ impl<'a> Client {
         fn poll(client: &Client, mut request: ReadRequest) -> Reading<'_, Polled> {
             request.wait = client.caller().limit(request.wait);
             let granted = client.authorize(Read, Topic(&request.topic));
-            call(granted, |inner| inner.poll(request))
+            call(granted, |services| services.read.poll(request))
         }
         poll(self, request.into())
     }
@@ -46,7 +48,7 @@ impl<'a> Client {
     /// The newest of the last records of all partitions, by timestamp and then by offset.
     pub fn last(&'a self, topic: &'a TopicName) -> Reading<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |inner| inner.last(topic, None))
+        call(granted, |services| services.read.last(topic, None))
     }
 
     /// The newest record with this key. A null value says that the key was deleted.
@@ -56,18 +58,21 @@ impl<'a> Client {
         key: &'a Bytes,
     ) -> Reading<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |inner| inner.last(topic, Some(key)))
+        call(granted, |services| services.read.last(topic, Some(key)))
     }
 
     /// Whether a read that must [leave no trace](crate::quietly) finds the topic on this node.
     pub fn can_read_quietly(&self, topic: &TopicName) -> Result<bool, FetchError> {
-        Ok(self.authorize(Read, Topic(topic))?.can_read_quietly(topic))
+        Ok(self
+            .authorize(Read, Topic(topic))?
+            .gossip
+            .can_read_quietly(topic))
     }
 
     /// Refuses a topic that does not exist, unless a publish would create it.
     pub fn check_readable(&'a self, topic: &'a TopicName) -> Reading<'a, ()> {
-        call(self.authorize(Read, Topic(topic)), |inner| async move {
-            inner.find_expected(topic).await.map(drop)
+        call(self.authorize(Read, Topic(topic)), |services| async move {
+            services.topics.find_expected(topic).await.map(drop)
         })
     }
 
@@ -75,6 +80,8 @@ impl<'a> Client {
     /// [awaits](Cursor::awaits_topic) it.
     pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> Reading<'a, Cursor> {
         let granted = self.authorize(Read, Topic(topic));
-        call(granted, |inner| inner.resolve(topic, start.clone()))
+        call(granted, |services| {
+            services.read.resolve(topic, start.clone())
+        })
     }
 }

@@ -18,40 +18,48 @@ impl<'a> Client {
     pub fn create_topic(&'a self, topic: NewTopic) -> Described<'a> {
         let granted = self.authorize(Create, Topic(&topic.name));
         match topic.kind {
-            TopicKind::Plain => call(granted, |inner| inner.create_topic(topic)),
-            TopicKind::Compacted => call(granted, |inner| inner.create_compacted(topic)),
-            TopicKind::Signed => call(granted, |inner| inner.create_signed(topic)),
+            TopicKind::Plain => call(granted, |services| services.topics.create_topic(topic)),
+            TopicKind::Compacted => {
+                call(granted, |services| services.topics.create_compacted(topic))
+            }
+            TopicKind::Signed => call(granted, |services| services.topics.create_signed(topic)),
         }
     }
 
     /// One topic, as far as this node knows it.
     pub fn topic(&self, name: &TopicName) -> Result<TopicDescription, TopicError> {
-        let inner = self.authorize(Describe, Topic(name))?;
-        Ok(inner.described(&*inner.topic(name)?))
+        let services = self.authorize(Describe, Topic(name))?;
+        Ok(services.topics.described(&*services.topics.topic(name)?))
     }
 
     /// One topic as the cluster knows it, with what the leaders of its partitions hold.
     pub fn topic_detailed(&'a self, name: &'a TopicName) -> Described<'a> {
         let granted = self.authorize(Describe, Topic(name));
-        call(granted, |inner| inner.topic_detailed(name))
+        call(granted, |services| services.admin.topic_detailed(name))
     }
 
     /// Changes settings.
     pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> Described<'a> {
         let granted = self.authorize(Alter, Topic(name));
-        call(granted, |inner| inner.configure_topic(name, changes))
+        call(granted, |services| {
+            services.topics.configure_topic(name, changes)
+        })
     }
 
     /// Changes how many copies a topic has, and how many of them must be in sync before a record is acknowledged.
     pub fn configure_copies(&'a self, name: &'a TopicName, changes: CopyChanges) -> Described<'a> {
         let granted = self.authorize(Alter, Topic(name));
-        call(granted, |inner| inner.configure_copies(name, changes))
+        call(granted, |services| {
+            services.topics.configure_copies(name, changes)
+        })
     }
 
     /// Lets a topic keep only the newest record of each key, or all from now on.
     pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> Described<'a> {
         let granted = self.authorize(Alter, Topic(name));
-        call(granted, |inner| inner.set_compaction(name, is_on))
+        call(granted, |services| {
+            services.topics.set_compaction(name, is_on)
+        })
     }
 
     /// Changes the mode of a topic that is in use. Without a number of partitions it gets as many as it had when it was
@@ -63,13 +71,17 @@ impl<'a> Client {
         partitions: Option<u32>,
     ) -> Described<'a> {
         let granted = self.authorize(Alter, Topic(name));
-        call(granted, |inner| inner.switch_mode(name, mode, partitions))
+        call(granted, |services| {
+            services.topics.switch_mode(name, mode, partitions)
+        })
     }
 
     /// Changes the number of partitions of a topic that is in use.
     pub fn repartition(&'a self, name: &'a TopicName, partitions: u32) -> Described<'a> {
         let granted = self.authorize(Alter, Topic(name));
-        call(granted, |inner| inner.repartition(name, partitions))
+        call(granted, |services| {
+            services.topics.repartition(name, partitions)
+        })
     }
 
     /// Subscribes a node to a gossiped topic, or unsubscribes it. The default is this node.
@@ -80,8 +92,8 @@ impl<'a> Client {
         is_on: bool,
     ) -> Call<'a, NodeId, TopicError> {
         let node = node.unwrap_or_else(|| self.node());
-        call(self.authorize(Alter, Topic(name)), |inner| async move {
-            inner.subscribe_node(name, node, is_on).await?;
+        call(self.authorize(Alter, Topic(name)), |services| async move {
+            services.gossip.subscribe_node(name, node, is_on).await?;
             Ok(node)
         })
     }
@@ -94,12 +106,14 @@ impl<'a> Client {
         before: Offset,
     ) -> Call<'a, PartitionDescription, FetchError> {
         let granted = self.authorize(Delete, Topic(name));
-        call(granted, |inner| inner.delete_records(name, index, before))
+        call(granted, |services| {
+            services.admin.delete_records(name, index, before)
+        })
     }
 
     /// Deletes a topic and its records permanently.
     pub fn delete_topic(&'a self, name: &'a TopicName) -> Call<'a, (), TopicError> {
         let granted = self.authorize(Delete, Topic(name));
-        call(granted, |inner| inner.delete_topic(name))
+        call(granted, |services| services.topics.delete_topic(name))
     }
 }

@@ -6,16 +6,12 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use model::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex};
+use model::{NodeId, Offset, PartitionId};
 use overlay::Peer;
 use tokio::time::{Instant, timeout_at};
-use wire::Batch;
 
-use super::twins::find;
-use crate::api::Acks;
+use super::Gossip;
 use crate::error::{PublishError, TopicError};
-use crate::inner::Inner;
-use crate::partition::Place;
 use crate::remote::Response;
 use crate::topic::Topic;
 
@@ -32,29 +28,11 @@ pub(crate) enum Disks {
     All,
 }
 
-/// What the log waits for, and what comes after that.
-pub(crate) fn split(acks: Acks, topic: &Topic) -> Result<(Acks, Disks), PublishError> {
-    Ok(match (topic.is_gossiped, acks) {
-        (false, Acks::Usual) => (Acks::All, Disks::Own),
-        (false, Acks::Copies(_)) => {
-            let why = "'acks=copies=N' works only with gossiped topics: use 'acks=all' and the setting 'min_isr'";
-            return Err(TopicError::Setting(why.to_owned()).into());
-        }
-        (true, Acks::Usual) => (Acks::Leader, Disks::Own),
-        (true, Acks::All) => (Acks::Leader, Disks::All),
-        (true, Acks::Copies(count)) => (Acks::Leader, Disks::AtLeast(count)),
-        (_, acks) => (acks, Disks::Own),
-    })
-}
-
-impl Inner {
+impl Gossip {
     /// Refuses to wait for more disks than there can ever be.
-    pub(crate) fn check_disks(&self, topic: &Topic, disks: Disks) -> Result<(), PublishError> {
-        let Disks::AtLeast(wanted) = disks else {
-            return Ok(());
-        };
+    pub(crate) fn check_disks(&self, topic: &Topic, wanted: u16) -> Result<(), PublishError> {
         let mut keepers = self.keepers(topic);
-        keepers.insert(self.cluster.me());
+        keepers.insert(self.node.id());
         match usize::from(wanted) > keepers.len() {
             true => {
                 let (name, there) = (&topic.name, keepers.len());
@@ -63,27 +41,6 @@ impl Inner {
             }
             false => Ok(()),
         }
-    }
-
-    /// Where a batch stands that its producer has given to another node long ago. If nowhere, this node's log is about to have it.
-    pub(crate) async fn find_elsewhere(
-        &self,
-        topic: &Topic,
-        own: PartitionIndex,
-        batch: &Batch,
-    ) -> Option<(PartitionIndex, Place)> {
-        let (id, header) = (topic.id, batch.header());
-        let log = topic.twins.note(own, &header)?;
-        let found = self.on_disk(move |store| find(store, id, log, &header));
-        let offset = found.await.ok()??;
-        let place = Place {
-            offset,
-            leader_epoch: LeaderEpoch(0),
-            timestamp: header.max_timestamp,
-            duplicate: true,
-            copies: 2,
-        };
-        Some((log, place))
     }
 
     /// Waits until other nodes have this node's log up to `end`. Gives on how many disks it is.
@@ -130,15 +87,14 @@ impl Inner {
 
     /// Waits a moment until another node has what this one has written: it may not start again. Alone, it keeps all there is.
     pub(crate) async fn until_handed_on(&self) {
-        let me = self.cluster.me();
-        if self.cluster.catalog().nodes().all(|node| node.id == me) {
+        if self.node.others().is_empty() {
             return;
         }
         let until = Instant::now() + HANDED_ON_WITHIN;
         let topics = self.topics.with_internal();
         let own = topics
             .iter()
-            .filter_map(|topic| topic.seat(topic.own()?)?.here());
+            .filter_map(|topic| topic.replica(topic.own()?));
         let handed_on = own.map(|log| {
             let another = Disks::AtLeast(2);
             self.until_on_disks(log.id, log.synced_end(), another, until)
@@ -159,7 +115,7 @@ impl Inner {
 
     /// The other nodes that keep a topic and are up: first those that this one hands its records to.
     pub(crate) fn others_nearest_first(&self, topic: &Topic) -> VecDeque<NodeId> {
-        let (me, members) = (Peer::from(self.cluster.me()), self.members(topic));
+        let (me, members) = (Peer::from(self.node.id()), self.members(topic));
         let levels = 1..=members.levels(me);
         let children = levels.filter_map(|level| members.across(me, level).next());
         let mut others: Vec<Peer> = children.collect();
@@ -179,15 +135,16 @@ impl Inner {
             return Response::Taken(vec![None]);
         };
         let has_it = || {
-            let here = topic.seat(log.index).and_then(|seat| seat.here());
-            here.map(|log| log.synced_end())
+            let local = topic.replica(log.index);
+            local
+                .map(|log| log.synced_end())
                 .filter(|there| *there >= end)
         };
         let waiter = topic.waiters.wait_for([log.index]);
         loop {
             let grown = waiter.notified();
             let there = has_it();
-            if there.is_some() || self.is_closed() || timeout_at(until, grown).await.is_err() {
+            if there.is_some() || self.node.is_closed() || timeout_at(until, grown).await.is_err() {
                 return Response::Taken(vec![there]);
             }
         }

@@ -1,42 +1,48 @@
-//! Topics in which nodes tell each other something: gossiped ones that every node keeps.
+//! Records in which nodes tell each other something, in internal gossiped topics.
 
-use catalog::{Command, Refusal};
-use model::{Mode, TopicId};
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::admin::NO_MAJORITY;
-use crate::api::TopicSettings;
-use crate::error::TopicError;
-use crate::inner::Inner;
-use crate::seams::ProposeError;
+use model::{Offset, Record};
+use tokio::time::timeout;
+use wire::BatchBuilder;
 
-impl Inner {
-    /// Makes such a topic, if there is none.
-    pub(crate) async fn make_internal_topic(
+use super::Gossip;
+use crate::api::Acks;
+use crate::error::PublishError;
+use crate::replica::Replica;
+use crate::topic::Topic;
+
+/// How long the disk has for such a record.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+impl Gossip {
+    /// Appends a record to this node's log of an internal topic, and returns the offset after it.
+    pub(crate) async fn append_internal(
         &self,
-        id: TopicId,
-        name: &str,
-        settings: TopicSettings,
-    ) -> Result<(), TopicError> {
-        if self.cluster.catalog().topic_by_id(id).is_some() {
-            return Ok(());
-        }
-        let name = name.parse();
-        let made = self.cluster.propose(Command::PlaceTopic {
-            id,
-            name: name.map_err(|_| TopicError::Unknown(id.to_string()))?,
-            places: Vec::new(),
-            copies: None,
-            mode: Mode::Gossip,
-            settings,
-            created: self.time(),
-        });
-        match made.await {
-            // Another node may have made it a moment ago.
-            Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(()),
-            Err(ProposeError::Unavailable(_)) => {
-                Err(TopicError::Unavailable(NO_MAJORITY.to_owned()))
-            }
-            Err(error) => Err(TopicError::Unavailable(error.to_string())),
-        }
+        topic: &Topic,
+        record: &Record,
+    ) -> Result<Offset, PublishError> {
+        let own = self.begin_own_log(topic).await?;
+        self.node.registration.check_alone()?;
+        let log = topic.replica(own).filter(|_| !self.node.is_closed());
+        let log = log.ok_or_else(PublishError::stopping)?;
+        self.append_record(&log, record).await
+    }
+
+    /// The same for a log that has begun, also while the node stops.
+    pub(super) async fn append_record(
+        &self,
+        log: &Arc<Replica>,
+        record: &Record,
+    ) -> Result<Offset, PublishError> {
+        let mut builder = BatchBuilder::new(self.node.time());
+        builder.push(record)?;
+        let batch = builder.build().ok_or(PublishError::Empty)?;
+        let appended = log.append(&*self.node.store, batch, Acks::Leader, ())?;
+        let slow = |_| PublishError::OutcomeUnknown("the disk does not answer".to_owned());
+        let receipt = timeout(PATIENCE, appended).await.map_err(slow)?;
+        let receipt = receipt.map_err(|_| PublishError::stopping())??;
+        Ok(receipt.offset.saturating_add(1))
     }
 }

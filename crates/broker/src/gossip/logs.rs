@@ -7,58 +7,40 @@ use futures_util::future::join_all;
 use model::{NodeId, Offset, PartitionIndex};
 use tokio::time::{sleep, timeout};
 
+use super::Gossip;
 use crate::error::{PublishError, TopicError};
-use crate::inner::Inner;
-use crate::partition::Partition;
-use crate::reconcile::Made;
+use crate::replica::Replica;
 use crate::topic::Topic;
 
 /// How long other nodes have to say how far this node's own log is there.
 const RECOVERY_PATIENCE: Duration = Duration::from_millis(500);
-/// How often it is looked whether what was taken is on the disk.
+/// How often to check whether what was taken is on the disk.
 const WRITE_INTERVAL: Duration = Duration::from_millis(2);
 
-impl Inner {
-    /// The number of the logs that this node writes.
-    pub(crate) fn own_slot(&self) -> Option<PartitionIndex> {
-        let catalog = self.cluster.catalog();
-        let me = catalog.node(self.cluster.me());
-        me.map(|node| PartitionIndex(node.slot.0))
-    }
-
-    /// The logs of a topic that are on this disk and not open.
-    pub(crate) fn known_logs(&self, topic: &Topic, made: &Made) -> Vec<PartitionIndex> {
-        let slots = self.cluster.catalog().slots();
-        let held = made.rows.get(&topic.id).map(|row| &row.held);
-        let held: Vec<PartitionIndex> = held.into_iter().flatten().copied().collect();
-        let last = held.last().map(|PartitionIndex(last)| last + 1);
-        topic.grow(slots.max(last.unwrap_or_default()));
-        let is_missing =
-            |index: &PartitionIndex| topic.seat(*index).is_some_and(|seat| seat.here().is_none());
-        held.into_iter().filter(is_missing).collect()
-    }
-
+impl Gossip {
     /// A log of a gossiped topic, made if it is not here yet.
     pub(crate) async fn log_of(
         &self,
         topic: &Topic,
         index: PartitionIndex,
-    ) -> Result<Arc<Partition>, TopicError> {
-        let here = || topic.seat(index).and_then(|seat| seat.here());
-        if let Some(log) = here() {
+    ) -> Result<Arc<Replica>, TopicError> {
+        let local = || topic.replica(index);
+        if let Some(log) = local() {
             return Ok(log);
         }
-        let mut made = self.reconciler.made.lock().await;
+        let mut inventory = self.topics.applied.inventory.lock().await;
         let stopping = || TopicError::Stopped("the node is stopping".to_owned());
-        if self.is_closed() {
+        if self.node.is_closed() {
             return Err(stopping());
         }
         topic.grow(index.0 + 1);
-        if here().is_none() && !topic.is_deleted() {
+        if local().is_none() && !topic.is_deleted() {
             let agreed = topic.agreed();
-            self.furnish(topic, &agreed, &[index], &mut made).await?;
+            self.topics
+                .open_replicas(topic, &agreed, &[index], &mut inventory, None)
+                .await?;
         }
-        here().ok_or_else(|| TopicError::Unknown(topic.name.to_string()))
+        local().ok_or_else(|| TopicError::Unknown(topic.name.to_string()))
     }
 
     /// Makes sure that this node can write its own log, and gives its number.
@@ -72,20 +54,20 @@ impl Inner {
         if topic.is_former() {
             return Err(PublishError::Succeeded);
         }
-        self.standing.check_alone()?;
-        let own = self.own_slot().ok_or_else(PublishError::stopping)?;
+        self.node.registration.check_alone()?;
+        let own = self.node.own_slot().ok_or_else(PublishError::stopping)?;
         let log = self.log_of(topic, own).await?;
-        let seat = topic.seat(own).ok_or_else(PublishError::stopping)?;
-        let _line = seat.in_line().await;
+        let partition = topic.partition(own).ok_or_else(PublishError::stopping)?;
+        let _line = partition.lock_appends().await;
         if topic.own().is_none() {
-            if self.is_signed(topic.id) {
+            if self.node.catalog().is_signed(topic.id) {
                 let signer = self.signer().await.map_err(PublishError::Stopped)?;
-                log.signer.get_or_init(|| signer);
+                log.origin.signer.get_or_init(|| signer);
             }
             let elsewhere = self.recover_own_log(topic, &log).await;
             // Offsets are higher than those of what the topic was before.
-            let now = self.time().max(topic.agreed().created);
-            let began = log.begin_epoch(&*self.store, elsewhere, now)?;
+            let now = self.node.time().max(topic.agreed().created);
+            let began = log.begin_epoch(&*self.node.store, elsewhere, now)?;
             began
                 .await
                 .unwrap_or_else(|_| Err(PublishError::stopping()))?;
@@ -96,17 +78,19 @@ impl Inner {
 
     /// Gets back what others have of this node's own log and its disk has not: a disk may have been replaced, or an
     /// old backup put back. Gives how far the log is elsewhere.
-    pub(crate) async fn recover_own_log(&self, topic: &Topic, log: &Arc<Partition>) -> Offset {
-        let (me, catalog) = (self.cluster.me(), self.cluster.catalog());
-        let others = catalog.nodes().map(|node| node.id);
-        let others = others.filter(|id| *id != me && !self.cluster.is_down(*id));
+    pub(crate) async fn recover_own_log(&self, topic: &Topic, log: &Arc<Replica>) -> Offset {
+        let others = self
+            .node
+            .others()
+            .into_iter()
+            .filter(|id| self.node.is_up(*id));
         let index = log.id.index;
         let ask = async |node: NodeId| {
             let heads = vec![(index, log.synced_end())];
             let asked =
                 self.remote
                     .tell_heads(node, topic.id, topic.agreed().changed, heads, false);
-            let patience = RECOVERY_PATIENCE + self.round_trip(node) * 2;
+            let patience = RECOVERY_PATIENCE + self.node.round_trip(node) * 2;
             let ahead = timeout(patience, asked).await.ok()?.ok()?;
             let end = ahead.into_iter().find(|(ahead, _)| *ahead == index)?.1;
             Some((end, node))
@@ -127,7 +111,7 @@ impl Inner {
             }
         }
         tracing::warn!(
-            topic = %topic.name, %node, %end, here = %log.synced_end(),
+            topic = %topic.name, %node, %end, local = %log.synced_end(),
             "another node had more of what this one has written than its own disk"
         );
         end

@@ -10,9 +10,9 @@ use overlay::spread::{Answer, Came, Heads, Input, Output, Part};
 use seglog::Store;
 use wire::Batch;
 
-use crate::inner::Inner;
-use crate::partition::Partition;
+use super::Gossip;
 use crate::remote::Pushed;
+use crate::replica::Replica;
 use crate::topic::Topic;
 
 /// How much one message brings.
@@ -31,7 +31,7 @@ enum Found {
     Nothing,
 }
 
-impl Inner {
+impl Gossip {
     pub(super) async fn carry_out(&self, output: Output) {
         let (Output::Push { to: peer, .. }
         | Output::Tell { to: peer, .. }
@@ -49,8 +49,8 @@ impl Inner {
             } => self.tell(node, peer, topic, (heads, is_all)).await,
             Output::Pull { log, .. } => self.pull_for_machine(node, log).await,
             Output::Probe(_) => {
-                let patience = PROBE_PATIENCE + self.round_trip(node) * 2;
-                match self.cluster.answers(node, patience).await {
+                let patience = PROBE_PATIENCE + self.node.round_trip(node) * 2;
+                match self.node.cluster.answers(node, patience).await {
                     true => vec![Input::Heard(peer)],
                     false => vec![Input::Silent(peer)],
                 }
@@ -107,15 +107,14 @@ impl Inner {
     /// Finds what is to be sent of each log, as far as there is room.
     async fn find_parts(&self, parts: Vec<Part>) -> Vec<Found> {
         let logs = parts.into_iter().map(|part| {
-            let topic = self.topics.any_by_id(part.log.topic);
-            let log = topic.and_then(|topic| topic.seat(part.log.index)?.here());
+            let log = self.topics.replica(part.log);
             (part, log)
         });
         let mut finding = Finding::new(logs.collect(), MESSAGE_BYTES);
         if finding.fill(None) {
             return finding.found;
         }
-        let found = self.on_disk(move |store| {
+        let found = self.node.on_disk(move |store| {
             finding.fill(Some(store));
             finding.found
         });
@@ -165,7 +164,7 @@ impl Inner {
     }
 
     /// Gets what comes next of a log from another node.
-    pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Partition>) -> Result<(), String> {
+    pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
         let revision = self.revision_of([log.id.topic].into_iter());
         let part = self
             .remote
@@ -209,13 +208,13 @@ impl Inner {
 /// than can be sent does not hold up the others.
 struct Finding {
     /// With their places in the question.
-    logs: Vec<(usize, Part, Arc<Partition>)>,
+    logs: Vec<(usize, Part, Arc<Replica>)>,
     found: Vec<Found>,
     left: usize,
 }
 
 impl Finding {
-    fn new(logs: Vec<(Part, Option<Arc<Partition>>)>, left: usize) -> Self {
+    fn new(logs: Vec<(Part, Option<Arc<Replica>>)>, left: usize) -> Self {
         let found = logs.iter().map(|_| Found::Nothing).collect();
         let logs = logs.into_iter().enumerate();
         let logs = logs.filter_map(|(place, (part, log))| Some((place, part, log?)));
@@ -228,7 +227,7 @@ impl Finding {
     /// Goes on until a log is not in memory and there is no store to read it from; true once nothing is left to find.
     fn fill(&mut self, store: Option<&dyn Store>) -> bool {
         while let Some((place, part, log)) = self.logs.last() {
-            let share = room(part, self.left / self.logs.len());
+            let share = share_of(part, self.left / self.logs.len());
             let found = if self.left == 0 {
                 Found::Later
             } else if let Some(batches) = kept_in_memory(log, part.from, share) {
@@ -255,7 +254,7 @@ impl Finding {
 }
 
 /// How much may be sent of one log.
-fn room(part: &Part, left: usize) -> usize {
+fn share_of(part: &Part, left: usize) -> usize {
     if part.is_sure {
         left
     } else {
@@ -263,7 +262,7 @@ fn room(part: &Part, left: usize) -> usize {
     }
 }
 
-fn pushed(part: &Part, log: &Partition, batches: Vec<Batch>) -> Found {
+fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> Found {
     Found::Batches(Pushed {
         log: part.log,
         scope: u8::try_from(part.scope).unwrap_or(u8::MAX),
@@ -273,7 +272,7 @@ fn pushed(part: &Part, log: &Partition, batches: Vec<Batch>) -> Found {
 }
 
 /// What comes behind an offset, if that is kept in memory.
-fn kept_in_memory(log: &Partition, from: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
+fn kept_in_memory(log: &Replica, from: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
     let kept = log.fresh.from(from);
     let first = kept.first()?.batch();
     let mut bytes = 0;
@@ -300,13 +299,13 @@ mod tests {
     use wire::BatchBuilder;
 
     use super::*;
-    use crate::api::TopicSettings;
-    use crate::inner::Makers;
-    use crate::partition::Held;
+    use crate::replica::fresh::Fresh;
+    use crate::replica::unfinished::Unfinished;
+    use crate::replica::{Context, Held};
     use crate::waiters::Waiters;
 
     /// A log with this number of batches of about 1 KB each, all in memory.
-    fn log(makers: &Makers, index: u32, batches: u64) -> (Part, Option<Arc<Partition>>) {
+    fn log(index: u32, batches: u64) -> (Part, Option<Arc<Replica>>) {
         let id = PartitionId {
             topic: TopicId::from_bytes([1; 16]),
             index: PartitionIndex(index),
@@ -323,7 +322,18 @@ mod tests {
             marks: Default::default(),
         };
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
-        let log = Partition::new(id, held, makers.equipment(waiters));
+        let context = Context {
+            me: NodeId(0),
+            mode: model::Mode::Gossip,
+            waiters,
+            counts: Arc::default(),
+            copying: Arc::default(),
+            grown: None,
+            closed: Arc::default(),
+            follows_others: false,
+        };
+        let caches = (Fresh::new(Arc::default()), Unfinished::new(Arc::default()));
+        let log = Replica::new(id, held, caches, context);
         for base in 0..batches {
             let mut builder = BatchBuilder::new(Timestamp::default());
             let value = Some(vec![7; 1000].into());
@@ -347,10 +357,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_busy_log_leaves_room_for_others() {
-        let makers = Makers::new(NodeId(0), TopicSettings::default());
         let backlogs = [500, 2, 400, 1];
         let logs = (0..).zip(backlogs);
-        let logs = logs.map(|(index, batches)| log(&makers, index, batches));
+        let logs = logs.map(|(index, batches)| log(index, batches));
         let mut finding = Finding::new(logs.collect(), 100_000);
         assert!(finding.fill(None));
         let counts = finding.found.iter().map(|found| match found {

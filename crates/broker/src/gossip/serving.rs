@@ -7,15 +7,15 @@ use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::spread::{Came, Input};
 use wire::{Batch, BatchHeader};
 
+use super::Gossip;
 use super::sending::Head;
 use crate::api::FetchedPartition;
 use crate::error::FetchError;
-use crate::inner::Inner;
-use crate::lookup::read_failed;
-use crate::partition::Partition;
 use crate::remote::{Answered, Pushed, Response};
+use crate::replica::Replica;
+use crate::topic::lookup::read_failed;
 
-impl Inner {
+impl Gossip {
     /// Puts what a node has pushed on this disk, and hands it on.
     pub(crate) async fn take_pushed(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
         let mut ends = Vec::with_capacity(parts.len());
@@ -38,12 +38,11 @@ impl Inner {
     }
 
     async fn take_part_of(&self, part: Pushed) -> Result<Offset, String> {
-        let topic = self.topics.any_by_id(part.log.topic);
-        let topic = topic.filter(|topic| topic.is_gossiped);
+        let topic = self.topics.gossiped_by_id(part.log.topic);
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
         let log = self.log_of(&topic, part.log.index).await;
         let log = log.map_err(|error| error.to_string())?;
-        topic.hear_times(&part.batches, self.time());
+        topic.hear_times(&part.batches, self.node.time());
         self.take_batches(&log, part.start, part.batches).await?;
         Ok(log.synced_end())
     }
@@ -51,14 +50,14 @@ impl Inner {
     /// Puts batches behind what is here of a log. The sender keeps it from `start` on.
     pub(super) async fn take_batches(
         &self,
-        log: &Arc<Partition>,
+        log: &Arc<Replica>,
         start: Offset,
         batches: Vec<Batch>,
     ) -> Result<(), String> {
-        let mut batches = self.genuine(log.id, batches).await?;
-        if self.own_slot() != Some(log.id.index)
+        let mut batches = self.verified(log.id, batches).await?;
+        if self.node.own_slot() != Some(log.id.index)
             && let Some(topic) = self.topics.any_by_id(log.id.topic)
-            && let Some(limit) = self.late_limit(&topic)
+            && let Some(limit) = self.topics.late_limit(&topic)
         {
             // Its node publishes it to the topic that came next.
             batches.retain(|batch| batch.header().base_offset < limit);
@@ -68,7 +67,7 @@ impl Inner {
             .find(|batch| batch.header().producer.is_some())
         {
             // So that a restart knows it again.
-            let noted = self.note_producer(log, batch).await;
+            let noted = self.topics.note_producer(log, batch).await;
             noted.map_err(|error| error.to_string())?;
         }
         let end = log.synced_end();
@@ -76,22 +75,20 @@ impl Inner {
         let produced = produced.filter(|it| it.producer.is_some() && it.base_offset >= end);
         let produced: Vec<BatchHeader> = produced.collect();
         // Before readers see them.
-        self.note_twins(log.id, &produced).await;
+        self.note_duplicates(log.id, &produced).await;
         if log.synced_end() < start {
             let begun = Arc::clone(log);
-            let begun = self
-                .on_disk(move |store| begun.begin_at(store, start))
-                .await;
-            let begun = begun.map_err(|error| error.to_string())?;
-            begun.map_err(|error| error.to_string())?;
+            self.node
+                .try_on_disk(move |store| begun.begin_at(store, start))
+                .await?;
         }
-        let Some(copied) = log.take(&*self.store, batches) else {
+        let Some(copied) = log.take(&*self.node.store, batches) else {
             return Ok(());
         };
         let is_stored = copied.await.unwrap_or(false);
         if is_stored {
             // The other log may have got them at the same moment.
-            self.note_twins(log.id, &produced).await;
+            self.note_duplicates(log.id, &produced).await;
         }
         is_stored
             .then_some(())
@@ -100,20 +97,28 @@ impl Inner {
 
     /// Finds batches that another log holds too, and pairs them. Call it before and after storing a batch: whichever
     /// copy is stored later then finds the earlier one.
-    pub(crate) async fn note_twins(&self, id: PartitionId, batches: &[BatchHeader]) {
+    pub(crate) async fn note_duplicates(&self, id: PartitionId, batches: &[BatchHeader]) {
         let Some(topic) = self.topics.any_by_id(id.topic) else {
             return;
         };
-        let is_new = |batch: &&BatchHeader| !topic.twins.has_twin((id.index, batch.base_offset));
+        let is_new = |batch: &&BatchHeader| {
+            !topic
+                .gossip
+                .duplicates
+                .has_duplicate((id.index, batch.base_offset))
+        };
         let there = batches.iter().filter(is_new);
-        let there = there.filter_map(|it| Some((topic.twins.note(id.index, it)?, *it)));
+        let there = there.filter_map(|it| Some((topic.gossip.duplicates.note(id.index, it)?, *it)));
         let there: Vec<(PartitionIndex, BatchHeader)> = there.collect();
         if there.is_empty() {
             return;
         }
-        let found = self.on_disk(move |store| {
+        let found = self.node.on_disk(move |store| {
             for (other, batch) in there {
-                topic.twins.find_and_pair(store, id, other, &batch);
+                topic
+                    .gossip
+                    .duplicates
+                    .find_and_pair(store, id, other, &batch);
             }
         });
         // Without an answer readers may see them twice.
@@ -127,16 +132,13 @@ impl Inner {
         heads: &[Head],
         is_all: bool,
     ) -> Response {
-        let known = self
-            .topics
-            .any_by_id(topic)
-            .filter(|topic| topic.is_gossiped);
+        let known = self.topics.gossiped_by_id(topic);
         let ahead = known.map(|topic| {
             for (index, end) in heads {
                 topic
-                    .seat(*index)
+                    .partition(*index)
                     .into_iter()
-                    .for_each(|seat| seat.hear_end(*end));
+                    .for_each(|partition| partition.hear_end(*end));
             }
             self.compare_heads(from.into(), &topic, heads, is_all)
         });
@@ -152,17 +154,15 @@ impl Inner {
         max_bytes: u32,
     ) -> Answered {
         let topic = self.topics.any_by_id(id.topic);
-        let log = topic
-            .as_ref()
-            .and_then(|topic| topic.seat(id.index)?.here());
+        let log = topic.as_ref().and_then(|topic| topic.replica(id.index));
         let (Some(topic), Some(log)) = (topic, log) else {
             return Response::FetchFailed(FetchError::UnknownTopic(id.to_string())).into();
         };
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         let mut answered = Answered::to(to);
-        answered.room.take(&self.budget, max_bytes).await;
+        answered.memory.take(&self.node.budget, max_bytes).await;
         let (start, end) = (log.start(), log.synced_end());
-        let read = self.on_disk(move |store| {
+        let read = self.node.on_disk(move |store| {
             let from = from.max(start).min(end);
             let read = store.read(id, from, max_bytes);
             read.map_err(|error| read_failed(error, &topic, &log))

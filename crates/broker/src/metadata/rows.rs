@@ -1,6 +1,6 @@
 //! Rows of `hark.db` as values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
@@ -12,6 +12,15 @@ use crate::api::TopicSettings;
 
 pub(super) const SELECT_TOPICS: &str = "SELECT id, name, partitions, created_ms, applied, \
      retention_ms, retention_bytes, segment_bytes, max_message_bytes FROM topics ORDER BY name";
+
+/// What `hark.db` has of ages.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct SavedAges {
+    /// An encoded [`Lifetime`]; none where an older release has run.
+    pub(crate) lifetime: Option<Vec<u8>>,
+    /// Encoded [`Marks`].
+    pub(crate) logs: BTreeMap<PartitionId, Vec<u8>>,
+}
 
 /// A row of [`SELECT_TOPICS`], without the partitions that are held.
 pub(super) fn topic(row: &Row<'_>) -> rusqlite::Result<TopicRow> {

@@ -8,34 +8,34 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::Asked;
+use super::Publishing;
+use super::check::Asked;
 use crate::api::Acks;
-use crate::error::PublishError;
-use crate::inner::Inner;
-use crate::partition::{Partition, Place};
+use crate::error::{PublishError, REPLACED};
+use crate::replica::{Appended, Replica};
 
-/// How often it is looked whether a batch can still be confirmed.
+/// How often to check whether a batch can still be confirmed.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Inner {
+impl Publishing {
     /// Refuses what could not be confirmed before the nodes that are down are back. So publishers hear it at once, and
     /// that nothing was written.
     pub(super) fn check_can_confirm(
         &self,
-        partition: &Partition,
+        replica: &Replica,
         acks: Acks,
     ) -> Result<(), PublishError> {
         let is_confirmed = matches!(acks, Acks::All | Acks::Usual);
-        if !is_confirmed || partition.is_gossiped() || !partition.is_copied() {
+        if !is_confirmed || replica.is_gossiped() || !replica.is_copied() {
             return Ok(());
         }
-        let (me, catalog) = (self.cluster.me(), self.cluster.catalog());
-        let in_sync = catalog.partition(partition.id).map(|state| &state.isr);
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let in_sync = catalog.partition(replica.id).map(|state| &state.isr);
         let mut others = in_sync.into_iter().flatten().filter(|node| **node != me);
-        let Some(down) = others.find(|node| self.cluster.is_down(**node)) else {
+        let Some(down) = others.find(|node| self.node.cluster.is_down(**node)) else {
             return Ok(());
         };
-        if self.cluster.has_majority() {
+        if self.node.cluster.has_majority() {
             return Ok(());
         }
         Err(PublishError::LeaderUnavailable(format!(
@@ -46,20 +46,42 @@ impl Inner {
     /// Waits for the outcome of a batch that is on this disk, for as long as the other copies may yet have it.
     pub(super) async fn confirmed(
         &self,
-        partition: &Partition,
+        replica: &Replica,
         Asked { acks, until }: Asked,
-        outcome: impl Future<Output = Result<Place, PublishError>>,
-    ) -> Result<Place, PublishError> {
+        outcome: impl Future<Output = Appended>,
+    ) -> Appended {
         let mut outcome = std::pin::pin!(outcome);
         loop {
             let look = until.min(Instant::now() + LOOK_INTERVAL);
             if let Ok(outcome) = timeout_at(look, &mut outcome).await {
                 return outcome;
             }
-            if look == until || self.check_can_confirm(partition, acks).is_err() {
+            if look == until || self.check_can_confirm(replica, acks).is_err() {
                 let why = "too few of the other copies answer";
                 return Err(PublishError::OutcomeUnknown(why.to_owned()));
             }
         }
+    }
+
+    /// The refusal of a batch by a partition that this node leads, or thinks it does.
+    pub(crate) async fn confirm_refusal(
+        &self,
+        replica: &Replica,
+        refusal: PublishError,
+    ) -> PublishError {
+        let is_by_content = matches!(
+            refusal,
+            PublishError::Fenced | PublishError::OutOfOrder { .. }
+        );
+        if !is_by_content
+            || !replica.is_copied()
+            || self
+                .node
+                .is_epoch_now(replica.id, replica.leader_epoch())
+                .await
+        {
+            return refusal;
+        }
+        PublishError::LeaderUnavailable(REPLACED.to_owned())
     }
 }

@@ -14,10 +14,10 @@ use super::scan::{Scan, Span};
 use super::{Read, by_time};
 use crate::api::{Delivered, Gap, GapReason, Order, Polled};
 use crate::error::FetchError;
-use crate::fresh::Decoded;
-use crate::partition::Partition;
 use crate::remote::FetchSize;
-use crate::unfinished::{Begun, Rest};
+use crate::replica::Replica;
+use crate::replica::fresh::Decoded;
+use crate::replica::unfinished::{Begun, Rest};
 
 /// The least that is read from the store or from a leader at once.
 const READ_BYTES_MIN: usize = 64 * 1024;
@@ -99,13 +99,12 @@ impl Output for Decoder {
         self.detach_few(before, held);
     }
 
-    fn resume(&mut self, span: &mut Span<'_>, partition: &Partition) -> bool {
-        let Some(Rest { begun, version, .. }) = partition.unfinished.at(partition.id, span.next)
-        else {
+    fn resume(&mut self, span: &mut Span<'_>, replica: &Replica) -> bool {
+        let Some(Rest { begun, version, .. }) = replica.unfinished.at(replica.id, span.next) else {
             return false;
         };
         let (before, held) = (self.size(), begun.records.payload_len());
-        self.decode_records(span, begun, Source::Store(partition, version));
+        self.decode_records(span, begun, Source::Store(replica, version));
         self.detach_few(before, held);
         true
     }
@@ -233,12 +232,12 @@ impl Decoder {
             });
             span.pass(offset);
         }
-        if let Source::Store(partition, version) = source
+        if let Source::Store(replica, version) = source
             && span.next <= begun.last
         {
-            partition
+            replica
                 .unfinished
-                .keep(partition.id, begun, span.next, version);
+                .keep(replica.id, begun, span.next, version);
         }
     }
 

@@ -8,16 +8,16 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, PartitionIndex, TopicName};
 use wire::partition_for_key;
 
+use super::Reading;
 use crate::api::Delivered;
 use crate::error::FetchError;
-use crate::inner::Inner;
-use crate::lookup::{Sought, last_of, look_back};
 use crate::topic::Topic;
+use crate::topic::lookup::{Sought, last_of, look_back};
 
 /// How many partitions are searched at a time.
 const SEARCHED_AT_ONCE: usize = 4;
 
-impl Inner {
+impl Reading {
     /// The newest of the partitions' last records, or of those with this key. Needs all leaders: any of them may have it.
     pub(crate) async fn last(
         &self,
@@ -26,7 +26,7 @@ impl Inner {
     ) -> Result<Option<Delivered>, FetchError> {
         let current = self.topic_to_read(name).await?;
         // The topic may have had no such record since it changed its mode.
-        let former = self.topics_before(&current);
+        let former = self.topics.topics_before(&current);
         for topic in [current].into_iter().chain(former) {
             let found = match key {
                 Some(key) => self.seek_in(&topic, key).await?,
@@ -40,7 +40,7 @@ impl Inner {
     }
 
     async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {
-        let (local, remote) = topic.indexes().partition(|index| topic.is_here(*index));
+        let (local, remote) = topic.indexes().partition(|index| topic.is_local(*index));
         let remote = self.remote.last(topic.id, remote);
         let (local, remote) = join(self.last_local(topic, local), remote).await;
         let found = newest(local?.into_iter().chain(remote?));
@@ -73,7 +73,7 @@ impl Inner {
         key: &Bytes,
     ) -> Result<Option<Delivered>, FetchError> {
         let mut partitions: Vec<PartitionIndex> = topic.indexes().collect();
-        if !topic.is_gossiped {
+        if !topic.is_gossiped() {
             let home = partition_for_key(key, topic.partition_count());
             let newest = self.seek(topic, home, key).await?;
             if newest.is_some() {
@@ -98,7 +98,7 @@ impl Inner {
     ) -> Result<Option<Delivered>, FetchError> {
         let mut before = Offset::MAX;
         loop {
-            let sought = match topic.is_here(index) {
+            let sought = match topic.is_local(index) {
                 true => self.seek_local(topic, index, key, before).await?,
                 false => {
                     let partition = topic.partition_id(index);
@@ -136,9 +136,16 @@ impl Inner {
     ) -> Result<T, FetchError> {
         loop {
             let (topic_read, read) = (Arc::clone(topic), read.clone());
-            match self.on_disk(move |store| read(store, &topic_read)).await? {
+            match self
+                .node
+                .on_disk(move |store| read(store, &topic_read))
+                .await?
+            {
                 Err(FetchError::Damaged { partition, at, .. })
-                    if self.mend(topic.partition_id(partition), at).await => {}
+                    if self
+                        .replication
+                        .repair(topic.partition_id(partition), at)
+                        .await => {}
                 read => return read,
             }
         }

@@ -11,9 +11,9 @@ use model::{Offset, PartitionIndex, Timestamp};
 use super::scan::{Scan, Span};
 use crate::api::{FetchedPartition, GapReason};
 use crate::error::FetchError;
-use crate::fresh::Decoded;
-use crate::partition::Partition;
 use crate::remote::FetchSize;
+use crate::replica::Replica;
+use crate::replica::fresh::Decoded;
 
 /// The step after the scan: keeps batches as they are stored, or decodes them.
 pub(crate) trait Output: Sized + Send + 'static {
@@ -26,7 +26,7 @@ pub(crate) trait Output: Sized + Send + 'static {
     /// Takes as much of these batches as fits, and advances the span.
     fn take(&mut self, span: &mut Span<'_>, batches: &[impl Borrow<Decoded>], source: Source<'_>);
     /// Continues in a batch that an earlier read has left unfinished. False if there is none.
-    fn resume(&mut self, _span: &mut Span<'_>, _partition: &Partition) -> bool {
+    fn resume(&mut self, _span: &mut Span<'_>, _partition: &Replica) -> bool {
         false
     }
     /// The records before `to` are missing.
@@ -55,6 +55,6 @@ pub(crate) trait Output: Sized + Send + 'static {
 pub(crate) enum Source<'a> {
     Fresh,
     /// With the version of the partition's unfinished batches before the read.
-    Store(&'a Partition, u64),
+    Store(&'a Replica, u64),
     Leader,
 }

@@ -14,18 +14,18 @@ use model::{Offset, PartitionIndex, Timestamp};
 use wire::{Batch, BatchBuilder};
 
 use super::scan::resolved;
-use super::{Purpose, Read, Scan, Stored};
+use super::stored::Stored;
+use super::{Purpose, Read, Reading, Scan};
 use crate::api::{FetchedPartition, Part, Share, deadline};
-use crate::budget::AnswerRoom;
 use crate::error::FetchError;
-use crate::inner::Inner;
+use crate::node::budget::AnswerMemory;
 use crate::remote::FetchSize;
 use crate::topic::Topic;
 
 /// A part up to this size is never cut.
 const WHOLE_BYTES_MAX: usize = 64 * 1024;
 
-impl Inner {
+impl Reading {
     /// Waits for the first batch. Ends early if this node no longer leads one of the partitions.
     pub(crate) async fn read_for_peer(
         &self,
@@ -33,7 +33,7 @@ impl Inner {
         mut positions: Vec<(PartitionIndex, Offset)>,
         size: FetchSize,
         mut wait: Duration,
-        memory: &mut AnswerRoom,
+        memory: &mut AnswerMemory,
     ) -> Result<Vec<FetchedPartition>, FetchError> {
         for (index, next) in &mut positions {
             let bounds = topic.led(*index).map(|it| (it.start(), it.end()));
@@ -63,7 +63,7 @@ impl Inner {
             },
         });
         match must_decode {
-            true => self.on_disk(move |_| parts.collect()).await,
+            true => self.node.on_disk(move |_| parts.collect()).await,
             false => Ok(parts.collect()),
         }
     }

@@ -14,10 +14,10 @@ use wire::cursor::Cursor;
 use super::output::{Output, Source};
 use crate::api::{BEGIN_TO_COME, END_TO_COME, FetchedPartition, Gap, GapReason, Share, is_to_come};
 use crate::error::FetchError;
-use crate::fresh::Decoded;
-use crate::lookup::read_failed;
-use crate::partition::Partition;
+use crate::replica::Replica;
+use crate::replica::fresh::Decoded;
 use crate::topic::Topic;
+use crate::topic::lookup::read_failed;
 use crate::waiters::Waiter;
 
 /// Who reads.
@@ -92,7 +92,7 @@ impl<O: Output> Scan<O> {
         output: O,
     ) -> Self {
         Self {
-            reads_copies: topic.is_gossiped,
+            reads_copies: topic.is_gossiped(),
             topic,
             positions,
             output,
@@ -159,12 +159,12 @@ impl<O: Output> Scan<O> {
         match (self.local(index), self.fetched.get(&index)) {
             // A copy may lack records that the reader has had from another node.
             (Some(copy), _) if self.reads_copies => is_to_come(next) || next < copy.end(),
-            (Some(partition), _) => next != partition.end(),
+            (Some(replica), _) => next != replica.end(),
             (None, part) => part.is_some_and(|part| next != part.end || part.batches.is_err()),
         }
     }
 
-    pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Partition>> {
+    pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         match self.reads_copies {
             true => self.topic.copy(index),
             false => self.topic.led(index),
@@ -175,7 +175,7 @@ impl<O: Output> Scan<O> {
     pub(super) fn remote_partitions(&self) -> Vec<PartitionIndex> {
         let indexes = self.positions.iter().map(|(index, _)| *index);
         let remote =
-            indexes.filter(|index| !self.topic.is_here(*index) && self.local(*index).is_none());
+            indexes.filter(|index| !self.topic.is_local(*index) && self.local(*index).is_none());
         let mut remote: Vec<_> = remote
             .filter(|index| index.0 < self.topic.partition_count())
             .collect();
@@ -283,8 +283,8 @@ impl Span<'_> {
             _ if header.is_control => true,
             // A batch that was begun is read to its end.
             _ if self.next > header.base_offset => false,
-            Purpose::Group => self.topic.twins.is_second(at),
-            Purpose::Cursor => self.topic.twins.is_passed(at, self.positions),
+            Purpose::Group => self.topic.gossip.duplicates.is_second(at),
+            Purpose::Cursor => self.topic.gossip.duplicates.is_passed(at, self.positions),
         };
         if skips {
             self.pass(header.last_offset);
@@ -311,24 +311,24 @@ impl Span<'_> {
     fn read_local<O: Output>(
         &mut self,
         output: &mut O,
-        partition: &Partition,
+        replica: &Replica,
         store: Option<&dyn Store>,
         may_repair: bool,
     ) -> Result<(), Stop> {
         while self.next < self.end
             && let Some(bytes) = output.wanted(self)
         {
-            let (before, fresh) = (self.next, partition.fresh.from(self.next));
+            let (before, fresh) = (self.next, replica.fresh.from(self.next));
             if O::DECODES && store.is_none() && !fresh.iter().all(|it| it.is_soon_ready()) {
                 return Err(Stop::NeedsStore);
             }
             if !fresh.is_empty() {
                 output.take(self, &fresh, Source::Fresh);
-            } else if !output.resume(self, partition) {
-                let source = Source::Store(partition, partition.unfinished.version());
+            } else if !output.resume(self, replica) {
+                let source = Source::Store(replica, replica.unfinished.version());
                 match store
                     .ok_or(Stop::NeedsStore)?
-                    .read(partition.id, self.next, bytes)
+                    .read(replica.id, self.next, bytes)
                 {
                     Ok(batches) => {
                         let batches: Vec<_> = batches.into_iter().map(Decoded::once).collect();
@@ -337,7 +337,7 @@ impl Span<'_> {
                     Err(ReadError::Damaged { at, .. }) if may_repair => {
                         return Err(Stop::Damaged(at));
                     }
-                    Err(error) => self.skip_missing(output, self.store_error(error, partition))?,
+                    Err(error) => self.skip_missing(output, self.store_error(error, replica))?,
                 }
             }
             if self.next == before {
@@ -362,15 +362,15 @@ impl Span<'_> {
         Ok(())
     }
 
-    fn store_error(&self, error: ReadError, partition: &Partition) -> FetchError {
+    fn store_error(&self, error: ReadError, replica: &Replica) -> FetchError {
         if let ReadError::OutOfRange { bounds, .. } = &error {
-            partition.moved_start(bounds.start);
+            replica.moved_start(bounds.start);
             if self.next >= bounds.start {
                 // The reader is within the committed records, so the fault is not its own.
                 return FetchError::Io(format!("the store has no batch at offset {}", self.next));
             }
         }
-        read_failed(error, self.topic, partition)
+        read_failed(error, self.topic, replica)
     }
 
     /// Continues after deleted or damaged records, unless the read is exact. Other errors end the partition's turn.

@@ -10,19 +10,17 @@ use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
 use super::scan::resolved;
-use super::{Output, Purpose, Read, Scan};
-use crate::admin::{led_here, seat_of};
+use super::{Output, Purpose, Read, Reading, Scan};
 use crate::api::{BEGIN_TO_COME, END_TO_COME, Positions, ReadRequest, Start, is_to_come};
 use crate::error::FetchError;
-use crate::inner::Inner;
-use crate::lookup::find_time;
-use crate::partition::Partition;
-use crate::topic::Topic;
+use crate::replica::Replica;
+use crate::topic::lookup::find_time;
+use crate::topic::{Topic, led_locally, partition_in};
 
 /// Where a partition is to be read from, or why that is not known.
 type Position = Result<Offset, FetchError>;
 
-impl Inner {
+impl Reading {
     /// Finds the positions of a request, and its topic unless that is given.
     pub(super) async fn open_read<O: Output>(
         &self,
@@ -51,7 +49,7 @@ impl Inner {
             Positions::Exact(positions) => {
                 let topic = self.topic_to_read(&request.topic).await?;
                 for (slot, (index, _)) in positions.iter().enumerate() {
-                    if let Err(error) = seat_of(&topic, *index) {
+                    if let Err(error) = partition_in(&topic, *index) {
                         output.fail(slot, error)?;
                     }
                 }
@@ -62,7 +60,7 @@ impl Inner {
             }
         };
         let mut scan = Scan::new(topic, positions, purpose, request.max_bytes.clone(), output);
-        scan.reads_copies |= request.copy == Some(self.cluster.me());
+        scan.reads_copies |= request.copy == Some(self.node.id());
         Ok(Read::new(scan, until))
     }
 
@@ -96,20 +94,24 @@ impl Inner {
         interrupt: impl Future<Output = ()>,
     ) -> Result<Option<Arc<Topic>>, FetchError> {
         if let Start::Cursor(cursor) = start
-            && (cursor.awaits_topic() || self.would_make(name) && self.is_of_none(cursor))
+            && (cursor.awaits_topic()
+                || self.topics.would_create(name) && self.topics.is_of_none(cursor))
         {
             *start = Start::Earliest;
         }
         if let Some(topic) = self.topics.by_name(name) {
             return Ok(Some(topic));
         }
-        if let Some(topic) = Box::pin(self.find_expected(name)).await? {
+        if let Some(topic) = Box::pin(self.topics.find_expected(name)).await? {
             return Ok(Some(topic));
         }
         *start = Start::Earliest;
-        let expecting = self.topics.expected.expect(name, || self.makers.waiters());
+        let expecting = self
+            .topics
+            .expected
+            .expect(name, || self.topics.shared.waiters());
         let created = async {
-            while self.topics.by_name(name).is_none() && !self.is_closed() {
+            while self.topics.by_name(name).is_none() && !self.node.is_closed() {
                 expecting.waiter.notified().await;
             }
         };
@@ -126,7 +128,7 @@ impl Inner {
     pub(crate) async fn topic_to_read(&self, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
         let topic = match self.topics.by_name(name) {
             Some(topic) => topic,
-            None => Box::pin(self.find_topic(name)).await?,
+            None => Box::pin(self.topics.find_topic(name)).await?,
         };
         Ok(self.with_subscription(topic).await)
     }
@@ -139,10 +141,10 @@ impl Inner {
         start: &Start,
     ) -> Result<Arc<Topic>, FetchError> {
         if let Start::Cursor(cursor) = start {
-            self.look_for(cursor.topic()).await?;
+            self.topics.look_for(cursor.topic()).await?;
         }
         let topic = self.topic_to_read(name).await?;
-        Ok(match self.topic_before(&topic, start) {
+        Ok(match self.topics.topic_before(&topic, start) {
             Some(before) => self.with_subscription(before).await,
             None => topic,
         })
@@ -150,8 +152,8 @@ impl Inner {
 
     /// Subscribes this node to a gossiped topic that is about to be read.
     pub(super) async fn with_subscription(&self, topic: Arc<Topic>) -> Arc<Topic> {
-        if topic.is_gossiped {
-            self.attend(&topic).await;
+        if topic.is_gossiped() {
+            self.gossip.attend(&topic).await;
         }
         topic
     }
@@ -167,10 +169,10 @@ impl Inner {
         partitions: &[PartitionIndex],
         start: &Start,
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-        let is_here = |index: &PartitionIndex| topic.is_here(*index);
+        let is_local = |index: &PartitionIndex| topic.is_local(*index);
         match start {
             Start::Time(_) => return self.located(topic, partitions, start).await,
-            Start::Offset(_) if !partitions.iter().all(is_here) => {
+            Start::Offset(_) if !partitions.iter().all(is_local) => {
                 return self.located(topic, partitions, start).await;
             }
             Start::Cursor(cursor) => check_cursor(topic, cursor)?,
@@ -179,7 +181,7 @@ impl Inner {
         let position = |index: &PartitionIndex| {
             let position = match (
                 gossiped_end(topic, *index, start),
-                seat_of(topic, *index)?.led(),
+                partition_in(topic, *index)?.led(),
             ) {
                 // All records of this log are still to come.
                 (Some(Offset::ZERO), _) => BEGIN_TO_COME,
@@ -235,13 +237,13 @@ impl Inner {
         let mut found = BTreeMap::new();
         let (mut local, mut remote) = (Vec::new(), Vec::new());
         for index in partitions {
-            match (seat_of(topic, *index)?.led(), start) {
+            match (partition_in(topic, *index)?.led(), start) {
                 (Some(_), _) => local.push(*index),
                 (None, Start::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
                     found.insert(*index, Ok(at));
                 }
                 // A gossiped log of which this node has nothing yet.
-                (None, _) if topic.is_here(*index) => {
+                (None, _) if topic.is_local(*index) => {
                     let end = gossiped_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
                     found.extend(end.map(|end| (*index, Ok(end))));
                 }
@@ -277,12 +279,13 @@ impl Inner {
             return Ok(Vec::new());
         }
         let (topic, partitions) = (Arc::clone(topic), partitions.to_vec());
-        self.on_disk(move |store| {
-            let find = |index| find_time(store, &topic, &*led_here(&topic, index)?, time);
-            let find = |index: PartitionIndex| (index, find(index));
-            partitions.into_iter().map(find).collect()
-        })
-        .await
+        self.node
+            .on_disk(move |store| {
+                let find = |index| find_time(store, &topic, &*led_locally(&topic, index)?, time);
+                let find = |index: PartitionIndex| (index, find(index));
+                partitions.into_iter().map(find).collect()
+            })
+            .await
     }
 }
 
@@ -325,10 +328,10 @@ fn partitions_asked(
     };
     let mut partitions = asked.to_vec();
     if topic.is_former() {
-        partitions.retain(|index| seat_of(topic, *index).is_ok());
+        partitions.retain(|index| partition_in(topic, *index).is_ok());
     }
     for index in &partitions {
-        seat_of(topic, *index)?;
+        partition_in(topic, *index)?;
     }
     partitions.sort_unstable();
     partitions.dedup();
@@ -346,11 +349,11 @@ fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionInde
 /// which this topic never had.
 pub(crate) fn check_cursor(topic: &Topic, cursor: &Cursor) -> Result<(), FetchError> {
     let last = cursor.positions().last();
-    if let Some((PartitionIndex(last), _)) = last.filter(|_| topic.is_gossiped) {
+    if let Some((PartitionIndex(last), _)) = last.filter(|_| topic.is_gossiped()) {
         // Another node may know of more logs.
         topic.grow(last + 1);
     }
-    let has_partitions = last.is_none_or(|(index, _)| topic.seat(*index).is_some());
+    let has_partitions = last.is_none_or(|(index, _)| topic.partition(*index).is_some());
     if cursor.topic() == topic.id && has_partitions {
         Ok(())
     } else {
@@ -361,18 +364,18 @@ pub(crate) fn check_cursor(topic: &Topic, cursor: &Cursor) -> Result<(), FetchEr
 fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Position {
     match gossiped_end(topic, index, start) {
         Some(end) => Ok(end),
-        None => position_in(&*led_here(topic, index)?, start),
+        None => position_in(&*led_locally(topic, index)?, start),
     }
 }
 
 /// Where a read from the latest record begins in a gossiped log, which may be longer on other nodes.
 fn gossiped_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option<Offset> {
-    let applies = topic.is_gossiped && *start == Start::Latest;
-    Some(topic.seat(index).filter(|_| applies)?.known_end())
+    let applies = topic.is_gossiped() && *start == Start::Latest;
+    Some(topic.partition(index).filter(|_| applies)?.known_end())
 }
 
 /// Times are looked up elsewhere, because that needs the disk.
-fn position_in(local: &Partition, from: &Start) -> Position {
+fn position_in(local: &Replica, from: &Start) -> Position {
     let (partition, start, end) = (local.id.index, local.start(), local.end());
     match *from {
         // The logs of a gossiped topic begin and end at different offsets.

@@ -3,7 +3,8 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use model::{Offset, PartitionIndex};
 use wire::Batch;
@@ -14,8 +15,8 @@ use super::output::{Output, Source};
 use super::scan::Span;
 use crate::api::{Batches, FetchedPartition, Gap, GapReason, Part};
 use crate::error::FetchError;
-use crate::fresh::Decoded;
 use crate::remote::FetchSize;
+use crate::replica::fresh::Decoded;
 use crate::topic::Topic;
 
 /// The batches of one topic in an answer.
@@ -154,7 +155,7 @@ impl Read<Stored> {
             let local = scan.local(index).map(|it| (it.start(), it.end()));
             let bounds = local.or_else(|| scan.output.bounds.get(&index).copied());
             // Unknown bounds must not look like those of an empty partition.
-            let is_unknown = bounds.is_none() && !scan.topic.is_here(index);
+            let is_unknown = bounds.is_none() && !scan.topic.is_local(index);
             let silence = failed.get(&index).cloned();
             let silence = silence.or_else(|| is_unknown.then(|| unanswered(&scan.topic, index)));
             let error = scan.output.errors.remove(&slot);
@@ -210,7 +211,7 @@ impl Read<Stored> {
 }
 
 fn unanswered(topic: &Topic, index: PartitionIndex) -> String {
-    match topic.seat(index).and_then(|it| it.agreed().leader) {
+    match topic.partition(index).and_then(|it| it.agreed().leader) {
         Some(node) => format!("node {node} has not answered yet"),
         None => "no node leads it at the moment".to_owned(),
     }

@@ -11,12 +11,12 @@ use futures_util::future::FusedFuture;
 use model::PartitionIndex;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use super::Reading;
 use super::output::Output;
 use super::scan::{Purpose, Scan, Scanned};
 use crate::api::FetchedPartition;
-use crate::budget::AnswerRoom;
 use crate::error::FetchError;
-use crate::inner::Inner;
+use crate::node::budget::AnswerMemory;
 use crate::remote::{Fetches, Remote};
 use crate::waiters::Waiter;
 
@@ -43,13 +43,13 @@ pub(crate) struct Read<O> {
     waiter: Option<Waiter>,
 }
 
-impl Inner {
+impl Reading {
     /// Reads until there is enough, the deadline passes, nothing more can come, or `interrupt` fires. An answer to
     /// another node reserves its `memory` before anything is read.
     pub(crate) async fn wait<O: Output>(
         &self,
         mut read: Box<Read<O>>,
-        memory: &mut AnswerRoom,
+        memory: &mut AnswerMemory,
         mut interrupt: Interrupt<'_>,
     ) -> Result<Box<Read<O>>, FetchError> {
         loop {
@@ -67,7 +67,7 @@ impl Inner {
                         return Ok(read);
                     }
                 }
-                if read.scan.run(None, &|| self.time())? != Scanned::All {
+                if read.scan.run(None, &|| self.node.time())? != Scanned::All {
                     read = Box::pin(self.scan_store(read)).await?;
                 }
                 if read.scan.output.is_empty() {
@@ -118,8 +118,11 @@ impl Inner {
         };
         // A member of a group stays in a finished topic until the other members have finished it too.
         let is_finished = scan.purpose != Purpose::Group
-            && self.next_after(&scan.topic, &scan.positions).is_some();
-        if self.is_closed() || now >= until || is_finished {
+            && self
+                .topics
+                .next_after(&scan.topic, &scan.positions)
+                .is_some();
+        if self.node.is_closed() || now >= until || is_finished {
             return Ok(None);
         }
         let held = scan.output.held();
@@ -129,7 +132,7 @@ impl Inner {
     /// False if the wait for memory was interrupted.
     async fn reserve(
         &self,
-        memory: &mut AnswerRoom,
+        memory: &mut AnswerMemory,
         bytes: usize,
         interrupt: Interrupt<'_>,
     ) -> bool {
@@ -141,7 +144,7 @@ impl Inner {
         };
         tokio::select! {
             biased;
-            () = memory.take(&self.budget, bytes) => true,
+            () = memory.take(&self.node.budget, bytes) => true,
             () = interrupted => false,
         }
     }
@@ -152,15 +155,21 @@ impl Inner {
         mut read: Box<Read<O>>,
     ) -> Result<Box<Read<O>>, FetchError> {
         loop {
-            let now = self.time();
-            let scan = self.on_disk(move |store| (read.scan.run(Some(store), &|| now), read));
+            let now = self.node.time();
+            let scan = self
+                .node
+                .on_disk(move |store| (read.scan.run(Some(store), &|| now), read));
             let scanned;
             (scanned, read) = scan.await?;
             let Scanned::Damaged(damaged) = scanned? else {
                 return Ok(read);
             };
             for (index, at) in damaged {
-                if !self.mend(read.scan.topic.partition_id(index), at).await {
+                if !self
+                    .replication
+                    .repair(read.scan.topic.partition_id(index), at)
+                    .await
+                {
                     read.scan.beyond_repair.push(index);
                 }
             }

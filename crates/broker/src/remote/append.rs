@@ -3,7 +3,7 @@
 //! A partition has one call under way at a time, with all batches that came while the one before it
 //! was: so they reach the log in the order in which they were given, and few calls carry many.
 //!
-//! Every batch hears of its fate by its own deadline. One that waited until there was no time left to
+//! Every batch hears of its outcome by its own deadline. One that waited until there was no time left to
 //! send it was never sent, and is told so; of one that was sent, and is not answered for, nobody knows.
 
 use std::any::Any;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use catalog::Catalog;
 use model::limits::PEER_APPEND_BYTES_MAX;
-use model::{NodeId, PartitionId};
+use model::{Mode, NodeId, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -22,10 +22,10 @@ use wire::Batch;
 
 use super::message::{Ask, Led, Response};
 use super::{Remote, Trouble, unfitting};
-use crate::api::Acks;
-use crate::distance::round_trip;
+use crate::api::{Acks, Receipt};
 use crate::error::PublishError;
-use crate::partition::{Place, is_deposed};
+use crate::node::round_trip;
+use crate::replica::{Appended, is_deposed};
 
 /// A batch that has less time left is not sent any more: the answer would come too late.
 const CALL_PATIENCE_MIN: Duration = Duration::from_secs(1);
@@ -37,9 +37,6 @@ const LAST_WORDS_MIN: Duration = Duration::from_millis(10);
 
 /// How long after a try without a leader the next one comes, if nothing is heard.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
-
-/// What became of one batch.
-type Fate = Result<Place, PublishError>;
 
 /// Where batches go, and what their publishers wait for.
 #[derive(Debug, Clone, Copy)]
@@ -69,8 +66,8 @@ struct Queued {
     batch: Batch,
     acks: Acks,
     until: Instant,
-    answer: oneshot::Sender<Fate>,
-    /// Given back when the fate is known.
+    answer: oneshot::Sender<Appended>,
+    /// Given back when the outcome is known.
     _budget: Box<dyn Any + Send>,
 }
 
@@ -82,7 +79,7 @@ impl fmt::Debug for Queued {
 
 impl Remote {
     /// Takes a place in the partition's line at once: the order of calls is the order in the log.
-    /// The receiver hears of the fate; dropping it changes nothing. `budget` is dropped then.
+    /// The receiver hears of the outcome; dropping it changes nothing. `budget` is dropped then.
     pub(crate) fn append(
         &self,
         to: PartitionId,
@@ -90,7 +87,7 @@ impl Remote {
         acks: Acks,
         budget: impl Send + 'static,
         until: Instant,
-    ) -> oneshot::Receiver<Fate> {
+    ) -> oneshot::Receiver<Appended> {
         let (answer, receiver) = oneshot::channel();
         let queued = Queued {
             batch,
@@ -117,71 +114,72 @@ impl Remote {
                 partition: to,
                 acks: run.acks,
             };
-            let fates = self.deliver(to, batches.collect(), until).await;
-            for (queued, fate) in run.queued.into_iter().zip(fates) {
-                self.tell(queued, fate);
+            let outcomes = self.deliver(to, batches.collect(), until).await;
+            for (queued, outcome) in run.queued.into_iter().zip(outcomes) {
+                self.tell(queued, outcome);
             }
         }
     }
 
-    fn tell(&self, queued: Queued, fate: Fate) {
-        self.count(&fate);
-        // Whoever asked may have gone away.
-        let _ = queued.answer.send(fate);
+    fn tell(&self, queued: Queued, outcome: Appended) {
+        self.count(&outcome);
+        // The caller may have gone away.
+        let _ = queued.answer.send(outcome);
     }
 
     /// What its leader refuses, that counts.
-    fn count(&self, fate: &Fate) {
-        let error = fate.as_ref().err();
+    fn count(&self, outcome: &Appended) {
+        let error = outcome.as_ref().err();
         if let Some(PublishError::LeaderUnavailable(_) | PublishError::OutcomeUnknown(_)) = error {
             self.counts.publishes_failed.add(1);
         }
     }
 
-    /// One fate for each batch. What a leader did not take because it was handing over goes to the next.
-    async fn deliver(&self, to: To, batches: Vec<Batch>, until: Instant) -> Vec<Fate> {
-        let mut fates = self.deliver_once(to, batches.clone(), until).await;
+    /// One outcome for each batch. What a leader did not take because it was handing over goes to the next.
+    async fn deliver(&self, to: To, batches: Vec<Batch>, until: Instant) -> Vec<Appended> {
+        let mut outcomes = self.deliver_once(to, batches.clone(), until).await;
         loop {
-            let pairs = batches.iter().zip(&fates);
+            let pairs = batches.iter().zip(&outcomes);
             let again: Vec<Batch> = pairs
-                .filter(|(_, fate)| is_refused(fate))
+                .filter(|(_, outcome)| is_refused(outcome))
                 .map(|(batch, _)| batch.clone())
                 .collect();
             let is_late = Instant::now() + CALL_PATIENCE_MIN >= until;
             if again.is_empty() || is_late || !self.has_next_leader(to.partition) {
-                return fates;
+                return outcomes;
             }
             self.wait_for_news().await;
             let mut next = self.deliver_once(to, again, until).await.into_iter();
-            for fate in fates.iter_mut().filter(|fate| is_refused(fate)) {
+            for outcome in outcomes.iter_mut().filter(|outcome| is_refused(outcome)) {
                 if let Some(next) = next.next() {
-                    *fate = next;
+                    *outcome = next;
                 }
             }
         }
     }
 
-    async fn deliver_once(&self, to: To, batches: Vec<Batch>, until: Instant) -> Vec<Fate> {
+    async fn deliver_once(&self, to: To, batches: Vec<Batch>, until: Instant) -> Vec<Appended> {
         let count = batches.len();
-        let mut fates = match self.call_leader(to, &batches, until).await {
-            Ok(fates) => fates,
+        let mut outcomes = match self.call_leader(to, &batches, until).await {
+            Ok(outcomes) => outcomes,
             Err(Trouble::Moved(why) | Trouble::Unavailable(why)) => {
                 return vec![Err(PublishError::LeaderUnavailable(why)); count];
             }
             Err(Trouble::Unknown(why)) => vec![Err(PublishError::OutcomeUnknown(why)); count],
         };
-        self.find_out(to, &batches, &mut fates, until).await;
-        fates
+        self.find_out(to, &batches, &mut outcomes, until).await;
+        outcomes
     }
 
     /// Sends batches of unknown outcome once more if they have a producer, for the leader knows those again. Of the
     /// others the caller hears that nobody knows.
-    async fn find_out(&self, to: To, batches: &[Batch], fates: &mut [Fate], until: Instant) {
-        let is_unknown = |fate: &Fate| matches!(fate, Err(PublishError::OutcomeUnknown(_)));
-        let pairs = batches.iter().zip(fates);
-        let (again, unknown): (Vec<Batch>, Vec<&mut Fate>) = pairs
-            .filter(|(batch, fate)| is_known_again(batch) && is_unknown(fate))
-            .map(|(batch, fate)| (batch.clone(), fate))
+    async fn find_out(&self, to: To, batches: &[Batch], outcomes: &mut [Appended], until: Instant) {
+        let is_unknown =
+            |outcome: &Appended| matches!(outcome, Err(PublishError::OutcomeUnknown(_)));
+        let pairs = batches.iter().zip(outcomes);
+        let (again, unknown): (Vec<Batch>, Vec<&mut Appended>) = pairs
+            .filter(|(batch, outcome)| is_known_again(batch) && is_unknown(outcome))
+            .map(|(batch, outcome)| (batch.clone(), outcome))
             .unzip();
         if again.is_empty() {
             return;
@@ -189,21 +187,21 @@ impl Remote {
         // Whatever goes wrong now, the first try may have gone well. That holds for a refusal of the
         // batch too: of a producer's batches the leader remembers only the last ones.
         let found = self.ask_again(to, &again, until).await;
-        for (fate, found) in unknown.into_iter().zip(found) {
+        for (outcome, found) in unknown.into_iter().zip(found) {
             if found.is_ok() {
-                *fate = found;
+                *outcome = found;
             }
         }
     }
 
-    /// Asks whoever leads, and the next one if that has moved. Where other nodes have copies, one of them
+    /// Asks the leader, and the next one if that has moved. Where other nodes have copies, one of them
     /// leads in a moment: that is worth waiting for, since nothing was done yet.
     async fn call_leader(
         &self,
         to: To,
         batches: &[Batch],
         until: Instant,
-    ) -> Result<Vec<Fate>, Trouble> {
+    ) -> Result<Vec<Appended>, Trouble> {
         let mut answer = self.call_append(to, batches.to_vec(), until).await;
         if let Err(Trouble::Moved(_)) = answer {
             self.refresh_until(until).await;
@@ -225,7 +223,7 @@ impl Remote {
         let _ = timeout(LOOK_AGAIN_AFTER, changes.changed()).await;
     }
 
-    /// Whether another node may lead in a moment. Once it is this one, whoever asked takes the batch.
+    /// Whether another node may lead in a moment. Once it is this one, the caller takes the batch.
     fn has_next_leader(&self, partition: PartitionId) -> bool {
         let catalog = self.cluster.catalog();
         let state = catalog.partition(partition);
@@ -237,13 +235,13 @@ impl Remote {
 
     /// Asks what became of batches that a leader knows again. Where other nodes have copies, the next leader is waited
     /// for. Nothing if nobody could say.
-    async fn ask_again(&self, to: To, batches: &[Batch], until: Instant) -> Vec<Fate> {
+    async fn ask_again(&self, to: To, batches: &[Batch], until: Instant) -> Vec<Appended> {
         loop {
             self.refresh_until(until).await;
-            let fates = self.call_leader(to, batches, until).await;
+            let outcomes = self.call_leader(to, batches, until).await;
             let is_late = Instant::now() + CALL_PATIENCE_MIN >= until;
-            match fates {
-                Ok(fates) if !fates.iter().any(is_refused) => return fates,
+            match outcomes {
+                Ok(outcomes) if !outcomes.iter().any(is_refused) => return outcomes,
                 _ if is_late || !self.has_next_leader(to.partition) => return Vec::new(),
                 _ => self.wait_for_news().await,
             }
@@ -255,7 +253,7 @@ impl Remote {
         to: To,
         batches: Vec<Batch>,
         until: Instant,
-    ) -> Result<Vec<Fate>, Trouble> {
+    ) -> Result<Vec<Appended>, Trouble> {
         let count = batches.len();
         let can_ask_again = batches.iter().all(is_known_again);
         let PartitionId { topic, index } = to.partition;
@@ -286,22 +284,23 @@ impl Remote {
             true => LAST_WORDS_MIN,
             false => LAST_WORDS,
         };
-        match self
-            .unless_deposed(to.partition, (leader, partition), last_words, answer)
-            .await?
-        {
-            Response::Appended(fates) if fates.len() == count => Ok(fates),
-            Response::Published { fates, copies } if fates.len() == count => {
-                let placed =
-                    |(fate, copies): (Fate, u16)| fate.map(|place| Place { copies, ..place });
-                Ok(fates.into_iter().zip(copies).map(placed).collect())
+        let answer = self.unless_deposed(to.partition, (leader, partition), last_words, answer);
+        let (outcomes, copies) = match answer.await? {
+            Response::Appended(outcomes) if outcomes.len() == count => (outcomes, vec![1; count]),
+            Response::Published { outcomes, copies } if outcomes.len() == count => {
+                (outcomes, copies)
             }
-            _ => Err(unfitting(leader)),
-        }
+            _ => return Err(unfitting(leader)),
+        };
+        let receipts = outcomes.into_iter().zip(copies).map(|(outcome, copies)| {
+            let receipt = outcome?.receipt(Mode::Leader, index);
+            Ok(Receipt { copies, ..receipt })
+        });
+        Ok(receipts.collect())
     }
 
     /// Waits for a leader's answer, but not for long any more once another node leads: this one may be silent
-    /// for ever.
+    /// indefinitely.
     async fn unless_deposed(
         &self,
         id: PartitionId,
@@ -327,7 +326,7 @@ impl Remote {
     }
 
     async fn refresh_until(&self, until: Instant) {
-        // Whoever asks again finds out.
+        // The next attempt finds out.
         let _ = timeout_at(until, self.refresh()).await;
     }
 }
@@ -377,12 +376,12 @@ fn is_known_again(batch: &Batch) -> bool {
 }
 
 /// Whether a batch was not taken because its leader was replaced.
-fn is_refused(fate: &Fate) -> bool {
-    fate.as_ref().is_err_and(is_deposed)
+fn is_refused(outcome: &Appended) -> bool {
+    outcome.as_ref().is_err_and(is_deposed)
 }
 
 /// A batch that never left this node.
 pub(crate) fn too_late() -> PublishError {
-    let why = "what was sent to it before is not answered for";
+    let why = "it has not answered earlier batches";
     PublishError::LeaderUnavailable(why.to_owned())
 }

@@ -1,21 +1,17 @@
 //! Asks leaders for what the copies of this node lack.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionId};
+use wire::Batch;
 
-use super::message::{Ask, Followed, Following, Lane, Led, Moved, Response, Session};
-use super::{Remote, Trouble, unfitting};
-use crate::placing::VERSION_OF_COPIES;
+use super::message::{Ask, Followed, Following, Led, Moved, Response, Session};
+use super::{Remote, Trouble, unexpected};
 
 /// How much later than asked for an answer may come.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
-/// A session that no leader knows.
-const NO_SESSION: Session = Session {
-    lane: Lane::Live,
-    number: 0,
-};
+pub(crate) const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
 impl Remote {
     /// Asks a leader for what comes next. `None` when the leader does not know the session.
@@ -39,8 +35,7 @@ impl Remote {
         match self.ask(leader, revision, ask, patience).await {
             Ok(Response::Followed(parts)) => Ok(Some(parts)),
             Ok(Response::NoSession) => Ok(None),
-            Ok(_) => Err(unfitting(leader).into_text()),
-            Err(trouble) => Err(Trouble::into_text(trouble)),
+            other => Err(unexpected(leader, other)),
         }
     }
 
@@ -62,37 +57,6 @@ impl Remote {
         }
     }
 
-    /// Whether a node understands commands and messages of this version, or why that cannot be said.
-    pub(crate) async fn understands(&self, node: NodeId, version: u8) -> Result<(), String> {
-        let ask = match version <= VERSION_OF_COPIES {
-            // A node of that version does not know the other question.
-            true => Ask::Follow {
-                session: NO_SESSION,
-                copies: Vec::new(),
-                moved: Vec::new(),
-                max_bytes: 0,
-                wait: Duration::ZERO,
-            },
-            false => Ask::Understands { version },
-        };
-        match self.ask_once(node, 0, ask, ANSWER_PATIENCE).await {
-            Ok(Response::Refused(_)) => Err(format!(
-                "node {node} runs an older release: upgrade it first"
-            )),
-            answer => answer.map(drop).map_err(Trouble::into_text),
-        }
-    }
-
-    /// Whether a node runs a release that does not understand this version; none when it does not say.
-    pub(crate) async fn is_older(&self, node: NodeId, version: u8) -> Option<bool> {
-        let ask = Ask::Understands { version };
-        match self.ask_once(node, 0, ask, ANSWER_PATIENCE).await {
-            Ok(Response::Noted) => Some(false),
-            Ok(Response::Refused(_)) => Some(true),
-            _ => None,
-        }
-    }
-
     /// Tells another node that the process of a node has ended.
     pub(crate) async fn tell_of_end(&self, to: NodeId, node: NodeId, incarnation: Incarnation) {
         let ask = Ask::Ended {
@@ -102,5 +66,28 @@ impl Remote {
         // However little it knows, it must not ask a controller that is gone. It is told again for as long as nothing
         // comes of it.
         let _ = self.ask(to, 0, ask, ANSWER_PATIENCE).await;
+    }
+
+    /// Committed batches as another node has them, as many as fit in an answer.
+    pub(crate) async fn batches(
+        &self,
+        node: NodeId,
+        of: PartitionId,
+        wanted: Range<Offset>,
+    ) -> Result<Vec<Batch>, String> {
+        let ask = Ask::Batches {
+            topic: of.topic,
+            partition: of.index,
+            from: wanted.start,
+            to: wanted.end,
+        };
+        match self.ask(node, 0, ask, self.patience(node)).await {
+            Ok(Response::Fetched(parts)) => {
+                let part = parts.into_iter().next();
+                let batches = part.map(|part| part.batches).unwrap_or(Ok(Vec::new()));
+                batches.map_err(|error| error.to_string())
+            }
+            other => Err(unexpected(node, other)),
+        }
     }
 }

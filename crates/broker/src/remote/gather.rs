@@ -12,7 +12,7 @@ use super::message::{Ask, Led, Response};
 use super::{Remote, Trouble, nobody, unfitting};
 use crate::api::{Delivered, Extent, Lag, Poll, Polled, Start};
 use crate::error::FetchError;
-use crate::lookup::Sought;
+use crate::topic::lookup::Sought;
 
 /// How long a leader has to say what it holds, when many partitions are described.
 const DESCRIBE_PATIENCE: Duration = Duration::from_secs(2);

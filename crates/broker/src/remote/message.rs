@@ -11,13 +11,14 @@
 //! and an answer is the version and then one byte that says which answer, and its fields. The bytes
 //! of each word are described where it is coded, in [`codec`](super::codec).
 //!
-//! Whoever is asked looks whether it leads what it is asked for, under the epoch that the caller
+//! The receiver checks whether it leads what it is asked for, under the epoch that the caller
 //! believes in. If not, it first learns the catalog as far as the caller knows it, so that a topic made
 //! a moment ago is found. So a caller that is behind is told, and asks the right one.
 
 mod copying;
-mod groups;
-mod origin;
+pub(crate) mod groups;
+pub(crate) mod origin;
+pub(crate) mod receipt;
 
 use std::time::Duration;
 
@@ -27,19 +28,17 @@ use wire::Batch;
 use wire::codec::DecodeError;
 
 pub(crate) use self::copying::{Copied, Followed, Following, Lane, Moved, Next, Session};
+use self::groups::Visit;
 pub(crate) use self::groups::{GroupAnswer, GroupAsk};
+use self::origin::LogExtent;
 pub(crate) use self::origin::Pushed;
-
+use self::receipt::PeerReceipt;
 use super::codec::{Reader, Rpc, Writer};
 use crate::api::{
-    Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, Poll, Polled, Publisher,
-    Start,
+    Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, NodeHealth, Poll, Polled,
+    Publisher, Start,
 };
 use crate::error::{FetchError, GroupError, PublishError};
-use crate::gossip::LogExtent;
-use crate::group::Visit;
-use crate::health::NodeHealth;
-use crate::partition::Place;
 
 /// The first byte of every message.
 const VERSION: u8 = 1;
@@ -63,7 +62,7 @@ pub(crate) struct Led {
 /// answer for.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Ask {
-    /// 1: append these batches to one partition, in this order; each has its own fate.
+    /// 1: append these batches to one partition, in this order; each has its own outcome.
     Append {
         topic: TopicId,
         partition: Led,
@@ -71,7 +70,7 @@ pub(crate) enum Ask {
     },
     /// 2: batches from these positions on. A position before the first record kept reads from there;
     /// 2⁶³ − 1 is the end as it is now, 2⁶³ − 2 the first record kept. Answered once something is there,
-    /// at the latest after `wait`. Whoever needs only some records of each partition, and not the batches
+    /// at the latest after `wait`. A caller that needs only some records of each partition, and not the batches
     /// as they were written, says how many: large batches are cut to that.
     Fetch {
         topic: TopicId,
@@ -205,8 +204,8 @@ pub(crate) enum Response {
         leader: Option<NodeId>,
         revision: u64,
     },
-    /// 3: the fate of each batch.
-    Appended(Vec<Result<Place, PublishError>>),
+    /// 3: the outcome of each batch.
+    Appended(Vec<Result<PeerReceipt, PublishError>>),
     /// 4: one for each position, in their order.
     Fetched(Vec<FetchedPartition>),
     /// 5
@@ -228,9 +227,9 @@ pub(crate) enum Response {
         groups: Vec<GroupDescription>,
         more: bool,
     },
-    /// 13: the fate of each batch, and on how many disks it is. Only where all nodes understand it.
+    /// 13: the outcome of each batch, and on how many disks it is. Only where all nodes understand it.
     Published {
-        fates: Vec<Result<Place, PublishError>>,
+        outcomes: Vec<Result<PeerReceipt, PublishError>>,
         copies: Vec<u16>,
     },
     /// 14: for those copies of which there is something to say.
@@ -255,7 +254,7 @@ pub(crate) enum Response {
     Visits(Vec<Visit>),
     /// 25: in which log the batch is, and where; on how many disks.
     TakenFor {
-        taken: Result<(PartitionIndex, Place), PublishError>,
+        taken: Result<(PartitionIndex, PeerReceipt), PublishError>,
         copies: u16,
     },
     /// 30
@@ -282,8 +281,8 @@ impl Request {
 }
 
 impl Ask {
-    /// The topic and the partitions of it that whoever answers must lead; `None` when it is about groups.
-    pub(super) fn partitions(&self) -> Option<(TopicId, Vec<Led>)> {
+    /// The topic and the partitions of it that the receiver must lead; `None` when it is about groups.
+    pub(crate) fn partitions(&self) -> Option<(TopicId, Vec<Led>)> {
         match self {
             Self::Append {
                 topic, partition, ..
@@ -416,7 +415,7 @@ wire::coded! { Rpc:
         0 => Refused(why),
         1 => Behind { revision },
         2 => NotLeader { leader, revision },
-        3 => Appended(fates),
+        3 => Appended(outcomes),
         4 => Fetched(parts),
         5 => Resolved(positions),
         6 => Extents(extents),
@@ -426,7 +425,7 @@ wire::coded! { Rpc:
         10 => Group(answer),
         11 => GroupFailed(error),
         12 => Groups { groups, more },
-        13 => Published { fates, copies },
+        13 => Published { outcomes, copies },
         14 => Followed(parts),
         15 => Noted,
         16 => NoSession,

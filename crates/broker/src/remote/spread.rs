@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use tokio::time::Instant;
 use wire::Batch;
 
+use super::message::origin::LogExtent;
+use super::message::receipt::PeerReceipt;
 use super::message::{Ask, Pushed, Response};
-use super::{Remote, Trouble, unfitting};
-use crate::api::{Acks, FetchedPartition};
+use super::{Remote, Trouble, unexpected, unfitting};
+use crate::api::{Acks, FetchedPartition, Receipt};
 use crate::error::PublishError;
-use crate::gossip::LogExtent;
-use crate::partition::Place;
 
 /// How long records may take to another node's disk.
 const PUSH_PATIENCE: Duration = Duration::from_secs(10);
@@ -29,8 +29,7 @@ impl Remote {
         let ask = Ask::Push { parts };
         match self.ask(to, revision, ask, PUSH_PATIENCE).await {
             Ok(Response::Taken(ends)) if ends.len() == count => Ok(ends),
-            Ok(_) => Err(unfitting(to).into_text()),
-            Err(trouble) => Err(Trouble::into_text(trouble)),
+            other => Err(unexpected(to, other)),
         }
     }
 
@@ -64,8 +63,7 @@ impl Remote {
         };
         match self.ask(to, revision, ask, ANSWER_PATIENCE).await {
             Ok(Response::Ahead(heads)) => Ok(heads),
-            Ok(_) => Err(unfitting(to).into_text()),
-            Err(trouble) => Err(Trouble::into_text(trouble)),
+            other => Err(unexpected(to, other)),
         }
     }
 
@@ -80,8 +78,7 @@ impl Remote {
         let ask = Ask::Subscribe { topic, is_on };
         match self.ask(node, revision, ask, PUSH_PATIENCE).await {
             Ok(Response::Noted) => Ok(()),
-            Ok(_) => Err(unfitting(node).into_text()),
-            Err(trouble) => Err(Trouble::into_text(trouble)),
+            other => Err(unexpected(node, other)),
         }
     }
 
@@ -93,11 +90,11 @@ impl Remote {
         topic: TopicId,
         (batch, acks): (Batch, Acks),
         patience: Duration,
-    ) -> Result<(PartitionIndex, Place), PublishError> {
+    ) -> Result<Receipt, PublishError> {
         let ask = Ask::Take { topic, batch, acks };
         match self.ask(node, revision, ask, patience).await {
             Ok(Response::TakenFor { taken, copies }) => {
-                taken.map(|(log, place)| (log, Place { copies, ..place }))
+                taken.map(|(log, place)| PeerReceipt { copies, ..place }.receipt(Mode::Gossip, log))
             }
             Ok(_) => Err(PublishError::OutcomeUnknown(unfitting(node).into_text())),
             Err(Trouble::Unknown(why)) => Err(PublishError::OutcomeUnknown(why)),
@@ -135,8 +132,7 @@ impl Remote {
                 part.ok_or_else(|| unfitting(to).into_text())
             }
             Ok(Response::FetchFailed(error)) => Err(error.to_string()),
-            Ok(_) => Err(unfitting(to).into_text()),
-            Err(trouble) => Err(Trouble::into_text(trouble)),
+            other => Err(unexpected(to, other)),
         }
     }
 }

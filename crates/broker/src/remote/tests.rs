@@ -103,8 +103,8 @@ fn a_count_takes_no_memory() {
 fn a_list_is_not_longer_than_any_message_needs() {
     const COUNT: u32 = (1 << 20) + 1;
     let empty = [1, 3]; // An error, and that nothing was given.
-    let fates = empty.repeat(COUNT as usize);
-    let bytes = [&[1, 3][..], &COUNT.to_be_bytes(), &fates].concat();
+    let outcomes = empty.repeat(COUNT as usize);
+    let bytes = [&[1, 3][..], &COUNT.to_be_bytes(), &outcomes].concat();
     let refused = Response::decode(bytes.into());
     assert_eq!(refused.map_err(|it| it.fault), Err(Fault::Invalid("list")));
 }

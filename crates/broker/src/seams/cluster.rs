@@ -17,7 +17,7 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     fn me(&self) -> NodeId;
     /// The newest catalog that this node has applied.
     fn catalog(&self) -> Arc<Catalog>;
-    /// The same, and a bell for the next.
+    /// The same, and a notification for the next.
     fn changes(&self) -> watch::Receiver<Arc<Catalog>>;
     /// A catalog at least as new as anything acknowledged before this call.
     fn fresh(&self) -> BoxFuture<'_, Result<Arc<Catalog>, ClusterError>>;
@@ -115,7 +115,7 @@ pub struct ClusterOverview {
     pub me: NodeId,
     /// Who decides, if anybody is known to.
     pub controller: Option<NodeId>,
-    /// The reign of the controller.
+    /// The controller's term.
     pub term: u64,
     /// How far this node has applied the catalog.
     pub revision: u64,

@@ -8,16 +8,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{
-    Offset, OriginEpoch, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
-};
+use model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
 use overlay::spread::Input;
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 
+use super::Switching;
 use crate::error::PublishError;
-use crate::inner::Inner;
-use crate::partition::Partition;
+use crate::replica::Replica;
 use crate::topic::Topic;
 
 /// How much is read at once.
@@ -46,27 +44,22 @@ impl Late {
     }
 }
 
-impl Inner {
-    /// From which offset on the logs of a gossiped topic have what came after the change of its mode.
-    pub(crate) fn late_limit(&self, topic: &Topic) -> Option<Offset> {
-        let after = self.succession(topic).filter(|_| topic.is_gossiped)?;
-        Some(OriginEpoch::after(Offset::ZERO, after.since).first_offset())
-    }
-
+impl Switching {
     /// Publishes what this node has taken too late, if anything, and takes it out of the log.
     pub(super) async fn move_late(
         &self,
         topic: &Arc<Topic>,
-        log: &Arc<Partition>,
+        log: &Arc<Replica>,
     ) -> Result<(), PublishError> {
-        let limit = self.late_limit(topic);
-        let Some(late) = limit.and_then(|limit| Late::find(&log.left_out.ranges(), limit)) else {
+        let limit = self.topics.late_limit(topic);
+        let Some(late) = limit.and_then(|limit| Late::find(&log.origin.left_out.ranges(), limit))
+        else {
             return Ok(());
         };
         // Deleted with everything, if there is none.
         if let Some(next) = self.topics.by_name(&topic.name) {
-            let own = match next.is_gossiped {
-                true => Some(self.begin_own_log(&next).await?),
+            let own = match next.is_gossiped() {
+                true => Some(self.gossip.begin_own_log(&next).await?),
                 false => None,
             };
             let mut again = Again {
@@ -86,16 +79,17 @@ impl Inner {
 
     async fn publish_again(
         &self,
-        log: &Arc<Partition>,
+        log: &Arc<Replica>,
         mut from: Offset,
         again: &mut Again,
     ) -> Result<u64, PublishError> {
         let (id, end, mut count) = (log.id, log.synced_end(), 0);
         let failed = |why: String| PublishError::Stopped(why);
         while from < end {
-            let read = self.on_disk(move |store| store.read(id, from, READ_BYTES));
-            let batches = read.await.map_err(|error| failed(error.to_string()))?;
-            let batches = batches.map_err(|error| failed(error.to_string()))?;
+            let read = self
+                .node
+                .try_on_disk(move |store| store.read(id, from, READ_BYTES));
+            let batches = read.await.map_err(failed)?;
             let Some(last) = batches.last().map(|batch| batch.header().last_offset) else {
                 break;
             };
@@ -106,29 +100,31 @@ impl Inner {
                     let (offset, record) = item.map_err(|error| failed(error.to_string()))?;
                     count += 1;
                     if let Some((index, batch)) = again.push(offset, &record)? {
-                        self.append_again(&again.next, index, batch).await?;
+                        self.publish.append_again(&again.next, index, batch).await?;
                     }
                 }
             }
             from = last.saturating_add(1);
         }
         for (index, batch) in again.rest() {
-            self.append_again(&again.next, index, batch).await?;
+            self.publish.append_again(&again.next, index, batch).await?;
         }
         Ok(count)
     }
 
     /// Drops the copies of what other nodes have taken too late, once these have published it again.
     pub(super) async fn drop_late_copies(&self) {
-        let mut topics = self.topics.with_internal();
-        topics.retain(|topic| topic.is_gossiped && topic.is_former());
+        let mut topics = self.topics.gossiped();
+        topics.retain(|topic| topic.is_former());
         for topic in topics {
-            let (Some(after), Some(limit)) = (self.succession(&topic), self.late_limit(&topic))
-            else {
+            let (Some(after), Some(limit)) = (
+                self.topics.succession(&topic),
+                self.topics.late_limit(&topic),
+            ) else {
                 continue;
             };
-            for log in topic.here() {
-                let late = Late::find(&log.left_out.ranges(), limit);
+            for log in topic.replicas() {
+                let late = Late::find(&log.origin.left_out.ranges(), limit);
                 if let Some(late) = late.filter(|_| after.end_of(log.id.index).is_some())
                     && let Err(error) = self.take_back(&topic, &log, late.end).await
                 {
@@ -141,16 +137,16 @@ impl Inner {
     async fn take_back(
         &self,
         topic: &Topic,
-        log: &Arc<Partition>,
+        log: &Arc<Replica>,
         end: Offset,
     ) -> Result<(), PublishError> {
         let taking = Arc::clone(log);
-        let taken = self.on_disk(move |store| taking.take_back(store, end));
-        let taken = taken.await.map_err(|error| error.to_string());
-        let taken = taken.and_then(|taken| taken.map_err(|error| error.to_string()));
-        taken.map_err(PublishError::Stopped)?;
-        self.tell_machine(Input::Forget(topic.id));
-        self.enter_topic(topic);
+        let taken = self
+            .node
+            .try_on_disk(move |store| taking.take_back(store, end));
+        taken.await.map_err(PublishError::Stopped)?;
+        self.gossip.tell_machine(Input::Forget(topic.id));
+        self.gossip.enter_topic(topic);
         Ok(())
     }
 }

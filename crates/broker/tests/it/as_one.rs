@@ -21,7 +21,7 @@ enum Ask {
         texts: u8,
         millis: u64,
     },
-    /// Of an idempotent producer: with which sequence number, as if it had written so many before.
+    /// Of an idempotent producer: with which sequence number, as if it had written this many before.
     Append {
         partition: u32,
         sequence: i32,

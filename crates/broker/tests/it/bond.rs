@@ -1,5 +1,5 @@
 //! `hark.db` is the newest one of this node, or the node does not start: what it does not hold is made
-//! anew, and empty.
+//! again, and empty.
 
 use std::path::{Path, PathBuf};
 

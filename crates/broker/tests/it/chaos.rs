@@ -26,7 +26,7 @@ enum Step {
     Hold,
     Release,
     Fail,
-    Mend,
+    Heal,
     Yield,
 }
 
@@ -37,7 +37,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => Just(Step::Hold),
         2 => Just(Step::Release),
         1 => Just(Step::Fail),
-        2 => Just(Step::Mend),
+        2 => Just(Step::Heal),
         4 => Just(Step::Yield),
     ];
     prop::collection::vec(step, 1..60)
@@ -64,7 +64,7 @@ async fn run(steps: Vec<Step>) {
             Step::Hold => store.hold(),
             Step::Release => store.release(),
             Step::Fail => store.fail_with(Some(AppendError::Full)),
-            Step::Mend => store.fail_with(None),
+            Step::Heal => store.fail_with(None),
             Step::Yield => tokio::task::yield_now().await,
         }
     }

@@ -28,7 +28,7 @@ const SMALL_BYTES: usize = 64 * 1024;
 #[derive(Debug)]
 pub(crate) struct Hub {
     state: Mutex<State>,
-    /// Rung when answers that stood in line are on their way.
+    /// Notified when answers that stood in line are on their way.
     gone: Notify,
     /// By how much the clocks of nodes are ahead.
     clocks: Mutex<BTreeMap<NodeId, Duration>>,
@@ -66,7 +66,7 @@ struct State {
     mute: BTreeSet<NodeId>,
     /// Nodes that learn what was agreed on only when they ask.
     late: BTreeSet<NodeId>,
-    /// So many answers of a node are lost, after it has done what was asked.
+    /// This many answers of a node are lost, after it has done what was asked.
     lost_answers: BTreeMap<NodeId, usize>,
     /// Nodes that no majority answers.
     minority: BTreeSet<NodeId>,
@@ -74,8 +74,8 @@ struct State {
     unregistered: BTreeSet<NodeId>,
     /// Nodes whose large answers stand in line until they are let go.
     congested: BTreeSet<NodeId>,
-    standing: Vec<Bytes>,
-    standing_bytes_max: usize,
+    registration: Vec<Bytes>,
+    queued_bytes_max: usize,
     answer_bytes: usize,
     calls: usize,
 }
@@ -115,8 +115,8 @@ impl Hub {
                 minority: BTreeSet::new(),
                 unregistered: BTreeSet::new(),
                 congested: BTreeSet::new(),
-                standing: Vec::new(),
-                standing_bytes_max: 0,
+                registration: Vec::new(),
+                queued_bytes_max: 0,
                 answer_bytes: 0,
                 calls: 0,
             }),
@@ -125,7 +125,7 @@ impl Hub {
         })
     }
 
-    /// A cluster of so many nodes, numbered from 0.
+    /// A cluster of this many nodes, numbered from 0.
     pub(crate) async fn of(nodes: u16) -> (Arc<Self>, Vec<ClusterNode>) {
         let hub = Self::new(1);
         (0..nodes).for_each(|id| hub.register(NodeId(id)));
@@ -339,7 +339,7 @@ impl Hub {
 
     /// Lets go what stands in line. Gives its bytes.
     pub(crate) fn let_go(&self) -> usize {
-        let gone = std::mem::take(&mut self.state.lock().standing);
+        let gone = std::mem::take(&mut self.state.lock().registration);
         let bytes = gone.iter().map(Bytes::len).sum();
         drop(gone);
         self.gone.notify_waiters();
@@ -347,8 +347,8 @@ impl Hub {
     }
 
     /// The most bytes that ever stood in line.
-    pub(crate) fn standing_bytes_max(&self) -> usize {
-        self.state.lock().standing_bytes_max
+    pub(crate) fn queued_bytes_max(&self) -> usize {
+        self.state.lock().queued_bytes_max
     }
 
     /// Bytes of all answers so far.
@@ -410,9 +410,9 @@ impl State {
         if answer.len() <= SMALL_BYTES || !self.congested.contains(&from) {
             return false;
         }
-        self.standing.push(answer);
-        let bytes = self.standing.iter().map(Bytes::len).sum();
-        self.standing_bytes_max = self.standing_bytes_max.max(bytes);
+        self.registration.push(answer);
+        let bytes = self.registration.iter().map(Bytes::len).sum();
+        self.queued_bytes_max = self.queued_bytes_max.max(bytes);
         true
     }
 

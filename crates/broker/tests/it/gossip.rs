@@ -74,7 +74,7 @@ impl Reader {
         }
     }
 
-    /// Reads until so many have come, and a little longer: nothing may come twice.
+    /// Reads until this many have come, and a little longer: nothing may come twice.
     pub(crate) async fn read_all(&mut self, broker: &Broker, topic: &TopicName, count: usize) {
         let started = Instant::now();
         while self.count < count {

@@ -68,7 +68,7 @@ pub(crate) async fn commit(
     node.broker.commit(commit).await
 }
 
-/// Polls until the member holds so many partitions.
+/// Polls until the member holds this many partitions.
 pub(crate) async fn poll_until(
     broker: &Broker,
     polling: GroupPoll,

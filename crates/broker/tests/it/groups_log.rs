@@ -16,7 +16,7 @@ use crate::node::{Engine, Node, eventually, offset, topic};
 
 /// Enough for a commit of all of them to take most of a megabyte.
 const PARTITIONS: u32 = 10_000;
-/// So many of those are more than the log may hold.
+/// This many of those are more than the log may hold.
 const ROUNDS: usize = 40;
 
 /// Commits everywhere, again and again, for a group without members; nothing needs to be published
@@ -62,14 +62,14 @@ async fn what_was_overwritten_is_deleted() {
     commit_much(&node, &name).await;
     let log = log_of_groups();
     let bounds = || store.bounds(log).unwrap();
-    eventually("the log is written anew", || bounds().start.get() > 0).await;
+    eventually("the log is rewritten", || bounds().start.get() > 0).await;
     // It holds what lives, and what was committed since.
     assert!(bounds().end.since(bounds().start) < u64::from(PARTITIONS) * ROUNDS as u64 / 4 * 3);
     assert_last_round(&node).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_was_written_anew_is_read_back() {
+async fn a_log_that_was_rewritten_is_read_back() {
     let node = Node::new(Engine::Log).await;
     node.topic("t", PARTITIONS).await;
     commit_much(&node, &topic("t")).await;
@@ -77,7 +77,7 @@ async fn a_log_that_was_written_anew_is_read_back() {
     assert_last_round(&node).await;
 }
 
-/// Whoever commits and goes away without waiting must not fill the memory of a node whose disk hangs.
+/// A caller that commits and goes away without waiting must not fill the memory of a node whose disk hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_on_their_way_are_bounded() {
     let store = MemoryStore::new();
@@ -105,9 +105,9 @@ async fn commits_on_their_way_are_bounded() {
     assert!(commits.iter().all(|commit| commit.offset == offset(3)));
 }
 
-/// Many commits of many partitions: the log of groups is written anew, and a restart knows the last.
+/// Many commits of many partitions: the log of groups is rewritten, and a restart knows the last.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_of_groups_does_not_grow_for_ever() {
+async fn the_log_of_groups_does_not_grow_without_limit() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let partitions = 5_000;
@@ -123,7 +123,7 @@ async fn the_log_of_groups_does_not_grow_for_ever() {
             let positions = (0..partitions).map(|index| (PartitionIndex(index), offset(at)));
             Cursor::new(id, positions)
         };
-        // The second is under way while the first may cause the log to be written anew.
+        // The second is under way while the first may cause the log to be rewritten.
         let (one, two) = tokio::join!(
             commit(&node, None, cursor(2 * round)),
             commit(&node, None, cursor(2 * round + 1)),
@@ -131,7 +131,7 @@ async fn the_log_of_groups_does_not_grow_for_ever() {
         one.and(two).unwrap();
         assert!(
             started.elapsed() < Duration::from_secs(60),
-            "it grows for ever"
+            "it grows indefinitely"
         );
     }
     let store: Arc<dyn Store> = store;

@@ -176,7 +176,7 @@ async fn grants_are_never_repeated(engine: Engine) {
 }
 
 #[tokio::test]
-async fn a_retry_of_a_batch_in_flight_shares_its_fate() {
+async fn a_retry_of_a_batch_in_flight_shares_its_outcome() {
     for fails in [false, true] {
         let store = MemoryStore::new();
         let node = Arc::new(Node::on_memory(&store).await);

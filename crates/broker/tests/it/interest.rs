@@ -40,23 +40,23 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     let homes = of(&nodes[0].broker, &name).homes;
     assert_eq!(homes.len(), 3);
     let other = (0..6).find(|id| !homes.contains(&NodeId(*id))).unwrap();
-    let (here, there) = (
+    let (local, there) = (
         &nodes[usize::from(other)].broker,
         &nodes[usize::from(homes[0].0)].broker,
     );
     let texts = said(0, 0..20);
     say(there, &name, &texts).await;
     // Nobody wants it there.
-    assert_eq!(logs(here, &name), 0);
+    assert_eq!(logs(local, &name), 0);
     // A reader that must leave no trace does not change that, also through another node.
-    assert!(!here.can_read_quietly(&name).unwrap() && there.can_read_quietly(&name).unwrap());
+    assert!(!local.can_read_quietly(&name).unwrap() && there.can_read_quietly(&name).unwrap());
     for node in [NodeId(other), homes[0]] {
         let mut peek = poll(&name, Start::Earliest);
         peek.wait = Duration::ZERO;
-        let read = here.poll(from_copy(node, peek));
+        let read = local.poll(from_copy(node, peek));
         assert!(quietly(read).await.is_ok());
     }
-    for broker in [here, there] {
+    for broker in [local, there] {
         assert_eq!(broker.monitor().status().subscriptions, []);
     }
 
@@ -70,22 +70,22 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
         .await;
     }
     assert_eq!(
-        here.monitor().status().subscriptions,
+        local.monitor().status().subscriptions,
         std::slice::from_ref(&name)
     );
-    until("it comes", async || (logs(here, &name) == 1).then_some(())).await;
+    until("it comes", async || (logs(local, &name) == 1).then_some(())).await;
 
     let ended = there
         .subscribe_node(&name, Some(NodeId(other)), false)
         .await;
     assert_eq!(ended, Ok(NodeId(other)));
-    until("it goes", async || (logs(here, &name) == 0).then_some(())).await;
-    assert_eq!(of(here, &name).nodes, []);
+    until("it goes", async || (logs(local, &name) == 0).then_some(())).await;
+    assert_eq!(of(local, &name).nodes, []);
     // Its homes still have it, and it can be read anywhere.
-    let described = here.topic_detailed(&name).await.unwrap();
+    let described = local.topic_detailed(&name).await.unwrap();
     assert_eq!(described.partitions[0].records(), Some(20));
     let mut reader = Reader::default();
-    reader.read_all(here, &name, 20).await;
+    reader.read_all(local, &name, 20).await;
     reader.check(&[texts]);
 }
 
@@ -121,7 +121,7 @@ async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
     let (hub, nodes, name) = cluster_with(6, 3).await;
     let homes = of(&nodes[0].broker, &name).homes;
     let other = (0..6).find(|id| !homes.contains(&NodeId(*id))).unwrap();
-    let here = &nodes[usize::from(other)].broker;
+    let local = &nodes[usize::from(other)].broker;
     say(
         &nodes[usize::from(homes[0].0)].broker,
         &name,
@@ -129,15 +129,15 @@ async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
     )
     .await;
     hub.part([NodeId(other)]);
-    here.subscribe_node(&name, None, true).await.unwrap();
-    say(here, &name, &said(1, 0..5)).await;
+    local.subscribe_node(&name, None, true).await.unwrap();
+    say(local, &name, &said(1, 0..5)).await;
     hub.part([]);
     until("it has both logs", async || {
-        (logs(here, &name) == 2).then_some(())
+        (logs(local, &name) == 2).then_some(())
     })
     .await;
     let mut reader = Reader::default();
-    reader.read_all(here, &name, 10).await;
+    reader.read_all(local, &name, 10).await;
     reader.check(&[said(0, 0..5), said(1, 0..5)]);
 }
 

@@ -29,13 +29,13 @@ struct State {
     queue: VecDeque<(PartitionId, Batch, Done)>,
     /// Appends stay in the queue while this is set.
     held: bool,
-    /// So many of them do not.
+    /// This many of them do not.
     passes: usize,
     /// What appends are answered with, those in the queue too.
     failure: Option<AppendError>,
     /// Reads do not return while this is set.
     reads_held: bool,
-    /// So many are waiting for that.
+    /// This many are waiting for that.
     reads_waiting: usize,
     /// How many there were.
     reads: usize,

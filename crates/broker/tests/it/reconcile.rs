@@ -159,14 +159,14 @@ async fn publishers_that_meet_make_one_topic() {
             let (broker, topic) = (node.broker.clone(), name.clone());
             tokio::spawn(async move { broker.new_producer_for(&topic).await })
         });
-        let (mut ids, mut makers) = (Vec::new(), 0);
+        let (mut ids, mut shared) = (Vec::new(), 0);
         for found in publishing.collect::<Vec<_>>() {
             let broker::TopicProducer { topic, is_new, .. } = found.await.unwrap().unwrap();
             ids.push(topic.id);
-            makers += usize::from(is_new);
+            shared += usize::from(is_new);
         }
         ids.dedup();
-        assert_eq!((ids.len(), makers), (1, 1));
+        assert_eq!((ids.len(), shared), (1, 1));
     }
     assert_eq!(hub.catalog().topics().count(), 10);
 }
@@ -223,7 +223,7 @@ async fn a_node_without_room_makes_its_part_once_it_has_some() {
     let theirs = theirs.unwrap().index;
     let publish = || say(&nodes[1].broker, "t", theirs, "x");
     assert_eq!(publish().await.unwrap_err().code(), "disk_full");
-    // Whoever asks it through another node hears at once what is wrong with it.
+    // A caller that asks it through another node hears at once what is wrong with it.
     let begun = Instant::now();
     let refused = say(&nodes[0].broker, "t", theirs, "x").await.unwrap_err();
     assert_eq!(refused.code(), "leader_unavailable");

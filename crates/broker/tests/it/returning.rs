@@ -108,7 +108,7 @@ async fn a_node_that_was_away_learns_what_was_deleted() {
 }
 
 #[tokio::test]
-async fn partitions_of_a_node_that_is_gone_begin_anew_on_another() {
+async fn partitions_of_a_node_that_is_gone_begin_again_on_another() {
     let (hub, nodes) = Hub::of(2).await;
     let made = nodes[0]
         .broker
@@ -129,10 +129,10 @@ async fn partitions_of_a_node_that_is_gone_begin_anew_on_another() {
     })
     .unwrap();
     let described = || nodes[0].broker.topic(&topic("t")).unwrap().partitions;
-    let is_here = || described().iter().all(|partition| partition.held.is_some());
-    eventually("they are made here", is_here).await;
+    let is_local = || described().iter().all(|partition| partition.held.is_some());
+    eventually("they are made here", is_local).await;
     let receipt = publish().await.unwrap()[0];
-    assert!(receipt.leader_epoch.0 > 0, "under another reign");
+    assert!(receipt.leader_epoch.0 > 0, "under another leader epoch");
     // A reader who comes back misses nothing new, and hears of what is gone.
     let more = nodes[0].broker.poll(poll(&name, after(&read)));
     let more = more.await.unwrap();
@@ -184,7 +184,7 @@ async fn a_disk_is_given_up_as_of_its_last_start() {
     let broker = &nodes[0].broker;
     let running = broker.change_node(NodeId(1), forget).await.unwrap_err();
     assert_eq!(running.code(), "node_in_use");
-    // Whoever asks has not heard of the fence yet.
+    // The caller has not heard of the fence yet.
     hub.make_late(NodeId(0), true);
     hub.agree(&fence).unwrap();
     broker.change_node(NodeId(1), forget).await.unwrap();

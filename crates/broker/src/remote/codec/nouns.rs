@@ -10,13 +10,12 @@ use wire::{Batch, coded};
 
 use super::{Reader, Rpc, Writer};
 use crate::api::{
-    Acks, Assignment, Commit, Delivered, Extent, FetchedPartition, Gap, GapReason, GroupCommit,
-    GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe, Poll, Polled, Publisher,
-    Start,
+    Acks, Assignment, Commit, Condition, Delivered, Extent, FetchedPartition, Gap, GapReason,
+    GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe, NodeHealth,
+    Poll, Polled, Publisher, Start,
 };
-use crate::group::Visit;
-use crate::health::{Condition, NodeHealth};
-use crate::partition::Place;
+use crate::remote::message::groups::Visit;
+use crate::remote::message::receipt::PeerReceipt;
 
 coded! { Rpc:
     enum Acks {
@@ -53,7 +52,7 @@ coded! { Rpc:
     struct Record { key, value, headers, timestamp }
 
     // The number of copies travels beside it, in `Response::Published`.
-    struct Place { offset, leader_epoch, timestamp, duplicate; copies: 1 }
+    struct PeerReceipt { offset, leader_epoch, timestamp, duplicate; copies: 1 }
 
     // The node that the client asked fills in the rest of these.
     struct Polled { records, gaps, cursor; unavailable: Vec::new() }

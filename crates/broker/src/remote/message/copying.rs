@@ -81,7 +81,7 @@ pub(crate) enum Next {
     Batches(Vec<Batch>),
     /// 1: the logs part here or before, where the leader's last record is of this epoch.
     Parts { end: Offset, epoch: LeaderEpoch },
-    /// 2: the leader keeps nothing that the copy has; it begins anew here.
+    /// 2: the leader keeps nothing that the copy has; it begins again here.
     Begins { at: Offset },
 }
 

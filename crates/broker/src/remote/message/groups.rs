@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use model::TopicName;
 use model::limits::{POLL_TIMEOUT_MAX, SESSION_TIMEOUT_MAX};
+use model::{Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use crate::api::{
@@ -11,6 +11,19 @@ use crate::api::{
 };
 use crate::error::GroupError;
 use crate::remote::codec::Rpc;
+
+/// What a node has heard of one consumer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Visit {
+    /// Its name; empty for commits to a group without members.
+    pub(crate) consumer: String,
+    /// Where its connection comes from.
+    pub(crate) client: Option<String>,
+    /// When it was last heard.
+    pub(crate) heard: Timestamp,
+    /// When it last committed something.
+    pub(crate) committed: Option<Timestamp>,
+}
 
 /// What is asked of a group's coordinator: the calls of the API, whole.
 #[derive(Debug, Clone, PartialEq)]

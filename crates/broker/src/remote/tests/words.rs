@@ -15,10 +15,9 @@ use wire::cursor::Cursor;
 use wire::{Batch, BatchBuilder};
 
 use super::errors::{fetch_error, group_error, publish_error};
-use crate::api::*;
-use crate::group::Visit;
-use crate::health::{Condition, NodeHealth};
-use crate::partition::Place;
+use crate::api::{Condition, NodeHealth, *};
+use crate::remote::message::groups::Visit;
+use crate::remote::message::receipt::PeerReceipt;
 use crate::remote::message::{Ask, GroupAnswer, GroupAsk, Led, Pushed, Request, Response};
 
 pub(super) fn request() -> impl Strategy<Value = Request> {
@@ -374,9 +373,9 @@ fn cursor() -> impl Strategy<Value = Cursor> {
         .prop_map(|(topic, positions)| Cursor::new(topic, positions))
 }
 
-fn place() -> impl Strategy<Value = Place> {
+fn place() -> impl Strategy<Value = PeerReceipt> {
     (offset(), any::<u32>(), time(), any::<bool>()).prop_map(
-        |(offset, epoch, timestamp, duplicate)| Place {
+        |(offset, epoch, timestamp, duplicate)| PeerReceipt {
             offset,
             leader_epoch: LeaderEpoch(epoch),
             timestamp,

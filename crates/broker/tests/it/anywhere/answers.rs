@@ -9,7 +9,7 @@ use super::{LONG, led_by, peek, polled, say, spread, wait};
 use crate::cluster::{ClusterNode, Hub};
 use crate::node::{after, eventually, record, texts};
 
-/// Publishes so many records of this size in one batch.
+/// Publishes this many records of this size in one batch.
 async fn say_much(node: &ClusterNode, name: &TopicName, partition: u32, count: usize, size: usize) {
     let text = |number: usize| format!("{number:04}{}", "x".repeat(size));
     let publish = Publish {
@@ -42,7 +42,7 @@ async fn answers_that_are_not_taken_keep_only_so_much_memory() {
             tokio::spawn(async move { broker.poll(poll).await })
         })
         .collect();
-    let is_full = || hub.standing_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
+    let is_full = || hub.queued_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
     eventually("some answers stand in line", is_full).await;
     // Small answers do not wait behind them.
     say(&nodes[0].broker, &name, partition, "small").await;
@@ -56,7 +56,7 @@ async fn answers_that_are_not_taken_keep_only_so_much_memory() {
         let polled = poll.await.unwrap().unwrap();
         assert!(polled.records.len() >= 8, "{}", polled.records.len());
     }
-    assert!(hub.standing_bytes_max() <= PEER_ANSWER_BYTES_PER_NODE_MAX);
+    assert!(hub.queued_bytes_max() <= PEER_ANSWER_BYTES_PER_NODE_MAX);
     assert!(moved > PEER_ANSWER_BYTES_PER_NODE_MAX, "{moved}");
 }
 
@@ -88,7 +88,7 @@ async fn members_elsewhere_take_room_before_their_records_are_read() {
         tokio::spawn(async move { broker.group_poll(poll, None).await })
     });
     let polls: Vec<_> = polls.collect();
-    let is_full = || hub.standing_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
+    let is_full = || hub.queued_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
     eventually("some answers stand in line", is_full).await;
     // The others would have been read by then.
     for number in 0..POLLS {

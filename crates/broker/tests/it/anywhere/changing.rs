@@ -155,7 +155,7 @@ async fn a_fetch_waits_for_enough_from_all_nodes() {
     assert_eq!(batches.sum::<usize>(), 3);
 }
 
-/// A partition begins anew on another node while it is read through the one that had it and through a
+/// A partition begins again on another node while it is read through the one that had it and through a
 /// third: both hear of it at once, and nobody takes it for an empty one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fetches_that_wait_follow_a_partition_to_its_new_leader() {
@@ -228,8 +228,8 @@ async fn a_cursor_of_a_topic_made_again_elsewhere_is_understood() {
             }
         }
         // A reader of the topic that was deleted goes on at the first record of the new one.
-        let anew = polled(&nodes[0], peek(&name, Start::Cursor(old.clone()))).await;
-        assert_eq!(texts(&anew.records), ["new"]);
+        let restarted = polled(&nodes[0], peek(&name, Start::Cursor(old.clone()))).await;
+        assert_eq!(texts(&restarted.records), ["new"]);
     }
 }
 
@@ -262,11 +262,11 @@ async fn a_mute_owner_does_not_hold_up_a_fetch() {
 async fn a_fetch_waits_for_a_leader_that_is_gone() {
     let (hub, nodes) = Hub::of(2).await;
     let name = spread(&nodes, "t", 2).await;
-    let [here, gone] = [0, 1].map(|node| led_by(&nodes[0].broker, &name, NodeId(node))[0]);
+    let [local, gone] = [0, 1].map(|node| led_by(&nodes[0].broker, &name, NodeId(node))[0]);
     say(&nodes[1].broker, &name, gone, "a").await;
     hub.cut(NodeId(1), true);
-    let both = [(here, 0), (gone, 0)];
-    let told = [(here, Ok(0)), (gone, Err("leader_unavailable"))];
+    let both = [(local, 0), (gone, 0)];
+    let told = [(local, Ok(0)), (gone, Err("leader_unavailable"))];
     for (wait, at_least) in [(Duration::from_millis(60), 60), (LONG, 1_000)] {
         let begun = Instant::now();
         let fetched = nodes[0].broker.fetch(fetch(&name, &both, 1, wait)).await;
@@ -287,7 +287,7 @@ async fn a_fetch_waits_for_a_leader_that_is_gone() {
     hub.cut(NodeId(1), false);
     let fetched = waiting.await.unwrap().unwrap();
     let fetched: Vec<_> = fetched.iter().map(batches).collect();
-    assert_eq!(fetched, [(here, Ok(0)), (gone, Ok(1))]);
+    assert_eq!(fetched, [(local, Ok(0)), (gone, Ok(1))]);
 }
 
 /// A partition that is asked for twice is read from both places, here and elsewhere.

@@ -71,7 +71,7 @@ async fn refusals(
 }
 
 /// What only this node itself could do.
-async fn refusals_here(broker: &Broker, name: &TopicName) -> Vec<&'static str> {
+async fn local_refusals(broker: &Broker, name: &TopicName) -> Vec<&'static str> {
     let changes = TopicChanges::default();
     let drain = NodeChange::State(NodeState::Draining);
     vec![
@@ -133,7 +133,7 @@ async fn a_start_that_is_not_registered_is_read_and_takes_nothing() {
         let why = why.unwrap_err().to_string();
         assert!(why.contains(&waits_for), "{why}");
     }
-    let refused = refusals_here(&nodes[1].broker, &name).await;
+    let refused = local_refusals(&nodes[1].broker, &name).await;
     assert_eq!(refused, ["not_registered"; 6]);
 
     assert_eq!(nodes[1].store.retained(), retained, "nothing is dropped");

@@ -29,7 +29,7 @@ impl Member {
         self.hub.state.lock().cut.contains(&self.me)
     }
 
-    /// Waits for a majority, for ever if there is none.
+    /// Waits for a majority, indefinitely if there is none.
     async fn majority(&self) {
         if self.hub.state.lock().minority.contains(&self.me) {
             pending::<()>().await;

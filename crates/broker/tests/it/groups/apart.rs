@@ -26,7 +26,7 @@ impl<'a> Member<'a> {
         Self { node, polling }
     }
 
-    /// Reads once. A member that is sent home, or whose coordinator is out of reach for a moment, comes again.
+    /// Reads once. A member whose wait is ended, or whose coordinator is out of reach for a moment, comes again.
     async fn read(&mut self, seen: &mut BTreeMap<String, u32>) {
         match self
             .node
@@ -130,9 +130,9 @@ async fn both_sides_of_a_cut_read_on() {
     let mut there = BTreeMap::new();
     read_until(&mut members[1..], &mut there, 20).await;
     assert!(there.values().all(|times| *times == 1), "{there:?}");
-    let mut here = BTreeMap::new();
-    read_until(&mut members[..1], &mut here, 30).await;
-    assert!(here.values().all(|times| *times == 1), "{here:?}");
+    let mut local = BTreeMap::new();
+    read_until(&mut members[..1], &mut local, 30).await;
+    assert!(local.values().all(|times| *times == 1), "{local:?}");
 
     hub.part([]);
     minority.iter().for_each(|id| fence(&hub, *id, false));

@@ -64,11 +64,11 @@ async fn a_poll_that_is_dropped_leaves_a_whole_member() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 1).await;
     node.say(&name, &["a"]).await;
-    for turns in 0..12 {
+    for sequencer in 0..12 {
         let (polling, poll_of) = (Arc::clone(&node), group_poll(&name, "one"));
         let poll =
             tokio::spawn(async move { polling.broker.group_poll(poll_of, None).await.map(|_| ()) });
-        for _ in 0..turns {
+        for _ in 0..sequencer {
             tokio::task::yield_now().await;
         }
         poll.abort();

@@ -111,7 +111,7 @@ async fn bytes_in_flight_are_bounded_and_given_back() {
     let publishes: Vec<_> = publishes.collect();
     eventually("as many as fit are queued", || store.queued() == 5).await;
     assert!(node.broker.monitor().counters().bytes_in_flight <= APPEND_BYTES_IN_FLIGHT_MAX as u64);
-    // Whoever goes away gives back its place in line, and what was accepted goes on.
+    // A caller that goes away gives back its place in line, and what was accepted goes on.
     publishes
         .iter()
         .take(7)

@@ -1,0 +1,197 @@
+//! Topics with what the leaders of their partitions hold, and how their copies are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use catalog::{Catalog, PartitionState};
+use futures_util::{StreamExt, stream};
+use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+
+use super::Admin;
+use crate::api::{Condition, Lag, PartitionDescription, TopicDescription};
+use crate::error::TopicError;
+use crate::topic::Topic;
+
+/// This many topics are asked for at once.
+const ASKED_AT_ONCE: usize = 16;
+
+impl Admin {
+    pub(crate) async fn topic_detailed(
+        &self,
+        name: &TopicName,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.topics.find_topic(name).await?;
+        let detailed = self.detailed(Arc::clone(&topic));
+        let (mut described, publishers) =
+            tokio::join!(detailed, self.publish.publishers_of(topic.id));
+        described.publishers = publishers;
+        if !topic.is_gossiped() {
+            self.add_copies(&topic, &mut described).await;
+        }
+        Ok(described)
+    }
+
+    pub(crate) async fn topics_detailed(&self) -> Vec<TopicDescription> {
+        if let Err(error) = self.topics.refresh().await {
+            tracing::debug!(%error, "the list of topics may be behind");
+        }
+        let topics = stream::iter(self.topics.all());
+        let described = topics.map(|topic| self.detailed(topic));
+        described.buffered(ASKED_AT_ONCE).collect().await
+    }
+
+    async fn detailed(&self, topic: Arc<Topic>) -> TopicDescription {
+        let mut described = self.topics.described(&topic);
+        if topic.is_gossiped() {
+            described.partitions = self.describe_logs(&topic).await;
+            return described;
+        }
+        let elsewhere = described.partitions.iter().filter(|p| p.held.is_none());
+        let elsewhere: Vec<PartitionIndex> = elsewhere.map(|p| p.index).collect();
+        if elsewhere.is_empty() {
+            return described;
+        }
+        let mut found = self.remote.extents(topic.id, elsewhere).await;
+        for partition in &mut described.partitions {
+            match found.remove(&partition.index) {
+                Some(Ok(extent)) => partition.held = Some(extent),
+                Some(Err(why)) => partition.silence = Some(why),
+                None => {}
+            }
+        }
+        described
+    }
+
+    /// Each log is led by the node that writes it; of the nodes that keep it, those that are up get what is new.
+    async fn describe_logs(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
+        let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
+        let keepers = self.gossip.keepers(topic);
+        let described = logs.into_iter().map(|log| {
+            let origin = catalog.nodes().find(|node| node.slot.0 == log.index.0);
+            let leader = origin.map(|node| node.id);
+            let replicas = keepers.iter().copied();
+            let replicas: BTreeSet<NodeId> = replicas.chain(leader).collect();
+            let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));
+            let offsets = log.extent.start..log.extent.end;
+            let records = log.records(offsets.clone());
+            PartitionDescription {
+                index: log.index,
+                leader,
+                leader_epoch: LeaderEpoch::default(),
+                isr: isr.collect(),
+                replicas: replicas.into_iter().collect(),
+                lags: Vec::new(),
+                note: None,
+                held: Some(log.extent),
+                silence: None,
+                left_out: offsets.end.since(offsets.start) - records,
+            }
+        });
+        described.collect()
+    }
+
+    /// Adds how far the copies are, and what is wrong with them.
+    async fn add_copies(&self, topic: &Topic, described: &mut TopicDescription) {
+        let copied = described.partitions.iter().filter(|p| p.replicas.len() > 1);
+        let copied = copied.map(|partition| partition.index);
+        let (local, elsewhere): (Vec<_>, Vec<_>) =
+            copied.partition(|index| topic.led(*index).is_some());
+        let mut lags: BTreeMap<_, _> = self.local_lags(topic, local).into_iter().collect();
+        if !elsewhere.is_empty() {
+            lags.extend(self.remote.lags(topic.id, elsewhere).await);
+        }
+        let (catalog, wanted) = (self.node.catalog(), self.topics.wanted_copies(topic.id));
+        for partition in &mut described.partitions {
+            partition.lags = lags.remove(&partition.index).unwrap_or_default();
+            let state = topic
+                .partition(partition.index)
+                .map(|partition| partition.agreed());
+            partition.note = state.and_then(|state| {
+                let is_full = |id| self.has_full_disk(id);
+                note(&catalog, &state, wanted, &partition.lags, is_full)
+            });
+        }
+    }
+
+    fn has_full_disk(&self, node: NodeId) -> bool {
+        let health = self.watchdog.health_of(node);
+        health.is_some_and(|health| health.condition == Condition::DiskFull)
+    }
+
+    /// How far the followers of partitions that this node leads are behind.
+    pub(crate) fn local_lags(
+        &self,
+        topic: &Topic,
+        partitions: Vec<PartitionIndex>,
+    ) -> Vec<(PartitionIndex, Vec<Lag>)> {
+        let now = self.node.now();
+        let lags = partitions.into_iter();
+        let lags = lags.filter_map(|index| Some((index, topic.led(index)?.lags(now))));
+        lags.collect()
+    }
+
+    /// How many partitions of users nobody serves, for their leader is down.
+    pub(crate) fn partitions_away(&self) -> usize {
+        let catalog = self.node.catalog();
+        let nodes = catalog.nodes().map(|node| node.id);
+        let is_up = |id: &NodeId| *id == self.node.id() || !self.node.cluster.is_down(*id);
+        let up: BTreeSet<NodeId> = nodes.filter(is_up).collect();
+        let is_away =
+            |state: &&Arc<PartitionState>| state.leader.is_none_or(|id| !up.contains(&id));
+        let of_users = catalog.topics().filter(|topic| topic.name.is_of_users());
+        let partitions = of_users.flat_map(|topic| &topic.partitions);
+        partitions.filter(is_away).count()
+    }
+
+    /// How many partitions of users lack copies in sync.
+    pub(crate) fn partitions_lacking(&self) -> usize {
+        let catalog = self.node.catalog();
+        let lacks = |topic: &Arc<catalog::Topic>| {
+            let wanted = self
+                .topics
+                .wanted_copies(topic.id)
+                .min(catalog.nodes().count());
+            let states = topic.partitions.iter();
+            states.filter(|state| state.isr.len() < wanted).count()
+        };
+        let of_users = catalog.topics().filter(|topic| topic.name.is_of_users());
+        of_users.map(lacks).sum()
+    }
+}
+
+/// What is wrong or under way with the copies of a partition.
+fn note(
+    catalog: &Catalog,
+    state: &PartitionState,
+    wanted: usize,
+    lags: &[Lag],
+    is_full: impl Fn(NodeId) -> bool,
+) -> Option<String> {
+    let is_down = |id: NodeId| catalog.node(id).is_none_or(|node| node.fenced);
+    let mut notes = Vec::new();
+    if state.leader.is_none_or(is_down) {
+        notes.push("no complete copy is available".to_owned());
+    }
+    if let Some(leader) = state.leader.filter(|leader| is_full(*leader)) {
+        notes.push(format!(
+            "it takes no messages: the disk of node {leader} is full"
+        ));
+    }
+    for id in state.replicas.iter().filter(|id| !state.isr.contains(id)) {
+        let lag = lags.iter().find(|lag| lag.node == *id);
+        notes.push(match lag {
+            _ if is_down(*id) => format!("node {id} is down"),
+            _ if is_full(*id) => format!("the disk of node {id} is full"),
+            Some(lag) => format!("node {id} is catching up and lacks {} records", lag.records),
+            None => format!("node {id} is catching up"),
+        });
+    }
+    if state.replicas.len() < wanted.min(catalog.nodes().count()) {
+        let (there, wanted) = (state.replicas.len(), wanted);
+        notes.push(format!("only {there} of {wanted} copies exist yet"));
+    }
+    if state.replicas.len() > wanted {
+        notes.push("a copy is moving to another node".to_owned());
+    }
+    (!notes.is_empty()).then(|| notes.join("; "))
+}

@@ -1,0 +1,397 @@
+//! Which nodes keep which gossiped topics.
+//!
+//! The homes of a topic always keep it: a few nodes that follow from its identity. Other nodes keep it as long as they are
+//! subscribed, by command or because somebody reads it there. Each node writes its subscriptions to its own log of the
+//! internal topic `__subscriptions`, a gossiped topic that every node keeps. So all nodes know them, and they change also while
+//! a node is cut off.
+
+mod attending;
+mod awaiting;
+mod quiet;
+mod record;
+mod releasing;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, TopicId, TopicName};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use self::awaiting::Awaited;
+pub(crate) use self::quiet::is_quiet;
+pub use self::quiet::quietly;
+#[cfg(feature = "testing")]
+pub(crate) use self::record::reread;
+use self::record::{Subscriptions, Why};
+use super::Gossip;
+use crate::api::TopicSubscribers;
+use crate::error::TopicError;
+use crate::revision::News;
+use crate::topic::Topic;
+use crate::topic::lookup::last_of;
+use crate::topics::internal::SUBSCRIPTIONS_ID;
+
+/// In the place of a topic: the node is drained or has stopped, takes nothing more for gossiped topics, and others have all
+/// that it took.
+/// Older releases ignore it.
+const HANDED_ON_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
+/// How often a node looks whether its subscriptions are still wanted.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Who is subscribed to what, as far as this node knows.
+#[derive(Debug, Default)]
+pub(crate) struct Interests {
+    /// What this node keeps by command; `None` before its own log was read.
+    asked: Mutex<Option<BTreeSet<TopicId>>>,
+    /// What each node has written, by its log.
+    said: Mutex<BTreeMap<PartitionIndex, Said>>,
+    /// Grows with each change.
+    version: AtomicU64,
+    /// Whether this node has said that it is drained, and that others have all that it took.
+    handed_on: AtomicBool,
+    /// Held while this node reads or writes what it is subscribed to.
+    telling: tokio::sync::Mutex<()>,
+    /// What nodes shall keep as soon as it exists.
+    pub(crate) awaited: Awaited,
+    /// Notified when there is something to look after.
+    pub(crate) changed: Notify,
+}
+
+/// The last record of a log of `__subscriptions`.
+#[derive(Debug, Clone, Default)]
+struct Said {
+    /// The end of the log at that time.
+    end: Offset,
+    subscriptions: Subscriptions,
+}
+
+impl Interests {
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::SeqCst)
+    }
+
+    /// Whether this node has said that it takes nothing more, and that others have all that it took.
+    pub(crate) fn is_handed_on(&self) -> bool {
+        self.handed_on.load(Ordering::SeqCst)
+    }
+
+    /// Whether a node has said so.
+    pub(crate) fn has_said_handed_on(&self, node: &catalog::Node) -> bool {
+        has_subscribed(&self.said.lock(), node, HANDED_ON_ID)
+    }
+
+    /// Nothing is known before this node's own log was read.
+    fn is_asked_for(&self, topic: TopicId) -> Option<bool> {
+        let asked = self.asked.lock();
+        asked.as_ref().map(|asked| asked.contains(&topic))
+    }
+
+    fn note(&self, log: PartitionIndex, said: Said) {
+        self.said.lock().insert(log, said);
+        self.version.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+impl Gossip {
+    /// Looks after this node's subscriptions, and learns those of others, until it is stopped.
+    pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: News) {
+        loop {
+            Box::pin(self.subscribe_awaited()).await;
+            self.look_after_subscriptions().await;
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                () = self.interests.changed.notified() => {}
+                () = sleep(LOOK_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// The nodes that keep a gossiped topic.
+    pub(crate) fn keepers(&self, topic: &Topic) -> BTreeSet<NodeId> {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
+        if topic.name.is_internal() {
+            return nodes().map(|node| node.id).collect();
+        }
+        let mut keepers: BTreeSet<NodeId> = self.topics.homes(topic).into_iter().collect();
+        let said = self.interests.said.lock();
+        let subscribed = nodes().filter(|node| has_subscribed(&said, node, topic.id));
+        keepers.extend(subscribed.map(|node| node.id));
+        drop(said);
+        if self.is_subscribed(topic) {
+            keepers.insert(me);
+        }
+        keepers
+    }
+
+    /// Whether this node is to keep a topic for anybody but the cluster.
+    fn is_subscribed(&self, topic: &Topic) -> bool {
+        let is_asked = self.interests.is_asked_for(topic.id);
+        // Until it is known, what was kept before is kept.
+        let is_asked = is_asked.unwrap_or_else(|| self.has_logs_of_others(topic));
+        is_asked || topic.gossip.demand.is_recent(self.node.now())
+    }
+
+    async fn look_after_subscriptions(&self) {
+        let Some(log) = self.topics.any_by_id(SUBSCRIPTIONS_ID) else {
+            return;
+        };
+        if !self.restore_subscriptions(&log).await {
+            return;
+        }
+        self.learn_subscriptions(&log).await;
+        let is_handed_on = self.is_leaving_cluster()
+            && (self.interests.is_handed_on() || self.has_handed_on().await);
+        if let Err(error) = self.tell_subscriptions(&log, is_handed_on).await {
+            tracing::debug!(%error, "the subscriptions of this node are not told yet");
+            return;
+        }
+        self.release_unwanted().await;
+    }
+
+    /// Reads what this node was subscribed to before it started. Its log begins first, for other nodes may have more of it
+    /// than its disk.
+    async fn restore_subscriptions(&self, log: &Arc<Topic>) -> bool {
+        let _in_turn = self.interests.telling.lock().await;
+        if self.interests.asked.lock().is_some() {
+            return true;
+        }
+        let own = match self.begin_own_log(log).await {
+            Ok(own) => own,
+            Err(error) => {
+                tracing::debug!(%error, "the subscriptions of this node are not known yet");
+                return false;
+            }
+        };
+        self.learn_subscriptions(log).await;
+        let before = self.interests.said.lock().get(&own).cloned();
+        let mut asked = BTreeSet::new();
+        for (id, why) in before.unwrap_or_default().subscriptions {
+            match why {
+                Why::Asked => drop(asked.insert(id)),
+                // Its readers may be on their way back.
+                Why::Read => {
+                    let topic = self.topics.by_id(id);
+                    topic
+                        .iter()
+                        .for_each(|it| it.gossip.demand.note(self.node.now()));
+                }
+            }
+        }
+        *self.interests.asked.lock() = Some(asked);
+        true
+    }
+
+    /// Reads the last records of logs that have grown.
+    async fn learn_subscriptions(&self, topic: &Arc<Topic>) {
+        for log in topic.replicas() {
+            let (index, end) = (log.id.index, log.end());
+            let known = self.interests.said.lock().get(&index).map(|said| said.end);
+            if known == Some(end) {
+                continue;
+            }
+            let topic = Arc::clone(topic);
+            let last = self.node.on_disk(move |store| last_of(store, &topic, &log));
+            let last = match last.await {
+                Ok(Ok(last)) => last,
+                Ok(Err(error)) | Err(error) => {
+                    tracing::warn!(%index, %error, "the subscriptions of a node cannot be read");
+                    continue;
+                }
+            };
+            let value = last.and_then(|last| last.record.value);
+            let subscriptions = value.as_deref().and_then(record::decode);
+            let subscriptions = subscriptions.unwrap_or_default();
+            self.interests.note(index, Said { end, subscriptions });
+        }
+    }
+
+    /// Writes this node's subscriptions, if they are others than it has written last.
+    async fn tell_subscriptions(
+        &self,
+        log: &Arc<Topic>,
+        is_handed_on: bool,
+    ) -> Result<(), TopicError> {
+        let _in_turn = self.interests.telling.lock().await;
+        let Some(own) = log.own() else { return Ok(()) };
+        let mut subscriptions = self.subscriptions();
+        if is_handed_on {
+            subscriptions.insert(HANDED_ON_ID, Why::Read);
+            self.interests.handed_on.store(true, Ordering::SeqCst);
+        }
+        let before = self.interests.said.lock().get(&own).cloned();
+        if before.is_some_and(|said| said.subscriptions == subscriptions) {
+            self.interests
+                .handed_on
+                .store(is_handed_on, Ordering::SeqCst);
+            return Ok(());
+        }
+        let appended = self.append_internal(log, &record_of(&subscriptions)).await;
+        let end = appended.map_err(|error| TopicError::Unavailable(error.to_string()))?;
+        self.interests.note(own, Said { end, subscriptions });
+        // Messages are taken again only after this was taken back.
+        self.interests
+            .handed_on
+            .store(is_handed_on, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Writes that others have all that this node took, because it stops. Gives where that stands.
+    pub(crate) async fn say_handed_on(&self) -> Option<(PartitionId, Offset)> {
+        let topic = self.topics.any_by_id(SUBSCRIPTIONS_ID)?;
+        let log = topic.replica(topic.own()?)?;
+        let mut subscriptions = self.subscriptions();
+        subscriptions.insert(HANDED_ON_ID, Why::Read);
+        let end = self.append_record(&log, &record_of(&subscriptions)).await;
+        Some((log.id, end.ok()?))
+    }
+
+    /// What this node is subscribed to now.
+    fn subscriptions(&self) -> Subscriptions {
+        let subscribed = self.subscribed();
+        subscribed.map(|(topic, why)| (topic.id, why)).collect()
+    }
+
+    /// The topics that this node is subscribed to, by name.
+    pub(crate) fn subscribed_topics(&self) -> Vec<TopicName> {
+        let subscribed = self.subscribed().filter(|(topic, _)| !topic.is_former());
+        subscribed.map(|(topic, _)| topic.name.clone()).collect()
+    }
+
+    /// What this node keeps for readers or by command. Topics that were changed to another mode are among them for as long as
+    /// their old messages are read here.
+    fn subscribed(&self) -> impl Iterator<Item = (Arc<Topic>, Why)> {
+        let (topics, now) = (self.topics.gossiped().into_iter(), self.node.now());
+        topics
+            .filter(|topic| topic.name.is_of_users())
+            .filter_map(move |topic| {
+                let is_read = topic.gossip.demand.is_recent(now).then_some(Why::Read);
+                let is_asked = self.interests.is_asked_for(topic.id) == Some(true);
+                let why = is_asked.then_some(Why::Asked).or(is_read)?;
+                Some((topic, why))
+            })
+    }
+
+    /// All gossiped topics with the nodes that are subscribed to them, by name.
+    pub(crate) fn subscribers(&self) -> Vec<TopicSubscribers> {
+        let (catalog, mine) = (self.node.catalog(), self.subscribed_topics());
+        let (me, said) = (self.node.id(), self.interests.said.lock());
+        let topics = self.topics.all().into_iter().filter(|it| it.is_gossiped());
+        let subscribers = topics.map(|topic| {
+            let is_subscribed = |node: &&Arc<catalog::Node>| match node.id == me {
+                true => mine.contains(&topic.name),
+                false => has_subscribed(&said, node, topic.id),
+            };
+            let nodes = catalog.nodes().filter(is_subscribed);
+            TopicSubscribers {
+                topic: topic.name.clone(),
+                nodes: nodes.map(|node| node.id).collect(),
+                homes: self.topics.homes(&topic),
+            }
+        });
+        subscribers.collect()
+    }
+
+    /// Subscribes a node to a topic, or ends that. Answers once that is on its disk.
+    pub(crate) async fn subscribe_node(
+        &self,
+        name: &TopicName,
+        node: NodeId,
+        is_on: bool,
+    ) -> Result<(), TopicError> {
+        let topic = match self.topics.find_topic(name).await {
+            Err(TopicError::Unknown(_)) if self.topics.would_create(name) => {
+                self.check_node(node)?;
+                return self.await_topic(name, node, is_on).await;
+            }
+            found => found?,
+        };
+        if !topic.is_gossiped() {
+            let why = "nodes subscribe only to gossiped topics; to read this one as a member, name a group";
+            return Err(TopicError::Setting(why.to_owned()));
+        }
+        self.check_node(node)?;
+        if node == self.node.id() {
+            return self.subscribe_locally(topic.id, is_on).await;
+        }
+        let asked = self
+            .remote
+            .subscribe(node, topic.id, topic.agreed().changed, is_on);
+        asked.await.map_err(TopicError::Unavailable)
+    }
+
+    fn check_node(&self, node: NodeId) -> Result<(), TopicError> {
+        match self.node.catalog().node(node) {
+            Some(_) => Ok(()),
+            None => Err(TopicError::Setting(format!("there is no node {node}"))),
+        }
+    }
+
+    /// The same on this node.
+    pub(crate) async fn subscribe_locally(
+        &self,
+        id: TopicId,
+        is_on: bool,
+    ) -> Result<(), TopicError> {
+        let unknown = || TopicError::Unknown(id.to_string());
+        let topic = self.topics.by_id(id).ok_or_else(unknown)?;
+        let log = self
+            .topics
+            .any_by_id(SUBSCRIPTIONS_ID)
+            .ok_or_else(not_known_yet)?;
+        if !self.restore_subscriptions(&log).await {
+            return Err(not_known_yet());
+        }
+        let is_news = match self.interests.asked.lock().as_mut() {
+            Some(asked) if is_on => asked.insert(id),
+            Some(asked) => asked.remove(&id),
+            None => false,
+        };
+        if !is_on && topic.waiters.is_empty() {
+            topic.gossip.demand.end();
+        }
+        let told = self
+            .tell_subscriptions(&log, self.interests.is_handed_on())
+            .await;
+        if told.is_err() && is_news {
+            // The caller gets an error, so nothing may have changed.
+            let mut asked = self.interests.asked.lock();
+            if let Some(asked) = asked.as_mut() {
+                let _ = if is_on {
+                    asked.remove(&id)
+                } else {
+                    asked.insert(id)
+                };
+            }
+        }
+        self.interests.changed.notify_one();
+        told
+    }
+}
+
+fn record_of(subscriptions: &Subscriptions) -> Record {
+    Record {
+        value: Some(record::encode(subscriptions)),
+        ..Record::default()
+    }
+}
+
+/// Whether a node has written that it is subscribed to a topic.
+fn has_subscribed(
+    said: &BTreeMap<PartitionIndex, Said>,
+    node: &catalog::Node,
+    topic: TopicId,
+) -> bool {
+    let said = said.get(&PartitionIndex(node.slot.0));
+    said.is_some_and(|said| said.subscriptions.contains_key(&topic))
+}
+
+fn not_known_yet() -> TopicError {
+    let why = "this node has just started and does not know its subscriptions yet";
+    TopicError::Unavailable(why.to_owned())
+}

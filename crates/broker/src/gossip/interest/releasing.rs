@@ -1,0 +1,76 @@
+//! Drops the logs of topics that this node need not keep any more, once their homes have them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use overlay::spread::Input;
+use tokio::time::Instant;
+
+use crate::gossip::Gossip;
+use crate::replica::Replica;
+use crate::topic::Topic;
+
+/// How long the homes have to say that they have it.
+const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+
+impl Gossip {
+    pub(super) async fn release_unwanted(&self) {
+        for topic in self.topics.gossiped() {
+            if topic.is_listed() && !self.node.is_closed() {
+                let unwanted = self.unwanted_logs(&topic);
+                if !unwanted.is_empty() && self.are_at_home(&topic, &unwanted).await {
+                    self.release(&topic, &unwanted).await;
+                }
+            }
+        }
+    }
+
+    /// The logs of other nodes, if this one keeps the topic for nobody. What it has written itself it keeps.
+    fn unwanted_logs(&self, topic: &Topic) -> Vec<Arc<Replica>> {
+        if self.keepers(topic).contains(&self.node.id()) {
+            return Vec::new();
+        }
+        self.logs_of_others(topic).collect()
+    }
+
+    /// None before this node knows which log is its own.
+    fn logs_of_others(&self, topic: &Topic) -> impl Iterator<Item = Arc<Replica>> {
+        let own = self.node.own_slot();
+        topic
+            .replicas()
+            .filter(move |log| own.is_some_and(|own| log.id.index != own))
+    }
+
+    pub(super) fn has_logs_of_others(&self, topic: &Topic) -> bool {
+        self.logs_of_others(topic).next().is_some()
+    }
+
+    /// Whether all homes of a topic have these logs as far as they are here.
+    async fn are_at_home(&self, topic: &Topic, logs: &[Arc<Replica>]) -> bool {
+        let patience = ANSWER_PATIENCE + self.node.farthest() * 2;
+        let (homes, until) = (self.topics.homes(topic), Instant::now() + patience);
+        let asked = homes.iter().flat_map(|home| {
+            let logs = logs.iter();
+            logs.map(|log| self.remote.has(*home, log.id, log.synced_end(), until))
+        });
+        let answers = join_all(asked).await;
+        !answers.is_empty() && answers.into_iter().all(|has_it| has_it)
+    }
+
+    async fn release(&self, topic: &Topic, logs: &[Arc<Replica>]) {
+        let mut inventory = self.topics.applied.inventory.lock().await;
+        // Somebody may have begun to read it.
+        if self.node.is_closed() || self.unwanted_logs(topic).is_empty() {
+            return;
+        }
+        topic.gossip.demand.forget();
+        if let Some(row) = inventory.rows.get_mut(&topic.id) {
+            let ids = logs.iter().map(|log| log.id).collect();
+            self.topics.drop_replicas(topic, row, ids).await;
+        }
+        drop(inventory);
+        self.tell_machine(Input::Forget(topic.id));
+        self.enter_topic(topic);
+    }
+}

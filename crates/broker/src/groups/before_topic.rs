@@ -1,0 +1,57 @@
+//! Members that come before their topic: they join, and wait for it as members.
+
+use std::sync::Arc;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::Groups;
+use super::coordinator::Coordinator;
+use super::poll::heartbeat_interval;
+use crate::api::{GroupPoll, GroupPolled, Polled};
+use crate::error::GroupError;
+
+impl Groups {
+    /// Waits for a topic that a publish would create. The answer to the poll, if it does not come in time.
+    pub(super) async fn wait_for_topic(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        poll: &GroupPoll,
+        until: Instant,
+    ) -> Result<Option<GroupPolled>, GroupError> {
+        let name = &poll.topic;
+        if self.topics.find_expected(name).await?.is_some() {
+            return Ok(None);
+        }
+        let slot = coordinator.slot(&poll.group, &poll.consumer)?;
+        let expecting = self
+            .topics
+            .expected
+            .expect(name, || self.topics.shared.waiters());
+        loop {
+            let nudge = slot.changed.notified();
+            if self.topics.by_name(name).is_some() {
+                return Ok(None);
+            }
+            // Confirms the membership, and joins again when others have come.
+            let membership = coordinator
+                .member_by(&slot, poll, name.clone(), until)
+                .await?;
+            slot.note_before(name);
+            let now = Instant::now();
+            if now >= until || self.node.is_closed() {
+                let assignment = membership.map(|membership| self.assignment(&membership));
+                return Ok(Some(GroupPolled {
+                    polled: Polled::before_topic(),
+                    assignment: assignment.unwrap_or_default(),
+                }));
+            }
+            let next_beat = now + heartbeat_interval(poll.session_timeout);
+            tokio::select! {
+                biased;
+                () = expecting.waiter.notified() => {}
+                () = nudge => {}
+                () = sleep_until(until.min(next_beat)) => {}
+            }
+        }
+    }
+}

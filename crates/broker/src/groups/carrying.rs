@@ -1,0 +1,86 @@
+//! Brings over what earlier releases kept of groups: each node all of its own, in one log that was no
+//! partition of any topic.
+//!
+//! That log stays as it was, so that a cluster that goes back to the earlier release finds its groups
+//! where they stood.
+
+use std::collections::BTreeMap;
+use std::sync::mpsc;
+
+use ::groups::StateRecord;
+use bytes::Bytes;
+use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
+use seglog::{Store, StoreError};
+
+use super::log::{batches, read_back};
+
+/// Where earlier releases kept groups. Its id is the same in every data directory.
+pub(crate) const fn old_log() -> PartitionId {
+    PartitionId {
+        topic: TopicId::from_bytes(*b"hark-__groups-v1"),
+        index: PartitionIndex(0),
+    }
+}
+
+/// Fills partitions of `__groups` that this node leads and has just made with what the old log has of
+/// their groups. One that was filled before and not noted, because of a crash, is filled again. `count` is
+/// the number of all partitions. Waits for the disk.
+pub(crate) fn carry_over(
+    store: &dyn Store,
+    made: &[(PartitionId, LeaderEpoch)],
+    count: u32,
+    now: Timestamp,
+) -> Result<(), StoreError> {
+    if made.is_empty() || !store.partitions().contains(&old_log()) {
+        return Ok(());
+    }
+    let mut latest: BTreeMap<Bytes, StateRecord> = BTreeMap::new();
+    let read = read_back(store, old_log(), |record| {
+        latest.insert(record.key(), record);
+    });
+    read.map_err(StoreError::Damaged)?;
+    latest.retain(|_, record| record.value().is_some());
+    for (id, epoch) in made {
+        let is_local = |record: &&StateRecord| {
+            wire::partition_for_key(record.group().as_str().as_bytes(), count) == id.index
+        };
+        let records = latest.values().filter(is_local).cloned();
+        fill(store, *id, *epoch, now, records)?;
+    }
+    Ok(())
+}
+
+fn fill(
+    store: &dyn Store,
+    id: PartitionId,
+    epoch: LeaderEpoch,
+    now: Timestamp,
+    records: impl Iterator<Item = StateRecord>,
+) -> Result<(), StoreError> {
+    let invalid = |error: &dyn std::fmt::Display| StoreError::Invalid(error.to_string());
+    let batches = batches(now, records).map_err(|error| invalid(&error))?;
+    if batches.is_empty() {
+        return Ok(());
+    }
+    store.set_end(id, Offset::ZERO)?;
+    let mut next = Offset::ZERO;
+    let (done, results) = mpsc::channel();
+    for batch in batches {
+        let batch = batch.placed_at(next, epoch);
+        next = batch.header().last_offset.saturating_add(1);
+        let done = done.clone();
+        let appended = store.append(
+            id,
+            batch,
+            Box::new(move |result| {
+                // Nobody listens any more after the first failure.
+                let _ = done.send(result);
+            }),
+        );
+        appended.map_err(|error| invalid(&error))?;
+    }
+    drop(done);
+    results
+        .into_iter()
+        .try_for_each(|result| result.map_err(|error| invalid(&error)))
+}

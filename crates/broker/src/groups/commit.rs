@@ -1,0 +1,342 @@
+//! Commits: how far a group has read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ::groups::{
+    Answer, Commit as GroupsCommit, CommitRequest, Error, Fence, FetchCommits, GroupName, Request,
+};
+use model::{Offset, PartitionId};
+use wire::cursor::Cursor;
+
+use super::Groups;
+use super::coordinator::Coordinator;
+use super::error::refused;
+use super::member::name;
+use super::slot::{Membership, Slot};
+use crate::api::{Commit, is_to_come};
+use crate::error::{FetchError, GroupError};
+use crate::read::check_cursor;
+use crate::topic::Topic;
+
+/// Positions to commit.
+pub(super) type Positions = Vec<(PartitionId, Offset)>;
+
+impl Coordinator {
+    /// Commits for a member, fenced by its generation, or for nobody.
+    pub(super) async fn commit(
+        &self,
+        group: &GroupName,
+        fence: Option<Fence>,
+        positions: Positions,
+    ) -> Result<(), Error> {
+        self.commit_by(Request::Commit, group, fence, positions)
+            .await
+    }
+
+    /// The same where the group has no commit yet, also in partitions of other members.
+    pub(super) async fn begin_at(
+        &self,
+        slot: &Slot,
+        membership: &Membership,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let fence = Some(slot.fence(membership));
+        let begun = self.commit_by(Request::Begin, &slot.group, fence, positions);
+        Self::outcome_for(slot, membership, begun.await)
+    }
+
+    async fn commit_by(
+        &self,
+        request: impl FnOnce(CommitRequest) -> Request,
+        group: &GroupName,
+        fence: Option<Fence>,
+        positions: Positions,
+    ) -> Result<(), Error> {
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let count = positions.len();
+        let offsets = positions.into_iter().map(|(partition, offset)| {
+            let commit = GroupsCommit {
+                offset,
+                leader_epoch: None,
+                metadata: Arc::from(""),
+            };
+            (partition, commit)
+        });
+        let request = request(CommitRequest {
+            group: group.clone(),
+            fence,
+            offsets: offsets.collect(),
+        });
+        match self.ask_with_permits(request, count).await {
+            Some(Ok(Answer::Committed(results))) => {
+                results.into_iter().try_for_each(|(_, result)| result)
+            }
+            Some(Err(error)) => Err(error),
+            // The broker was closed, or answered what was not asked.
+            Some(Ok(_)) | None => Err(Error::NotPersisted),
+        }
+    }
+
+    /// Commits for a consumer as the member that it was last known as.
+    pub(super) async fn commit_as(
+        &self,
+        slot: &Slot,
+        membership: &Membership,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let fence = Some(slot.fence(membership));
+        let committed = self.commit(&slot.group, fence, positions).await;
+        Self::outcome_for(slot, membership, committed)
+    }
+
+    /// What a consumer is told of its commit.
+    fn outcome_for(
+        slot: &Slot,
+        membership: &Membership,
+        committed: Result<(), Error>,
+    ) -> Result<(), GroupError> {
+        committed.map_err(|error| {
+            // It is a member no longer, or not as which it speaks.
+            if matches!(error, Error::UnknownMember | Error::FencedInstance) {
+                slot.forget(membership);
+            }
+            match error {
+                Error::UnknownMember => GroupError::Rebalanced,
+                other => slot.refused(&other),
+            }
+        })
+    }
+
+    /// What the group has committed.
+    pub(super) fn commits(
+        &self,
+        group: &GroupName,
+        partitions: Option<Vec<PartitionId>>,
+    ) -> BTreeMap<PartitionId, Offset> {
+        let fetch = FetchCommits {
+            group: group.clone(),
+            partitions: partitions.clone(),
+        };
+        let mut known = match self.ask_now(Request::FetchCommits(fetch)) {
+            Some(Ok(Answer::Commits(commits))) => {
+                let known = |(partition, commit): (_, Option<GroupsCommit>)| {
+                    commit.map(|commit| (partition, commit.offset))
+                };
+                commits.into_iter().filter_map(known).collect()
+            }
+            _ => BTreeMap::new(),
+        };
+        self.progress
+            .merge(group, partitions.as_deref(), &mut known);
+        known
+    }
+
+    /// A consumer as a member. After a restart the coordinator still knows it by its name.
+    pub(super) fn known_membership(&self, slot: &Slot) -> Result<Arc<Membership>, GroupError> {
+        let known = slot.membership().or_else(|| self.described(slot));
+        known.ok_or_else(|| GroupError::NotMember(slot.consumer.as_str().to_owned()))
+    }
+
+    /// The same member in a later generation that it has not heard of yet, if its commit was refused for that.
+    fn since_rebalanced(
+        &self,
+        slot: &Slot,
+        before: &Membership,
+        committed: &Result<(), GroupError>,
+    ) -> Option<Arc<Membership>> {
+        if *committed != Err(GroupError::Rebalanced) {
+            return None;
+        }
+        let now = self.described(slot)?;
+        (now.member == before.member && now.generation != before.generation).then_some(now)
+    }
+
+    /// What the coordinator says of a consumer, if it is a member.
+    fn described(&self, slot: &Slot) -> Option<Arc<Membership>> {
+        let described = self.ask_now(Request::Describe(slot.group.clone()));
+        let Some(Ok(Answer::Description(group))) = described else {
+            return None;
+        };
+        let generation = group.generation;
+        let mut members = group.members.into_iter();
+        let member = members.find(|member| member.instance.as_ref() == Some(&slot.consumer))?;
+        Some(Arc::new(Membership {
+            member: member.member,
+            generation,
+            // The caller reads only who the member is, so its timeout does not matter.
+            session_timeout: std::time::Duration::ZERO,
+            topics: member.topics,
+            partitions: member.assignment.partitions().cloned().unwrap_or_default(),
+        }))
+    }
+}
+
+impl Groups {
+    pub(crate) async fn commit(
+        &self,
+        coordinator: &Coordinator,
+        commit: Commit,
+    ) -> Result<(), GroupError> {
+        let positions = positions_of(&*self.topic_of(&commit.cursor).await?, &commit.cursor);
+        match &commit.consumer {
+            Some(consumer) => {
+                let slot = coordinator.known_slot(&commit.group, consumer)?;
+                let committed = self.commit_all(coordinator, &slot, positions.clone()).await;
+                self.or_handled(&slot.group, &positions, committed)
+            }
+            None => {
+                let group = name::<GroupName>(&commit.group)?;
+                self.set_positions(coordinator, &group, positions).await?;
+                self.node.counts.commits.add(1);
+                Ok(())
+            }
+        }
+    }
+
+    /// Lets a group without members go on from these positions.
+    pub(super) async fn set_positions(
+        &self,
+        coordinator: &Coordinator,
+        group: &GroupName,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let gossiped = self.in_gossiped(&positions);
+        let committed = coordinator.commit(group, None, positions).await;
+        committed.map_err(|error| refused(&error, group.as_str(), ""))?;
+        if !gossiped.is_empty() {
+            self.progress.set(group, &gossiped);
+            Box::pin(self.tell_progress()).await;
+        }
+        Ok(())
+    }
+
+    /// The topic that a cursor belongs to.
+    async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
+        self.topics.look_for(cursor.topic()).await?;
+        let topic = self
+            .topics
+            .by_id(cursor.topic())
+            .ok_or(FetchError::ForeignCursor)?;
+        check_cursor(&topic, cursor)?;
+        Ok(topic)
+    }
+
+    /// Commits what a member has finished, before it reads on. A position before the group's commit is passed over:
+    /// the partition's owner in between has read further. So is one in a partition that the member no longer holds.
+    pub(super) async fn commit_done(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        done: &Cursor,
+    ) -> Result<(), GroupError> {
+        let topic = self.topic_of(done).await?;
+        let handled = positions_of(&topic, done);
+        let committed = self.commit_mine(coordinator, slot, handled.clone()).await;
+        self.or_handled(&slot.group, &handled, committed)
+    }
+
+    /// What a member has handled of a gossiped topic counts, also when it is one no longer, or was one on the other side of
+    /// a cut.
+    fn or_handled(
+        &self,
+        group: &GroupName,
+        positions: &Positions,
+        committed: Result<(), GroupError>,
+    ) -> Result<(), GroupError> {
+        if !matches!(
+            committed,
+            Err(GroupError::NotMember(_) | GroupError::Rebalanced)
+        ) {
+            return committed;
+        }
+        let gossiped = self.in_gossiped(positions);
+        if gossiped.is_empty() {
+            return committed;
+        }
+        self.progress.advance(group, &gossiped);
+        Ok(())
+    }
+
+    async fn commit_mine(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let membership = coordinator.known_membership(slot)?;
+        let mine = |membership: &Membership| {
+            let held = |partition| membership.partitions.binary_search(partition).is_ok();
+            let mine = positions.iter().filter(|(partition, _)| held(partition));
+            news(coordinator, slot, mine.copied().collect())
+        };
+        let committed = self
+            .commit_positions(coordinator, slot, &membership, mine(&membership))
+            .await;
+        match coordinator.since_rebalanced(slot, &membership, &committed) {
+            Some(now) => {
+                self.commit_positions(coordinator, slot, &now, mine(&now))
+                    .await
+            }
+            None => committed,
+        }
+    }
+
+    /// Commits exactly these positions, also back; refused if a partition is not the member's any more.
+    async fn commit_all(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let membership = coordinator.known_membership(slot)?;
+        let committed = self
+            .commit_positions(coordinator, slot, &membership, positions.clone())
+            .await;
+        match coordinator.since_rebalanced(slot, &membership, &committed) {
+            Some(now) => {
+                // Somebody else may have read further in between.
+                let news = news(coordinator, slot, positions);
+                self.commit_positions(coordinator, slot, &now, news).await
+            }
+            None => committed,
+        }
+    }
+
+    /// Commits for a member, and counts it.
+    pub(super) async fn commit_positions(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        membership: &Membership,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let gossiped = self.in_gossiped(&positions);
+        coordinator.commit_as(slot, membership, positions).await?;
+        self.progress.advance(&slot.group, &gossiped);
+        self.node.counts.commits.add(1);
+        Ok(())
+    }
+}
+
+/// The positions that lie behind what the group has committed.
+fn news(coordinator: &Coordinator, slot: &Slot, mut positions: Positions) -> Positions {
+    let asked = positions.iter().map(|(partition, _)| *partition).collect();
+    let known = coordinator.commits(&slot.group, Some(asked));
+    positions.retain(|(partition, offset)| known.get(partition).is_none_or(|known| offset > known));
+    positions
+}
+
+pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
+    let id = |index| topic.partition_id(index);
+    // An end that is not known yet is nothing that anybody has read up to.
+    let positions = cursor.positions().iter().filter(|(_, at)| !is_to_come(*at));
+    positions
+        .map(|(index, offset)| (id(*index), *offset))
+        .collect()
+}

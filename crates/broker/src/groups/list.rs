@@ -1,0 +1,79 @@
+//! Lists of groups: each node tells of those that it coordinates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use model::NodeId;
+
+use super::Groups;
+use crate::api::{GroupDescription, GroupList, SilentCoordinator};
+use crate::remote::message::{Ask, Response};
+use crate::remote::{Remote, nobody, unfitting};
+use crate::topics::internal::GROUPS_ID;
+
+impl Groups {
+    /// The groups of all nodes that answer, by name.
+    pub(crate) async fn all_groups(&self) -> GroupList {
+        let (elsewhere, mut silent) = self.remote.groups_elsewhere().await;
+        let (mine, _) = self.local_groups(None, usize::MAX).await;
+        silent.extend(self.late_coordinators());
+        let all = elsewhere.into_iter().chain(mine);
+        let all: BTreeMap<String, GroupDescription> =
+            all.map(|group| (group.name.clone(), group)).collect();
+        let mut groups: Vec<_> = all.into_values().collect();
+        self.add_ahead(&mut groups).await;
+        GroupList { groups, silent }
+    }
+}
+
+impl Remote {
+    /// The groups that other nodes coordinate, and the coordinators that do not answer.
+    async fn groups_elsewhere(&self) -> (Vec<GroupDescription>, Vec<SilentCoordinator>) {
+        let catalog = self.cluster.catalog();
+        let states = catalog.topic_by_id(GROUPS_ID);
+        let states = states
+            .map(|topic| topic.partitions.as_slice())
+            .unwrap_or_default();
+        let leaders: BTreeSet<Option<NodeId>> = states.iter().map(|state| state.leader).collect();
+        let nobody = leaders.contains(&None).then(|| SilentCoordinator {
+            node: None,
+            reason: nobody().into_text(),
+        });
+        let others = leaders.into_iter().flatten();
+        let others = others.filter(|node| *node != self.cluster.me());
+        let asked = others.map(|node| self.groups_of(node, catalog.revision()));
+        let (groups, silent): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
+        let silent = silent.into_iter().flatten().chain(nobody);
+        (groups.into_iter().flatten().collect(), silent.collect())
+    }
+
+    /// The groups that a node coordinates, as far as it answers.
+    async fn groups_of(
+        &self,
+        node: NodeId,
+        revision: u64,
+    ) -> (Vec<GroupDescription>, Option<SilentCoordinator>) {
+        let mut all: Vec<GroupDescription> = Vec::new();
+        loop {
+            let after = all.last().map(|group| group.name.clone());
+            let asked = self.ask(node, revision, Ask::Groups { after }, self.patience(node));
+            let trouble = match asked.await {
+                Ok(Response::Groups { groups, more }) => {
+                    let more = more && !groups.is_empty();
+                    all.extend(groups);
+                    if more {
+                        continue;
+                    }
+                    return (all, None);
+                }
+                Ok(_) => unfitting(node),
+                Err(trouble) => trouble,
+            };
+            let silent = SilentCoordinator {
+                node: Some(node),
+                reason: trouble.into_text(),
+            };
+            return (all, Some(silent));
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The task beside the coordinator: waits for the disk, keeps the time, rewrites the log.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::groups::{Input, Ticket};
+use model::Offset;
+use tokio::sync::mpsc;
+
+use super::coordinator::{Coordinator, Written};
+use super::log::Pending;
+use crate::blocking::unblock;
+
+/// Sleep of a coordinator that has nothing to wait for.
+const LONG: Duration = Duration::from_secs(3600);
+
+impl Coordinator {
+    /// Runs until the coordinator is stopped.
+    pub(super) async fn drive(self: Arc<Self>) {
+        let Some(mut written) = self.written.lock().take() else {
+            return;
+        };
+        let mut stopped = self.stopped.subscribe();
+        loop {
+            tokio::select! {
+                biased;
+                _ = stopped.wait_for(|stopped| *stopped) => return,
+                () = self.turn(&mut written) => {}
+            }
+        }
+    }
+
+    /// Waits for one thing to happen and sees to it.
+    async fn turn(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
+        tokio::select! {
+            // Time before writes, of which there may always be one more.
+            biased;
+            () = self.sooner.notified() => {}
+            () = tokio::time::sleep(self.until_deadline().min(LONG)) => self.tell(Input::Tick),
+            Some(write) = written.recv() => self.report(write).await,
+        }
+        if self.log.growth.wants_rewrite(self.node.now()) {
+            self.rewrite(written).await;
+        }
+    }
+
+    fn until_deadline(&self) -> Duration {
+        let deadline = self.machine.lock().coordinator.deadline();
+        deadline.map_or(LONG, |deadline| deadline.since(self.node.now()))
+    }
+
+    /// Tells the coordinator what became of a write.
+    async fn report(&self, write: Written) {
+        let ticket = write.ticket;
+        let input = match committed(write.batches).await {
+            Ok(()) => Input::Persisted { ticket },
+            Err(why) => {
+                tracing::warn!(why, "what a group wanted stored is not on disk");
+                Input::PersistFailed { ticket }
+            }
+        };
+        let mut machine = self.machine.lock();
+        machine.in_flight -= 1;
+        self.step(&mut machine, input);
+    }
+
+    /// Writes everything known to the end of the log and deletes what was before. Writes that come
+    /// meanwhile wait, so that none of them stands in the part that goes. When it fails the log says
+    /// some things twice, and a later turn tries again.
+    async fn rewrite(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
+        self.machine.lock().held = Some(VecDeque::new());
+        while self.machine.lock().in_flight > 0 {
+            let Some(write) = written.recv().await else {
+                return;
+            };
+            self.report(write).await;
+        }
+        let (first, pending) = self.write_all();
+        let rewritten = match committed(pending).await {
+            Ok(()) => self.delete_before(first).await,
+            Err(why) => Err(why),
+        };
+        match rewritten {
+            Ok(()) => self.log.growth.end_rewrite(),
+            Err(why) => {
+                self.log.growth.fail_rewrite(self.node.now());
+                tracing::warn!(why, "could not rewrite the groups log; trying again later");
+            }
+        }
+    }
+
+    /// Appends everything known, and behind it what was held back. Gives the offset at which that
+    /// begins: all writes before were reported, so it is the end.
+    fn write_all(&self) -> (Offset, Vec<Pending>) {
+        let mut machine = self.machine.lock();
+        let first = self.log.end();
+        self.log.growth.begin_rewrite();
+        let live = machine.coordinator.live_records();
+        let pending = self
+            .log
+            .append(&*self.node.store, self.node.clock.wall(), live);
+        let held: Vec<(Ticket, _)> = machine.held.take().into_iter().flatten().collect();
+        for (ticket, records) in held {
+            self.write(&mut machine, ticket, records);
+        }
+        (first, pending)
+    }
+
+    async fn delete_before(&self, first: Offset) -> Result<(), String> {
+        let Some(partition) = self.log.partition() else {
+            return Ok(());
+        };
+        let store = Arc::clone(&self.node.store);
+        let deleted = unblock(move || store.delete_before(partition, first)).await;
+        match deleted {
+            Ok(Ok(bounds)) => {
+                self.log.moved_start(bounds.start);
+                Ok(())
+            }
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("the node is stopping".to_owned()),
+        }
+    }
+}
+
+/// Waits for the outcome of all batches: all on disk, or why the first that is not is not.
+async fn committed(batches: Vec<Pending>) -> Result<(), String> {
+    let mut result = Ok(());
+    for batch in batches {
+        let committed = batch.committed().await;
+        result = result.and(committed);
+    }
+    result
+}

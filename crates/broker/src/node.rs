@@ -1,0 +1,243 @@
+//! What every service needs of its node: store, cluster, clock, registration and memory budget. Imports no service.
+
+pub(crate) mod budget;
+pub(crate) mod counts;
+pub(crate) mod registration;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use catalog::Catalog;
+use model::{Instant, LeaderEpoch, NodeId, PartitionId, PartitionIndex, Timestamp};
+use seglog::{Health, Store, StoreError};
+use tokio::time::timeout;
+
+use self::budget::Budget;
+use self::counts::Counts;
+use self::registration::Registration;
+use crate::api::{BrokerOptions, Counters};
+use crate::blocking::unblock;
+use crate::error::{FetchError, TopicError};
+use crate::metadata::Metadata;
+use crate::seams::{Clock, Cluster, Entropy};
+
+/// How long the cluster may take to say who leads.
+const FRESH_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The node that the services run on.
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) entropy: Arc<dyn Entropy>,
+    pub(crate) metadata: Metadata,
+    pub(crate) options: BrokerOptions,
+    pub(crate) registration: Registration,
+    pub(crate) budget: Budget,
+    pub(crate) counts: Arc<Counts>,
+    state: State,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Milliseconds to add to the time of this machine; 0 while its clock may be right.
+    clock_correction: AtomicI64,
+    leaving: AtomicBool,
+    closed: AtomicBool,
+}
+
+/// What the broker was given of the world.
+pub(crate) struct Seams {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) entropy: Arc<dyn Entropy>,
+}
+
+impl Node {
+    pub(crate) fn new(
+        seams: Seams,
+        options: BrokerOptions,
+        metadata: Metadata,
+        registration: Registration,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            store: seams.store,
+            cluster: seams.cluster,
+            clock: seams.clock,
+            entropy: seams.entropy,
+            budget: Budget::new(&options.memory),
+            counts: Arc::default(),
+            state: State::default(),
+            metadata,
+            options,
+            registration,
+        })
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.cluster.me()
+    }
+
+    /// The newest catalog that this node has.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.cluster.catalog()
+    }
+
+    /// The monotonic time, for deadlines.
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    /// The other nodes of the cluster, up or not.
+    pub(crate) fn others(&self) -> Vec<NodeId> {
+        let catalog = self.catalog();
+        let all = catalog.nodes().map(|node| node.id);
+        all.filter(|id| *id != self.id()).collect()
+    }
+
+    /// From now on no request waits.
+    pub(crate) fn begin_close(&self) {
+        self.state.closed.store(true, Ordering::SeqCst);
+    }
+
+    /// Closes the store once all reads have ended; it finishes what was accepted. False if it was closed already.
+    pub(crate) async fn close_store(&self) -> bool {
+        let all = u32::try_from(self.options.memory.disk_reads).unwrap_or(u32::MAX);
+        let Ok(_no_read) = self.budget.disk_reads.acquire_many(all).await else {
+            return false;
+        };
+        self.budget.disk_reads.close();
+        let store = Arc::clone(&self.store);
+        if unblock(move || store.close()).await.is_err() {
+            tracing::error!("the store did not close cleanly");
+        }
+        true
+    }
+
+    /// Whether the broker was closed: nobody waits any more.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.closed.load(Ordering::SeqCst)
+    }
+
+    /// Whether this node is about to stop.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.state.leaving.load(Ordering::SeqCst)
+    }
+
+    /// From now on this node copies nothing more.
+    pub(crate) fn begin_leave(&self) {
+        self.state.leaving.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        if self.is_closed() {
+            Health::Failed("the node was stopped".to_owned())
+        } else {
+            self.store.health()
+        }
+    }
+
+    pub(crate) fn counters(&self) -> Counters {
+        self.counts.snapshot(self.budget.in_flight() as u64)
+    }
+
+    /// Runs a read that may wait for the disk, off the async workers and not too many at once.
+    pub(crate) async fn on_disk<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Store) -> T + Send + 'static,
+    ) -> Result<T, FetchError> {
+        let stopping = || FetchError::Io("the node is stopping".to_owned());
+        let turn = Arc::clone(&self.budget.disk_reads).acquire_owned().await;
+        let turn = turn.map_err(|_| stopping())?;
+        let store = Arc::clone(&self.store);
+        let done = unblock(move || {
+            let answer = read(&*store);
+            drop(store);
+            // Last, for a close takes all turns to be sure that nobody reads.
+            drop(turn);
+            answer
+        });
+        done.await.map_err(|_| stopping())
+    }
+
+    /// The same for work that can fail, with either error as text.
+    pub(crate) async fn try_on_disk<T: Send + 'static, E: ToString + Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Store) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, String> {
+        let done = self.on_disk(work).await.map_err(|it| it.to_string())?;
+        done.map_err(|error| error.to_string())
+    }
+
+    pub(crate) async fn change_store(
+        &self,
+        change: impl FnOnce(&dyn Store) -> Result<(), StoreError> + Send + 'static,
+    ) -> Result<(), TopicError> {
+        let store = Arc::clone(&self.store);
+        match unblock(move || change(&*store)).await {
+            Ok(result) => result.map_err(TopicError::from),
+            Err(_) => Err(TopicError::Stopped("the node is stopping".to_owned())),
+        }
+    }
+
+    /// The time for messages and people. If the clock of this machine is wrong, and enough others agree on the time, it is
+    /// theirs.
+    pub(crate) fn time(&self) -> Timestamp {
+        let correction = self.state.clock_correction.load(Ordering::Relaxed);
+        let by = Duration::from_millis(correction.unsigned_abs());
+        let wall = self.clock.wall();
+        if correction < 0 {
+            wall.before(by)
+        } else {
+            wall.after(by)
+        }
+    }
+
+    pub(crate) fn correct_clock(&self, millis: i64) {
+        self.state.clock_correction.store(millis, Ordering::Relaxed);
+    }
+
+    /// Whether a node is up, as far as is known.
+    pub(crate) fn is_up(&self, id: NodeId) -> bool {
+        id == self.cluster.me() || !self.cluster.is_down(id)
+    }
+
+    /// The number of the logs that this node writes.
+    pub(crate) fn own_slot(&self) -> Option<PartitionIndex> {
+        let catalog = self.cluster.catalog();
+        let me = catalog.node(self.cluster.me());
+        me.map(|node| PartitionIndex(node.slot.0))
+    }
+
+    /// How long a message to a node and back takes, as last measured.
+    pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
+        round_trip(&*self.cluster, node)
+    }
+
+    /// The same for the farthest node.
+    pub(crate) fn farthest(&self) -> Duration {
+        let nodes = self.cluster.overview().nodes;
+        let farthest = nodes.iter().filter_map(|node| node.round_trip).max();
+        farthest.unwrap_or_default()
+    }
+
+    /// Whether this is still the leader epoch, by what the cluster has agreed on until now.
+    pub(crate) async fn is_epoch_now(&self, partition: PartitionId, epoch: LeaderEpoch) -> bool {
+        let Ok(Ok(now)) = timeout(FRESH_PATIENCE, self.cluster.fresh()).await else {
+            return false;
+        };
+        let state = now.partition(partition);
+        state.is_some_and(|state| state.leader_epoch == epoch)
+    }
+}
+
+/// How long a message to a node and back takes, as last measured.
+pub(crate) fn round_trip(cluster: &dyn Cluster, node: NodeId) -> Duration {
+    let overview = cluster.overview();
+    let known = overview.nodes.iter().find(|known| known.id == node);
+    let round_trip = known.and_then(|known| known.round_trip);
+    round_trip.unwrap_or_default()
+}

@@ -1,0 +1,126 @@
+//! Order for the batches of a publisher that has several under way, each on a connection of its own.
+//!
+//! The leader refuses a batch that leaves a gap. So a batch that overtook the one before it waits for it here,
+//! where both come in, for a moment. This is a courtesy: what is taken is decided by the leader alone.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::{ProducerEpoch, ProducerId, Sequence};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+use wire::BatchHeader;
+use wire::batch::Producer;
+
+/// How long a batch waits for the one before it, which may never come.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// Most publishers that are remembered for one partition.
+const PUBLISHERS_MAX: usize = 64;
+
+/// What has come in for one partition.
+#[derive(Debug, Default)]
+pub(crate) struct Sequencer {
+    /// The next number of each publisher.
+    next: Mutex<BTreeMap<ProducerId, (ProducerEpoch, Sequence)>>,
+    passed: Notify,
+}
+
+impl Sequencer {
+    /// Returns when the batches before this one have passed, or have not come in time.
+    pub(crate) async fn wait(&self, header: &BatchHeader) {
+        let Some(producer) = header.producer.filter(|it| self.is_early(*it)) else {
+            return;
+        };
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let passed = self.passed.notified();
+            if !self.is_early(producer) || timeout_at(until, passed).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// This batch has its place in the line.
+    pub(crate) fn pass(&self, header: &BatchHeader) {
+        let Some(producer) = header.producer else {
+            return;
+        };
+        let next = producer.base_sequence.wrapping_add(header.record_count);
+        let mut known = self.next.lock();
+        match known.get(&producer.id) {
+            // One that was sent again.
+            Some((epoch, at)) if *epoch == producer.epoch && !next.is_after(*at) => return,
+            None if known.len() >= PUBLISHERS_MAX => drop(known.pop_first()),
+            _ => {}
+        }
+        known.insert(producer.id, (producer.epoch, next));
+        drop(known);
+        self.passed.notify_waiters();
+    }
+
+    /// Whether one before it is missing. Of a publisher that is not known, nobody can tell.
+    fn is_early(&self, producer: Producer) -> bool {
+        let known = self.next.lock();
+        let next = known.get(&producer.id);
+        next.is_some_and(|(epoch, next)| {
+            *epoch == producer.epoch && producer.base_sequence.is_after(*next)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use model::{Record, Timestamp};
+    use wire::{Batch, BatchBuilder};
+
+    use super::*;
+
+    /// The batch of one record that this publisher numbers so.
+    fn batch(id: u64, number: u32) -> Batch {
+        let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
+            id: ProducerId(id),
+            epoch: ProducerEpoch(0),
+            base_sequence: Sequence::ZERO.wrapping_add(number),
+        });
+        builder.push(&Record::default()).unwrap();
+        builder.build().unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_waits_for_the_one_before_it() {
+        let sequencer = Sequencer::default();
+        let [first, second, third] = [0, 1, 2].map(|number| batch(7, number).header());
+        assert!(
+            sequencer.wait(&second).now_or_never().is_some(),
+            "nothing is known yet"
+        );
+        sequencer.pass(&first);
+        let mut waiting = Box::pin(sequencer.wait(&third));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        sequencer.pass(&batch(8, 1).header());
+        assert!(
+            waiting.as_mut().now_or_never().is_none(),
+            "another publisher's"
+        );
+        sequencer.pass(&second);
+        assert!(waiting.as_mut().now_or_never().is_some());
+
+        // One that was sent again changes nothing, and one that never comes is not waited for any longer.
+        sequencer.pass(&first);
+        assert!(sequencer.wait(&third).now_or_never().is_some());
+        let before = Instant::now();
+        sequencer.wait(&batch(7, 9).header()).await;
+        assert_eq!(before.elapsed(), PATIENCE);
+    }
+
+    #[test]
+    fn few_publishers_are_remembered() {
+        let sequencer = Sequencer::default();
+        for id in 0..1000 {
+            sequencer.pass(&batch(id, 0).header());
+        }
+        assert_eq!(sequencer.next.lock().len(), PUBLISHERS_MAX);
+    }
+}

@@ -1,0 +1,199 @@
+//! Appends to a gossiped topic: to this node's own log, or through another node if this one is drained.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{LeaderEpoch, Mode, PartitionIndex, TopicId};
+use tokio::time::Instant;
+use wire::{Batch, BatchHeader};
+
+use super::Publishing;
+use super::check::{Checked, Route};
+use crate::api::{Acks, Receipt};
+use crate::error::{Fault, PublishError};
+use crate::remote::copying::ANSWER_PATIENCE;
+use crate::remote::version::VERSION_OF_DRAINING;
+use crate::replica::{Appended, Replica};
+use crate::topic::Topic;
+use crate::topic::duplicates::find;
+
+/// How long a node takes messages itself after it found that all others run an older release.
+const ALONE_FOR: Duration = Duration::from_secs(5);
+/// Why a batch was not taken by a node that has just been drained. Another node takes it.
+const DRAINED: &str = "this node is drained and takes nothing for gossiped topics";
+
+impl Publishing {
+    /// Appends a batch to this node's log, unless its producer gave it to another node before.
+    pub(super) async fn append_own(
+        &self,
+        checked: Checked<'_>,
+        index: PartitionIndex,
+        batch: Batch,
+    ) -> Result<Option<Receipt>, PublishError> {
+        let Checked { topic, acks, .. } = checked;
+        let (own, mut header) = (checked.partition(index)?.index, batch.header());
+        let is_other = |log: &Arc<Replica>| log.id.index != own;
+        let known = header.producer.and_then(|_| {
+            topic
+                .replicas()
+                .filter(is_other)
+                .find_map(|log| log.receipt_of(&batch))
+        });
+        let mut receipt = if let Some(known) = known {
+            known
+        } else if let Some(found) = self.find_elsewhere(topic, own, header).await {
+            return Ok(Some(found));
+        } else {
+            match self.append_one(checked, own, batch.clone()).await {
+                Ok(Some(receipt)) => receipt,
+                Err(error) if is_drained(&error) => {
+                    let taken = Box::pin(self.append_elsewhere(topic, batch, acks)).await?;
+                    return Ok((acks != Acks::None).then_some(taken));
+                }
+                other => return other,
+            }
+        };
+        if header.producer.is_some() && !receipt.duplicate {
+            // Another node may have got it at the same moment.
+            header.base_offset = receipt.offset;
+            self.gossip
+                .note_duplicates(topic.partition_id(own), &[header])
+                .await;
+        }
+        let copies = self.until_spread(checked, receipt, header.record_count);
+        receipt.copies = receipt.copies.max(copies.await?);
+        Ok(Some(receipt))
+    }
+
+    /// Waits until gossip has brought `count` records to the disks that the publisher wants, and returns their number.
+    pub(super) async fn until_spread(
+        &self,
+        checked: Checked<'_>,
+        first: Receipt,
+        count: u32,
+    ) -> Result<u16, PublishError> {
+        let Route::OwnLog(_, disks) = checked.route else {
+            return Ok(1);
+        };
+        let (log, until) = (
+            checked.topic.partition_id(first.partition),
+            checked.asked.until,
+        );
+        let end = first.offset.saturating_add(count.into());
+        self.gossip.until_on_disks(log, end, disks, until).await
+    }
+
+    /// Searches the other logs for a batch that they took long ago. If none has it, this node's log is about to.
+    async fn find_elsewhere(
+        &self,
+        topic: &Topic,
+        own: PartitionIndex,
+        header: BatchHeader,
+    ) -> Option<Receipt> {
+        let (id, log) = (topic.id, topic.gossip.duplicates.note(own, &header)?);
+        let found = self
+            .node
+            .on_disk(move |store| find(store, id, log, &header));
+        Some(Receipt {
+            mode: Mode::Gossip,
+            partition: log,
+            offset: found.await.ok()??,
+            leader_epoch: LeaderEpoch(0),
+            timestamp: header.max_timestamp,
+            duplicate: true,
+            copies: 2,
+        })
+    }
+
+    /// Lets another node take a batch for a gossiped topic.
+    pub(crate) async fn append_elsewhere(
+        &self,
+        topic: &Topic,
+        batch: Batch,
+        acks: Acks,
+    ) -> Appended {
+        if let Some(known) = topic.replicas().find_map(|log| log.receipt_of(&batch)) {
+            return Ok(known);
+        }
+        // Only with an answer it is known that another node has it.
+        let acks = match acks {
+            Acks::None => Acks::Usual,
+            acks => acks,
+        };
+        let revision = topic.agreed().changed;
+        let until = Instant::now() + ANSWER_PATIENCE;
+        let mut why = "no other node can be reached".to_owned();
+        let mut is_older = Vec::new();
+        for node in self.gossip.staying(topic) {
+            let _permit = self
+                .node
+                .budget
+                .reserve_remote(node, batch.bytes().len())
+                .await?;
+            let patience = until.saturating_duration_since(Instant::now());
+            let taken =
+                self.remote
+                    .take_for(node, revision, topic.id, (batch.clone(), acks), patience);
+            match taken.await {
+                Ok(receipt) => return Ok(receipt),
+                // One that is known again is read once, even if two nodes have taken it.
+                Err(error @ PublishError::OutcomeUnknown(_))
+                    if batch.header().producer.is_none() =>
+                {
+                    return Err(error);
+                }
+                Err(error @ (PublishError::Succeeded | PublishError::Partial { .. })) => {
+                    return Err(error);
+                }
+                Err(error) if matches!(error.fault(), Fault::Busy | Fault::Node) => {
+                    is_older.push(self.remote.is_older(node, VERSION_OF_DRAINING).await);
+                    why = match error {
+                        PublishError::LeaderUnavailable(why) => why,
+                        error => error.to_string(),
+                    };
+                }
+                Err(error) => return Err(error),
+            }
+            if Instant::now() >= until {
+                break;
+            }
+        }
+        if is_older.contains(&Some(true)) && !is_older.contains(&Some(false)) {
+            self.gossip
+                .be_alone_among_old(self.node.now().after(ALONE_FOR));
+            return Err(drained());
+        }
+        Err(PublishError::LeaderUnavailable(format!(
+            "this node is drained, and no other one takes the message: {why}"
+        )))
+    }
+
+    /// Takes a batch that a client has published through a node that is drained.
+    pub(crate) async fn take_for_drained(
+        &self,
+        topic: TopicId,
+        batch: Batch,
+        acks: Acks,
+    ) -> Appended {
+        let unknown = || crate::error::TopicError::Unknown(topic.to_string());
+        let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
+        if self.gossip.passes_on(topic.id) {
+            return Err(drained());
+        }
+        if !topic.is_gossiped() {
+            return Err(PublishError::Succeeded);
+        }
+        let own = self.gossip.begin_own_log(&topic).await?;
+        let taken = Box::pin(self.append_in(&topic, own, batch, acks)).await?;
+        taken.ok_or_else(PublishError::stopping)
+    }
+}
+
+pub(crate) fn drained() -> PublishError {
+    PublishError::LeaderUnavailable(DRAINED.to_owned())
+}
+
+/// Whether a batch was not taken because the node is drained.
+pub(crate) fn is_drained(error: &PublishError) -> bool {
+    matches!(error, PublishError::LeaderUnavailable(why) if why == DRAINED)
+}

@@ -1,0 +1,221 @@
+//! Who has published to a topic lately: for people who look for the source of messages. Kept in memory only.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use model::limits::{PUBLISHERS_PER_TOPIC_MAX, PUBLISHERS_REMEMBERED_MAX};
+use model::{Instant, ProducerId, TopicId, TopicName};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::Publishing;
+use crate::api::Publisher;
+
+/// How long other nodes have to answer.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a publisher is remembered that says nothing.
+const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
+/// Of the name of a program this much is kept.
+const AGENT_CHARS_MAX: usize = 64;
+/// When there are too many, this share of them is forgotten, those that have been silent for longest.
+const FORGOTTEN_SHARE: usize = 10;
+
+/// Where messages come from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Source<'a> {
+    /// The address of the client.
+    pub(crate) client: IpAddr,
+    /// What its program calls itself.
+    pub(crate) agent: Option<&'a str>,
+    /// The number that an idempotent producer has from the cluster.
+    pub(crate) producer: Option<ProducerId>,
+}
+
+/// The publishers that this node has heard.
+#[derive(Debug, Default)]
+pub(crate) struct Publishers(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    topics: BTreeMap<TopicId, Vec<Heard>>,
+    count: usize,
+}
+
+#[derive(Debug)]
+struct Heard {
+    client: IpAddr,
+    agent: Box<str>,
+    producer: Option<ProducerId>,
+    last: Instant,
+    records: u64,
+}
+
+impl Heard {
+    fn is(&self, source: &Source<'_>) -> bool {
+        let agent = shortened(source.agent.unwrap_or_default());
+        self.client == source.client && *self.agent == *agent
+    }
+}
+
+impl Publishers {
+    /// Notes how many messages a client has published.
+    pub(crate) fn note(&self, topic: TopicId, source: &Source<'_>, records: u64, now: Instant) {
+        let mut known = self.0.lock();
+        let Known { topics, count } = &mut *known;
+        let heard = topics.entry(topic).or_default();
+        if let Some(known) = heard.iter_mut().find(|heard| heard.is(source)) {
+            known.last = now;
+            known.records = known.records.saturating_add(records);
+            known.producer = source.producer.or(known.producer);
+            return;
+        }
+        if heard.len() >= PUBLISHERS_PER_TOPIC_MAX {
+            let longest_silent = heard.iter().enumerate().min_by_key(|(_, it)| it.last);
+            if let Some((place, _)) = longest_silent {
+                heard.swap_remove(place);
+                *count -= 1;
+            }
+        }
+        heard.push(Heard {
+            client: source.client,
+            agent: shortened(source.agent.unwrap_or_default()).into(),
+            producer: source.producer,
+            last: now,
+            records,
+        });
+        *count += 1;
+        if *count > PUBLISHERS_REMEMBERED_MAX {
+            let mut times: Vec<Instant> = topics.values().flatten().map(|it| it.last).collect();
+            let (_, limit, _) =
+                times.select_nth_unstable(PUBLISHERS_REMEMBERED_MAX / FORGOTTEN_SHARE);
+            let limit = *limit;
+            known.keep(|heard| heard.last > limit);
+        }
+    }
+
+    /// Forgets those that have been silent for long.
+    pub(crate) fn forget_silent(&self, now: Instant) {
+        let mut known = self.0.lock();
+        known.keep(|heard| now.since(heard.last) < REMEMBERED);
+    }
+
+    /// Those of one topic.
+    pub(crate) fn of(&self, topic: TopicId, now: Instant) -> Vec<Publisher> {
+        let known = self.0.lock();
+        let heard = known.topics.get(&topic).into_iter().flatten();
+        let publishers = heard.map(|heard| Publisher {
+            client: heard.client.to_string(),
+            agent: (!heard.agent.is_empty()).then(|| heard.agent.to_string()),
+            producer: heard.producer.map(|id| id.0),
+            silent: now.since(heard.last),
+            records: heard.records,
+        });
+        publishers.collect()
+    }
+}
+
+impl Known {
+    fn keep(&mut self, is_kept: impl Fn(&Heard) -> bool) {
+        self.topics.retain(|_, heard| {
+            heard.retain(&is_kept);
+            !heard.is_empty()
+        });
+        self.count = self.topics.values().map(Vec::len).sum();
+    }
+}
+
+impl Publishing {
+    /// A client of this node has published.
+    pub(crate) fn note_publisher(&self, topic: &TopicName, source: &Source<'_>, records: u64) {
+        if let Some(topic) = self.topics.by_name(topic) {
+            let now = self.node.now();
+            self.publishers.note(topic.id, source, records, now);
+        }
+    }
+
+    /// Who has published to a topic through any node that answers, the last one first.
+    pub(crate) async fn publishers_of(&self, topic: TopicId) -> Vec<Publisher> {
+        let others = self.node.others();
+        // A node that takes longer is passed over: somebody waits.
+        let asked = others
+            .iter()
+            .map(|id| timeout(PATIENCE, self.remote.publishers(*id, topic)));
+        let elsewhere = join_all(asked).await.into_iter().flatten().flatten();
+        let mut all = self.publishers.of(topic, self.node.now());
+        for publisher in elsewhere {
+            let is_it =
+                |it: &&mut Publisher| it.client == publisher.client && it.agent == publisher.agent;
+            match all.iter_mut().find(is_it) {
+                Some(known) => known.add(publisher),
+                None => all.push(publisher),
+            }
+        }
+        all.sort_by_key(|publisher| publisher.silent);
+        all
+    }
+}
+
+impl Publisher {
+    /// The same client, as another node has heard it.
+    fn add(&mut self, other: Self) {
+        self.records = self.records.saturating_add(other.records);
+        if other.silent < self.silent {
+            self.silent = other.silent;
+            self.producer = other.producer.or(self.producer);
+        }
+    }
+}
+
+fn shortened(agent: &str) -> &str {
+    let end = agent.char_indices().nth(AGENT_CHARS_MAX);
+    end.map_or(agent, |(end, _)| agent.get(..end).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::ZERO.after(Duration::from_secs(seconds))
+    }
+
+    fn source(client: u32) -> Source<'static> {
+        Source {
+            client: IpAddr::from(client.to_be_bytes()),
+            agent: Some("test/1"),
+            producer: None,
+        }
+    }
+
+    #[test]
+    fn those_heard_last_are_remembered() {
+        let publishers = Publishers::default();
+        let topic = |number: u16| {
+            let mut id = [0; 16];
+            id[..2].copy_from_slice(&number.to_be_bytes());
+            TopicId::from_bytes(id)
+        };
+        for time in 0..1_000 {
+            publishers.note(topic(0), &source(7), 2, at(time));
+            publishers.note(topic(0), &source(1_000 + time as u32), 1, at(time));
+        }
+        let of = |number, now| publishers.of(topic(number), at(now));
+        let first = of(0, 1_000);
+        assert_eq!(first.len(), PUBLISHERS_PER_TOPIC_MAX);
+        let constant = first.iter().find(|it| it.client == "0.0.0.7").unwrap();
+        assert_eq!(
+            (constant.records, constant.silent),
+            (2_000, Duration::from_secs(1))
+        );
+        for number in 1..60_000 {
+            publishers.note(topic(number), &source(1), 1, at(1_000 + u64::from(number)));
+        }
+        let known = publishers.0.lock().count;
+        assert!(known <= PUBLISHERS_REMEMBERED_MAX, "{known}");
+        assert_eq!((of(1, 61_000).len(), of(59_999, 61_000).len()), (0, 1));
+        publishers.forget_silent(at(400_000));
+        assert_eq!(publishers.0.lock().count, 0);
+    }
+}

@@ -1,0 +1,107 @@
+//! Publishers to a topic that has changed its mode are passed on to the topic that has its name now.
+
+use std::sync::Arc;
+
+use model::{PartitionIndex, ProducerId};
+use wire::Batch;
+use wire::batch::Producer;
+
+use super::Publishing;
+use super::check::Asked;
+use super::gossiped::is_drained;
+use crate::api::{Acks, Receipt};
+use crate::error::PublishError;
+use crate::topic::Topic;
+
+impl Publishing {
+    /// Appends a batch that was meant for a topic from before a change of its mode. Each topic that came after is asked in turn, for
+    /// it may have taken the batch already.
+    pub(crate) async fn append_to_successors(
+        &self,
+        mut topic: Arc<Topic>,
+        from: PartitionIndex,
+        batch: Batch,
+        acks: Acks,
+    ) -> Result<Option<Receipt>, PublishError> {
+        let (first, header) = (Arc::clone(&topic), batch.header());
+        let batch = as_another_producer(&first, from, batch);
+        loop {
+            topic = self.topics.successor_of(&topic).await?;
+            let index = index_in(&topic, &first, from, &batch);
+            match Box::pin(self.append_in(&topic, index, batch.clone(), acks)).await {
+                Err(PublishError::Succeeded) => {}
+                appended => {
+                    // The next one of this publisher has waited, so that it does not overtake.
+                    first
+                        .partition(from)
+                        .iter()
+                        .for_each(|partition| partition.sequencer.pass(&header));
+                    return appended;
+                }
+            }
+        }
+    }
+
+    /// Appends a batch that is published again to the topic that came after the one it was in. Does not wait until that one is
+    /// complete, which may depend on this batch.
+    pub(crate) async fn append_again(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        batch: Batch,
+    ) -> Result<(), PublishError> {
+        let Some(partition) = topic.partition(index) else {
+            return Err(PublishError::stopping());
+        };
+        let acks = match topic.is_gossiped() {
+            true => Acks::Leader,
+            false => Acks::All,
+        };
+        let asked = Asked::new(acks);
+        let appended = match self.accept(topic, partition, batch.clone(), asked).await {
+            Ok(accepted) => self
+                .outcome(topic, partition, accepted, asked)
+                .await
+                .map(drop),
+            Err(error) => Err(error),
+        };
+        match appended {
+            // It was taken before a crash, and later ones too.
+            Err(PublishError::OutOfOrder { .. }) => Ok(()),
+            Err(error) if is_drained(&error) => {
+                let taken = self.append_elsewhere(topic, batch, Acks::Usual);
+                taken.await.map(drop)
+            }
+            appended => appended,
+        }
+    }
+}
+
+/// A producer counts its batches for each partition. Where several partitions go on in one log, each needs an identity of its own.
+fn as_another_producer(topic: &Topic, index: PartitionIndex, batch: Batch) -> Batch {
+    let Some(producer) = batch.header().producer else {
+        return batch;
+    };
+    let id = overlay::draw(topic.partition_id(index), producer.id.0);
+    batch.produced_by(Producer {
+        id: ProducerId::drawn(id),
+        ..producer
+    })
+}
+
+/// Where the batches of one publisher go on. With the same number of partitions, each key keeps its own; to publishers a gossiped topic
+/// has one.
+fn index_in(next: &Topic, before: &Topic, index: PartitionIndex, batch: &Batch) -> PartitionIndex {
+    if next.is_gossiped() {
+        return PartitionIndex(0);
+    }
+    let producer = batch.header().producer.map_or(0, |producer| producer.id.0);
+    let number = if before.is_gossiped() {
+        producer
+    } else {
+        index.0.into()
+    };
+    let count = u64::from(next.partition_count().max(1));
+    // Below the count, which is a u32.
+    PartitionIndex((number % count) as u32)
+}

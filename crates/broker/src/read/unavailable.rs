@@ -1,0 +1,73 @@
+//! Partitions that cannot be read now: an answer that lacks their records names them.
+
+use model::{NodeId, PartitionIndex};
+
+use super::Reading;
+use crate::api::{GroupPolled, Polled, Unavailable};
+use crate::topic::Topic;
+
+impl Topic {
+    /// A partition of this topic that cannot be read, for this reason.
+    pub(crate) fn unavailable(&self, partition: PartitionIndex, reason: String) -> Unavailable {
+        let known = self.partition(partition);
+        Unavailable {
+            partition,
+            node: known.and_then(|partition| partition.agreed().leader),
+            reason,
+        }
+    }
+}
+
+impl Reading {
+    /// Those of some partitions whose leader is known to be down. Nobody is asked.
+    pub(crate) fn away(
+        &self,
+        topic: &Topic,
+        partitions: impl IntoIterator<Item = PartitionIndex>,
+    ) -> Vec<Unavailable> {
+        if topic.is_gossiped() {
+            return Vec::new();
+        }
+        let partitions = partitions.into_iter();
+        let away = partitions.filter_map(|index| {
+            let reason = match topic.partition(index)?.agreed().leader {
+                Some(node) if self.node.cluster.is_down(node) => format!("node {node} is down"),
+                Some(_) => return None,
+                None => "no node leads it at the moment".to_owned(),
+            };
+            Some(topic.unavailable(index, reason))
+        });
+        away.collect()
+    }
+
+    /// Adds what the answer to a member of a group lacks of the member's partitions.
+    pub(crate) fn with_away(&self, mut answer: GroupPolled) -> GroupPolled {
+        let polled = &mut answer.polled;
+        if let Some(topic) = self.topics.by_id(polled.cursor.topic()) {
+            let held = answer.assignment.partitions.iter();
+            let held = held.filter(|(name, _)| *name == topic.name);
+            let held = held.flat_map(|(_, partitions)| partitions.iter().copied());
+            polled.unavailable = self.away(&topic, held);
+        }
+        answer
+    }
+
+    /// Adds what an answer that `node` read from its copies lacks. It has no copies of all partitions.
+    pub(super) fn with_away_from(
+        &self,
+        node: NodeId,
+        asked: Option<Vec<PartitionIndex>>,
+        mut polled: Polled,
+    ) -> Polled {
+        if let Some(topic) = self.topics.by_id(polled.cursor.topic()) {
+            let asked = asked.unwrap_or_else(|| topic.indexes().collect());
+            let has_copy = |index: PartitionIndex| {
+                let partition = topic.partition(index);
+                partition.is_some_and(|partition| partition.agreed().isr.contains(&node))
+            };
+            let read_elsewhere = asked.into_iter().filter(|index| !has_copy(*index));
+            polled.unavailable = self.away(&topic, read_elsewhere);
+        }
+        polled
+    }
+}

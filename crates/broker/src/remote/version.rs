@@ -1,0 +1,98 @@
+//! The versions of commands and messages. A cluster uses a feature once all its nodes understand it.
+
+use std::time::Duration;
+
+use catalog::Command;
+use model::NodeId;
+
+use super::copying::ANSWER_PATIENCE;
+use super::message::{Ask, Lane, Response, Session};
+use super::{Remote, Trouble};
+use crate::error::TopicError;
+
+/// The first version in which a partition has several copies.
+pub(crate) const VERSION_OF_COPIES: u8 = 1;
+/// The first in which their number can be changed.
+pub(crate) const VERSION_OF_COPY_SETTINGS: u8 = 2;
+/// The first with gossiped topics.
+pub(crate) const VERSION_OF_GOSSIP: u8 = 3;
+/// The first in which a topic can change its mode.
+pub(crate) const VERSION_OF_SWITCHING: u8 = 4;
+/// The first in which topics can be compacted.
+pub(crate) const VERSION_OF_COMPACTION: u8 = 5;
+/// The first with signed topics.
+pub(crate) const VERSION_OF_SIGNING: u8 = 6;
+/// The first in which a topic can go on with another number of partitions.
+pub(crate) const VERSION_OF_REPARTITIONING: u8 = 7;
+/// The first in which nodes take messages for gossiped topics for others that are drained.
+pub(crate) const VERSION_OF_DRAINING: u8 = 8;
+
+/// Nodes understand the question for the time from this version of messages on.
+pub(crate) const VERSION_OF_CLOCKS: u8 = 8;
+
+/// Nodes understand the question for ages from this version of messages on.
+pub(super) const VERSION_OF_AGES: u8 = 8;
+
+/// Nodes understand the question for publishers from this version of messages on.
+pub(super) const VERSION_OF_PUBLISHERS: u8 = 8;
+
+/// A session that no leader knows.
+const NO_SESSION: Session = Session {
+    lane: Lane::Live,
+    number: 0,
+};
+
+impl Remote {
+    /// Makes sure that all nodes understand commands and messages of this version.
+    pub(crate) async fn know_version(&self, version: u8) -> Result<(), TopicError> {
+        let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
+        if catalog.version() >= version {
+            return Ok(());
+        }
+        for node in catalog.nodes().map(|node| node.id).filter(|id| *id != me) {
+            let asked = self.understands(node, version).await;
+            asked.map_err(|why| {
+                TopicError::Unavailable(format!(
+                    "all nodes must be able to do this, and {why}; try again once it can, or is removed"
+                ))
+            })?;
+        }
+        let raised = self
+            .cluster
+            .propose(Command::RaiseVersion { version })
+            .await;
+        let failed = |error: crate::seams::ProposeError| TopicError::Unavailable(error.to_string());
+        raised.map(drop).map_err(failed)
+    }
+
+    /// Whether a node understands commands and messages of this version, or why that cannot be said.
+    pub(crate) async fn understands(&self, node: NodeId, version: u8) -> Result<(), String> {
+        let ask = match version <= VERSION_OF_COPIES {
+            // A node of that version does not know the other question.
+            true => Ask::Follow {
+                session: NO_SESSION,
+                copies: Vec::new(),
+                moved: Vec::new(),
+                max_bytes: 0,
+                wait: Duration::ZERO,
+            },
+            false => Ask::Understands { version },
+        };
+        match self.ask_once(node, 0, ask, ANSWER_PATIENCE).await {
+            Ok(Response::Refused(_)) => Err(format!(
+                "node {node} runs an older release: upgrade it first"
+            )),
+            answer => answer.map(drop).map_err(Trouble::into_text),
+        }
+    }
+
+    /// Whether a node runs a release that does not understand this version; none when it does not say.
+    pub(crate) async fn is_older(&self, node: NodeId, version: u8) -> Option<bool> {
+        let ask = Ask::Understands { version };
+        match self.ask_once(node, 0, ask, ANSWER_PATIENCE).await {
+            Ok(Response::Noted) => Some(false),
+            Ok(Response::Refused(_)) => Some(true),
+            _ => None,
+        }
+    }
+}

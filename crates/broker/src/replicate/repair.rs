@@ -1,0 +1,163 @@
+//! Damaged records, put back from another copy of their partition.
+//!
+//! A read that meets damage waits for that, and goes on as if there had been none. Only what no copy has is told
+//! as damaged.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::limits::FETCH_BYTES_MAX;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use seglog::ReadError;
+use tokio::time::Instant;
+use wire::Batch;
+
+use super::Replication;
+use crate::api::FetchedPartition;
+use crate::node::budget::AnswerMemory;
+use crate::remote::answer::{Answered, not_leader};
+use crate::remote::message::Response;
+use crate::topic::lookup::read_failed;
+
+/// After a failure, how long nobody tries again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// About how much is lent at once.
+const LOAN_BYTES: usize = 4 << 20;
+
+impl Replication {
+    /// Starts to put back what cannot be read at an offset, unless something is being put back already.
+    pub(crate) fn repair_soon(self: &Arc<Self>, id: PartitionId, at: Offset) {
+        if self.repairs.try_lock().is_ok() {
+            let replication = Arc::clone(self);
+            tokio::spawn(async move { replication.repair(id, at).await });
+        }
+    }
+
+    /// Puts back what cannot be read at an offset, and says whether it can be read now.
+    pub(crate) async fn repair(&self, id: PartitionId, at: Offset) -> bool {
+        let others = self.other_holders(id);
+        if others.is_empty() {
+            return false;
+        }
+        // Many may meet the same damage: the first repairs it for all.
+        let mut repairs = self.repairs.lock().await;
+        let failed = repairs.get(&id);
+        if failed.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
+            return false;
+        }
+        repairs.remove(&id);
+        match self.repair_from(&others, id, at).await {
+            Ok(None) => true,
+            Ok(Some(Range { start, end })) => {
+                tracing::warn!(%id, %start, %end, "damaged records were put back from another copy");
+                true
+            }
+            Err(why) => {
+                tracing::error!(%id, %at, why, "damaged records cannot be put back");
+                repairs.insert(id, Instant::now());
+                false
+            }
+        }
+    }
+
+    /// The other nodes that have all that is committed.
+    fn other_holders(&self, id: PartitionId) -> Vec<NodeId> {
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let isr = catalog.partition(id).map(|state| state.isr.as_slice());
+        let others = isr.unwrap_or_default().iter().copied();
+        others.filter(|node| *node != me).collect()
+    }
+
+    /// `None` when nothing is damaged there any more.
+    async fn repair_from(
+        &self,
+        others: &[NodeId],
+        id: PartitionId,
+        at: Offset,
+    ) -> Result<Option<Range<Offset>>, String> {
+        let damage = self
+            .node
+            .try_on_disk(move |store| match store.read(id, at, 1) {
+                Err(ReadError::Damaged { .. }) => store.damage_around(id, at).map(Some),
+                read => read.map(|_| None),
+            });
+        let Some(lost) = damage.await? else {
+            return Ok(None);
+        };
+        let mut next = lost.start;
+        while next < lost.end {
+            let batches = self.batches_elsewhere(others, id, next..lost.end).await?;
+            let last = batches.last().map(|batch| batch.header().last_offset);
+            next = last.map_or(lost.end, |last| last.saturating_add(1));
+            self.node
+                .try_on_disk(move |store| store.restore(id, batches))
+                .await?;
+        }
+        let read = self.node.on_disk(move |store| store.read(id, at, 1)).await;
+        let read = read.map_err(|error| error.to_string())?;
+        read.map_err(|error| format!("after they were written again: {error}"))?;
+        Ok(Some(lost))
+    }
+
+    /// The first of these records that another node has, whole batches.
+    async fn batches_elsewhere(
+        &self,
+        others: &[NodeId],
+        id: PartitionId,
+        wanted: Range<Offset>,
+    ) -> Result<Vec<Batch>, String> {
+        let mut why = String::new();
+        for node in others {
+            match self.remote.batches(*node, id, wanted.clone()).await {
+                Ok(batches) if begin_at(&batches, wanted.start) => return Ok(batches),
+                Ok(_) => why = format!("node {node} has other records there"),
+                Err(trouble) => why = trouble,
+            }
+        }
+        Err(why)
+    }
+
+    /// Batches of this node's copy, as long as all that is asked for is committed.
+    pub(crate) async fn answer_batches(
+        &self,
+        asker: NodeId,
+        topic: TopicId,
+        index: PartitionIndex,
+        wanted: Range<Offset>,
+    ) -> Result<Answered, Response> {
+        let found = self.topics.any_by_id(topic);
+        let copy = found.and_then(|topic| Some((topic.copy(index)?, topic)));
+        let (replica, topic) = copy.ok_or_else(|| not_leader(&self.node, None))?;
+        if wanted.end > replica.end() {
+            let why = "some of it is not known to be committed here";
+            return Err(Response::Refused(why.to_owned()));
+        }
+        let mut memory = AnswerMemory::to(asker);
+        memory
+            .take(&self.node.budget, LOAN_BYTES.min(FETCH_BYTES_MAX))
+            .await;
+        let read = self.node.on_disk(move |store| {
+            let read = store.read(replica.id, wanted.start, LOAN_BYTES);
+            let batches = read.map(|mut batches| {
+                batches.retain(|batch| batch.header().last_offset < wanted.end);
+                batches
+            });
+            FetchedPartition {
+                index,
+                start: replica.start(),
+                end: replica.end(),
+                batches: batches.map_err(|error| read_failed(error, &topic, &replica)),
+            }
+        });
+        let part = read.await.map_err(Response::FetchFailed)?;
+        let response = Response::Fetched(vec![part]);
+        Ok(Answered { response, memory })
+    }
+}
+
+fn begin_at(batches: &[Batch], start: Offset) -> bool {
+    let first = batches.first().map(|batch| batch.header().base_offset);
+    first == Some(start)
+}

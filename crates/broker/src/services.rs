@@ -1,0 +1,194 @@
+//! The parts list of a broker. Each service gets handles to the ones before it, and knows none after it.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::admin::Admin;
+use crate::api::BrokerOptions;
+use crate::error::OpenError;
+use crate::gossip::Gossip;
+use crate::groups::Groups;
+use crate::metadata::Metadata;
+use crate::node::{Node, Seams};
+use crate::open::restore;
+use crate::publish::Publishing;
+use crate::read::Reading;
+use crate::reconcile::Reconciler;
+use crate::remote::Remote;
+use crate::replicate::Replication;
+use crate::retention::Retention;
+use crate::revision::{News, every};
+use crate::switching::Switching;
+use crate::tasks::Tasks;
+use crate::topics::Topics;
+use crate::watchdog::Watchdog;
+
+/// The services that clients and other nodes call.
+#[derive(Debug)]
+pub(crate) struct Services {
+    pub(crate) node: Arc<Node>,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) watchdog: Arc<Watchdog>,
+    pub(crate) retention: Arc<Retention>,
+    pub(crate) replication: Arc<Replication>,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) publish: Arc<Publishing>,
+    pub(crate) read: Arc<Reading>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) admin: Arc<Admin>,
+}
+
+impl Services {
+    /// Restores what is on the disk, applies the catalog, and starts the tasks.
+    pub(crate) async fn start(
+        data: &Path,
+        seams: Seams,
+        options: BrokerOptions,
+    ) -> Result<(Arc<Self>, Tasks), OpenError> {
+        let restored = restore(data, &seams, &options).await?;
+        let node = Node::new(seams, options, restored.metadata, restored.registration);
+        let remote = Remote::new(node.cluster.clone(), node.counts.clone());
+        let topics = Topics::new(
+            node.clone(),
+            remote.clone(),
+            restored.inventory,
+            restored.ages,
+        );
+        let watchdog = Watchdog::new(node.clone(), remote.clone());
+        let retention = Arc::new(Retention {
+            node: node.clone(),
+            remote: remote.clone(),
+            topics: topics.clone(),
+            watchdog: watchdog.clone(),
+        });
+        let replication = Replication::new(
+            node.clone(),
+            remote.clone(),
+            topics.clone(),
+            watchdog.clone(),
+        );
+        let gossip = Gossip::new(node.clone(), remote.clone(), topics.clone(), data);
+        let publish = Publishing::new(node.clone(), remote.clone(), topics.clone(), gossip.clone());
+        let switching = Arc::new(Switching {
+            node: node.clone(),
+            topics: topics.clone(),
+            gossip: gossip.clone(),
+            publish: publish.clone(),
+        });
+        let read = Arc::new(Reading {
+            node: node.clone(),
+            remote: remote.clone(),
+            topics: topics.clone(),
+            replication: replication.clone(),
+            gossip: gossip.clone(),
+        });
+        let groups = Groups::new(
+            node.clone(),
+            remote.clone(),
+            topics.clone(),
+            replication.clone(),
+            gossip.clone(),
+            read.clone(),
+        );
+        let reconciler = Arc::new(Reconciler {
+            node: node.clone(),
+            topics: topics.clone(),
+            gossip: gossip.clone(),
+            groups: groups.clone(),
+        });
+        let admin = Arc::new(Admin {
+            node: node.clone(),
+            topics: topics.clone(),
+            watchdog: watchdog.clone(),
+            gossip: gossip.clone(),
+            publish: publish.clone(),
+            read: read.clone(),
+            groups: groups.clone(),
+            remote,
+            started: (node.clock.wall(), node.now()),
+        });
+        reconciler.open_topics().await?;
+        let services = Arc::new(Self {
+            node,
+            topics,
+            watchdog,
+            retention,
+            replication,
+            gossip,
+            publish,
+            read,
+            groups,
+            admin,
+        });
+        let tasks = services.start_tasks(&reconciler, &switching);
+        Ok((services, tasks))
+    }
+
+    fn start_tasks(
+        self: &Arc<Self>,
+        reconciler: &Arc<Reconciler>,
+        switching: &Arc<Switching>,
+    ) -> Tasks {
+        let tasks = Tasks::default();
+        tasks.spawn(self, Self::expire_regularly);
+        tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
+        tasks.spawn(&self.topics, Topics::save_regularly);
+        tasks.spawn(&self.retention, Retention::compact_regularly);
+        tasks.spawn(reconciler, Reconciler::follow_catalog);
+        tasks.spawn(&self.publish, Publishing::stock_producer_ids);
+        tasks.spawn(&self.topics, Topics::balance_replicas);
+        tasks.spawn(&self.replication, Replication::follow_leaders);
+        tasks.spawn(&self.replication, Replication::watch_followers);
+        tasks.spawn(&self.watchdog, Watchdog::watch_disk);
+        tasks.spawn(&self.gossip, Gossip::spread_logs);
+        tasks.spawn(switching, Switching::close_former_topics);
+        tasks.spawn(&self.gossip, Gossip::exchange_subscriptions);
+        tasks.spawn(&self.gossip, Gossip::announce_key);
+        tasks.spawn(&self.groups, Groups::run_coordinators);
+        tasks.spawn(&self.groups, Groups::exchange_progress);
+        tasks
+    }
+
+    /// Ends all waits, lets other nodes copy what was accepted, closes the store, and saves what a quick start needs.
+    pub(crate) async fn close(&self, tasks: &Tasks) {
+        self.node.begin_close();
+        self.topics.applied.stop();
+        self.groups.coordinators.stop();
+        let topics = self.topics.with_internal();
+        topics.iter().for_each(|topic| topic.waiters.notify_all());
+        self.topics.expected.notify_all();
+
+        self.replication.until_copied().await;
+        self.gossip.until_handed_on().await;
+        tasks.stop().await;
+
+        let _no_change = self.topics.applied.inventory.lock().await;
+        if !self.node.close_store().await {
+            return;
+        }
+        for topic in self.topics.all() {
+            topic.replicas().for_each(|replica| replica.abandon());
+        }
+        self.topics.save_producers().await;
+        self.retention.save_all_ages().await;
+        if let Err(error) = self.node.metadata.run(Metadata::close).await {
+            tracing::warn!(?error, "hark.db was not merged at the end");
+        }
+    }
+
+    async fn expire_regularly(self: Arc<Self>, mut stopped: News) {
+        let mut ticks = every(self.node.options.retention_interval);
+        while stopped.unless_changed(ticks.tick()).await.is_some() {
+            self.groups.coordinators.forget_silent();
+            self.groups.visits.forget_silent(self.node.time());
+            self.publish.publishers.forget_silent(self.node.now());
+            // An old catalog may not know that records are to be kept for longer.
+            if self.node.registration.check().is_ok() {
+                self.topics.drop_moved().await;
+                // A start cannot read in the log what is deleted now.
+                self.topics.save_producers().await;
+                self.retention.retain().await;
+            }
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Finds single records in a local partition: the last one, the last one with a key, the first one of a time.
+//!
+//! All of these functions may block.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use model::{Offset, PartitionIndex, Record, Timestamp};
+use seglog::{ReadError, Store};
+use wire::{Batch, EpochStart, Gap};
+
+use super::Topic;
+use crate::api::Delivered;
+use crate::error::FetchError;
+use crate::replica::Replica;
+
+/// A read of this size returns exactly one batch.
+const ONE_BATCH: usize = 1;
+/// How many bytes one turn reads before others have theirs.
+const TURN_BYTES: usize = 32 * 1024 * 1024;
+/// How many bytes are in memory at once while a key is looked for.
+const READ_BYTES: usize = 1024 * 1024;
+/// How many records the first step looks at; each further step looks at twice as many.
+const FIRST_RECORDS: u64 = 64;
+
+/// What one turn of looking back for a key has found.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Sought {
+    pub(crate) found: Option<Delivered>,
+    /// Before which offset to go on, while nothing is found and there is more.
+    pub(crate) before: Option<Offset>,
+}
+
+/// The last record of a partition; `None` while it is empty.
+pub(crate) fn last_of(
+    store: &dyn Store,
+    topic: &Topic,
+    replica: &Replica,
+) -> Result<Option<Delivered>, FetchError> {
+    let mut end = replica.end();
+    loop {
+        let last = end.get().checked_sub(1).and_then(Offset::new);
+        let Some(last) = last.filter(|last| *last >= replica.start()) else {
+            return Ok(None);
+        };
+        let kept = replica.fresh.from(last);
+        let batches = match kept.first() {
+            Some(kept) => vec![kept.batch().clone()],
+            None => store
+                .read(replica.id, last, ONE_BATCH)
+                .map_err(|error| read_failed(error, topic, replica))?,
+        };
+        let Some(batch) = batches.into_iter().next() else {
+            return Ok(None);
+        };
+        if let Some(start) = EpochStart::read(&batch) {
+            end = start.previous_end;
+            continue;
+        }
+        if Gap::read(&batch).is_some() {
+            return last_before(store, topic, replica, last);
+        }
+        let (partition, at) = (replica.id.index, batch.header().base_offset);
+        let found = last_match(&batch, partition, |offset, _| offset == last)?;
+        let why = "the batch ends too early".to_owned();
+        return found
+            .map(Some)
+            .ok_or(FetchError::Undecodable { partition, at, why });
+    }
+}
+
+/// The last record before an offset whose record was compacted away.
+fn last_before(
+    store: &dyn Store,
+    topic: &Topic,
+    replica: &Replica,
+    mut before: Offset,
+) -> Result<Option<Delivered>, FetchError> {
+    loop {
+        let sought = look_back(store, topic, replica, None, before)?;
+        match sought.before {
+            Some(next) => before = next,
+            None => return Ok(sought.found),
+        }
+    }
+}
+
+/// Reads backwards in steps, each twice as long as the one before, for a record with a key or for any.
+pub(crate) fn look_back(
+    store: &dyn Store,
+    topic: &Topic,
+    replica: &Replica,
+    key: Option<&Bytes>,
+    before: Offset,
+) -> Result<Sought, FetchError> {
+    let start = replica.start();
+    let (mut end, mut records, mut bytes) = (before.min(replica.end()), FIRST_RECORDS, 0);
+    while end > start && bytes < TURN_BYTES {
+        let from = Offset::new(end.get().saturating_sub(records));
+        let from = from.unwrap_or(start).max(start);
+        let looked = look_through(store, topic, replica, key, from..end)?;
+        if looked.found.is_some() {
+            return Ok(Sought {
+                found: looked.found,
+                before: None,
+            });
+        }
+        (end, bytes) = (looked.first, bytes + looked.bytes);
+        records = records.saturating_mul(2);
+    }
+    Ok(Sought {
+        found: None,
+        before: (end > start).then_some(end),
+    })
+}
+
+/// What a part of a partition holds of what is looked for.
+struct Looked {
+    found: Option<Delivered>,
+    /// Where to go on before: batches come whole.
+    first: Offset,
+    bytes: usize,
+}
+
+fn look_through(
+    store: &dyn Store,
+    topic: &Topic,
+    replica: &Replica,
+    key: Option<&Bytes>,
+    range: Range<Offset>,
+) -> Result<Looked, FetchError> {
+    let (start, index) = (replica.start(), replica.id.index);
+    let mut looked = Looked {
+        found: None,
+        first: range.start,
+        bytes: 0,
+    };
+    let mut next = range.start;
+    while next < range.end {
+        let read = store.read(replica.id, next, READ_BYTES);
+        let batches = read.map_err(|error| read_failed(error, topic, replica))?;
+        if batches.is_empty() {
+            break;
+        }
+        for batch in batches {
+            let header = batch.header();
+            next = header.last_offset.saturating_add(1);
+            if header.base_offset >= range.end {
+                break;
+            }
+            looked.first = looked.first.min(header.base_offset).max(start);
+            looked.bytes += header.size;
+            if header.is_control {
+                if let Some(epoch) = EpochStart::read(&batch) {
+                    // No record has an offset between the epochs.
+                    looked.first = looked.first.min(epoch.previous_end).max(start);
+                }
+                continue;
+            }
+            let found = last_match(&batch, index, |offset, record| {
+                (key.is_none() || record.key.as_ref() == key)
+                    && (start..range.end).contains(&offset)
+            })?;
+            looked.found = found.or(looked.found);
+        }
+    }
+    Ok(looked)
+}
+
+/// The last record of a batch that matches.
+fn last_match(
+    batch: &Batch,
+    partition: PartitionIndex,
+    matches: impl Fn(Offset, &Record) -> bool,
+) -> Result<Option<Delivered>, FetchError> {
+    let at = batch.header().base_offset;
+    let undecodable = |why: String| FetchError::Undecodable { partition, at, why };
+    let mut found = None;
+    for item in compress::records(batch).map_err(|error| undecodable(error.to_string()))? {
+        let (offset, record) = item.map_err(|error| undecodable(error.to_string()))?;
+        if matches(offset, &record) {
+            found = Some(Delivered {
+                partition,
+                offset,
+                record,
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// The offset of the first record at or after `time`; the end when there is none.
+pub(crate) fn find_time(
+    store: &dyn Store,
+    topic: &Topic,
+    replica: &Replica,
+    time: Timestamp,
+) -> Result<Offset, FetchError> {
+    let failed = |error| read_failed(error, topic, replica);
+    let Some(base) = store.find_time(replica.id, time).map_err(failed)? else {
+        return Ok(replica.end());
+    };
+    let base = base.max(replica.start());
+    let batches = match store.read(replica.id, base, ONE_BATCH) {
+        Ok(batches) => batches,
+        // Reading will tell of it.
+        Err(ReadError::Damaged { .. }) => return Ok(base),
+        Err(error) => return Err(failed(error)),
+    };
+    let records = batches
+        .first()
+        .and_then(|batch| compress::records(batch).ok());
+    let mut records = records.into_iter().flatten().map_while(Result::ok);
+    let first = records.find(|(offset, record)| *offset >= base && record.timestamp >= Some(time));
+    Ok(first.map_or(base, |(offset, _)| offset))
+}
+
+/// A failed read as the caller is told of it.
+pub(crate) fn read_failed(error: ReadError, topic: &Topic, replica: &Replica) -> FetchError {
+    let partition = replica.id.index;
+    match error {
+        ReadError::NoPartition => FetchError::UnknownTopic(topic.name.to_string()),
+        ReadError::OutOfRange { wanted, bounds } => FetchError::OutOfRange {
+            partition,
+            wanted,
+            start: bounds.start,
+            end: bounds.end,
+        },
+        ReadError::Damaged { at, resume_at } => FetchError::Damaged {
+            partition,
+            at,
+            resume_at,
+        },
+        ReadError::Io(why) => FetchError::Io(why),
+    }
+}

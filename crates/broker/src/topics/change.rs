@@ -1,0 +1,314 @@
+//! Creates, changes and deletes topics: asks the cluster to agree, and waits until this node has followed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::{Command, CopyChanges, Outcome, Refusal};
+use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
+use tokio::time::{Instant, timeout_at};
+
+use super::Topics;
+use crate::api::{NewTopic, TopicChanges, TopicDescription, settings};
+use crate::error::TopicError;
+use crate::remote::version::{
+    VERSION_OF_COMPACTION, VERSION_OF_COPY_SETTINGS, VERSION_OF_GOSSIP, VERSION_OF_SIGNING,
+};
+use crate::seams::ProposeError;
+use crate::topic::Topic;
+
+/// How long this node may take to make what was agreed on: a topic of very many partitions on a slow disk.
+const FOLLOW_PATIENCE: Duration = Duration::from_secs(30);
+
+impl Topics {
+    /// A topic to publish to, made now if the node makes topics by itself.
+    pub(crate) async fn topic_to_publish(
+        &self,
+        name: &TopicName,
+    ) -> Result<Arc<Topic>, TopicError> {
+        Ok(self.topic_found_or_created(name).await?.0)
+    }
+
+    /// The same, and whether this call has made it.
+    pub(crate) async fn topic_found_or_created(
+        &self,
+        name: &TopicName,
+    ) -> Result<(Arc<Topic>, bool), TopicError> {
+        match self.by_name(name) {
+            Some(topic) => Ok((topic, false)),
+            None if name.is_internal() => Err(TopicError::Reserved),
+            None => Box::pin(self.find_or_create(name)).await,
+        }
+    }
+
+    /// Of several publishers that meet here, on whatever nodes, one makes the topic and all use it.
+    async fn find_or_create(&self, name: &TopicName) -> Result<(Arc<Topic>, bool), TopicError> {
+        self.node.registration.check()?;
+        match self.find_topic(name).await {
+            Err(TopicError::Unknown(_)) if self.node.options.auto_create_topics => {}
+            found => return Ok((found?, false)),
+        }
+        let topic = NewTopic {
+            mode: self.node.options.default_mode,
+            ..NewTopic::named(name.clone())
+        };
+        match self.create_topic(topic).await {
+            Ok(_) => Ok((self.find_topic(name).await?, true)),
+            Err(TopicError::Exists(_)) => Ok((self.find_topic(name).await?, false)),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn create_topic(&self, new: NewTopic) -> Result<TopicDescription, TopicError> {
+        self.create_topic_as(self.new_topic_id(), new).await
+    }
+
+    /// The same with an identity that was given to no topic yet.
+    pub(crate) async fn create_topic_as(
+        &self,
+        id: TopicId,
+        new: NewTopic,
+    ) -> Result<TopicDescription, TopicError> {
+        let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
+        let name = new.name.clone();
+        let copies = new.replication_factor;
+        let in_sync_min = new.in_sync_min;
+        if let Some(min) = in_sync_min {
+            self.check_in_sync_min(min, copies)?;
+            self.remote.know_version(VERSION_OF_COPY_SETTINGS).await?;
+        }
+        let created = self.node.time();
+        let places = match new.mode {
+            Mode::Gossip => {
+                self.remote.know_version(VERSION_OF_GOSSIP).await?;
+                copies.map_or(Ok(()), |copies| self.check_copies(copies))?;
+                self.create_subscriptions_topic().await?;
+                Some(Vec::new())
+            }
+            Mode::Leader => self.places(id, partitions, copies).await?,
+        };
+        let command = creation(id, new, (partitions, places), created, None);
+        self.agree(&name, command).await?;
+        let mut failure = None;
+        if in_sync_min.is_some() {
+            let changes = CopyChanges {
+                copies: None,
+                in_sync_min: Some(in_sync_min),
+            };
+            let command = Command::ConfigureCopies { id, changes };
+            failure = self.agree(&name, command).await.err();
+        }
+        if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
+            // The caller is told that there is no topic, so there should be none.
+            let taken_back = self.agree(&name, Command::DeleteTopic { id }).await;
+            tracing::warn!(topic = %name, %error, ?taken_back, "could not create topic");
+            return Err(error);
+        }
+        let topic = self.by_id(id);
+        // Deleted again already, by somebody who saw it.
+        let topic = topic.ok_or_else(|| TopicError::Unknown(name.to_string()))?;
+        tracing::info!(topic = %name, %id, partitions, "created topic");
+        Ok(self.described(&topic))
+    }
+
+    pub(crate) async fn delete_topic(&self, name: &TopicName) -> Result<(), TopicError> {
+        let id = self.find_topic(name).await?.id;
+        self.agree(name, Command::DeleteTopic { id }).await?;
+        tracing::info!(topic = %name, %id, "topic deleted");
+        Ok(())
+    }
+
+    pub(crate) async fn configure_topic(
+        &self,
+        name: &TopicName,
+        changes: TopicChanges,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.find_topic(name).await?;
+        settings::changed(topic.agreed().settings.clone(), &changes)?;
+        let id = topic.id;
+        self.agree(name, Command::ConfigureTopic { id, changes })
+            .await?;
+        let failure = self.applied.failure(id);
+        failure.map_or_else(|| Ok(self.described(&topic)), Err)
+    }
+
+    pub(crate) async fn configure_copies(
+        &self,
+        name: &TopicName,
+        changes: CopyChanges,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.find_topic(name).await?;
+        if topic.is_gossiped() && changes.in_sync_min.is_some() {
+            return Err(settings::without_sync());
+        }
+        if let Some(Some(copies)) = changes.copies {
+            self.check_copies(copies)?;
+        }
+        if let Some(Some(min)) = changes.in_sync_min {
+            let copies = changes.copies.unwrap_or_else(|| topic.copies().copies);
+            self.check_in_sync_min(min, copies)?;
+        }
+        self.remote.know_version(VERSION_OF_COPY_SETTINGS).await?;
+        let id = topic.id;
+        self.agree(name, Command::ConfigureCopies { id, changes })
+            .await?;
+        Ok(self.described(&topic))
+    }
+
+    /// Lets the cluster agree on a change of this topic, and waits until this node has followed.
+    pub(crate) async fn agree(
+        &self,
+        name: &TopicName,
+        command: Command,
+    ) -> Result<Outcome, TopicError> {
+        self.node.registration.check()?;
+        let outcome = self.node.cluster.propose(command).await;
+        let outcome = outcome.map_err(|error| refused(error, name))?;
+        let until = Instant::now() + FOLLOW_PATIENCE;
+        let followed = self.applied.reached(self.node.catalog().revision());
+        if timeout_at(until, followed).await.is_err() {
+            let why = "the cluster has made the change, but this node has not applied it yet";
+            return Err(TopicError::Unavailable(why.to_owned()));
+        }
+        if self.node.is_closed() {
+            return Err(TopicError::Stopped("the node is stopping".to_owned()));
+        }
+        Ok(outcome)
+    }
+
+    /// A new identity.
+    pub(crate) fn new_topic_id(&self) -> TopicId {
+        let mut bytes = [0; 16];
+        self.node.entropy.fill(&mut bytes);
+        TopicId::from_bytes(bytes)
+    }
+
+    pub(crate) async fn create_compacted(
+        &self,
+        new: NewTopic,
+    ) -> Result<TopicDescription, TopicError> {
+        self.remote.know_version(VERSION_OF_COMPACTION).await?;
+        let name = self.create_topic(new).await?.name;
+        let compacted = self.set_compaction(&name, true).await;
+        if let Err(error) = &compacted {
+            // The caller is told that there is no topic, so there should be none.
+            let taken_back = self.delete_topic(&name).await;
+            tracing::warn!(topic = %name, %error, ?taken_back, "could not create topic");
+        }
+        compacted
+    }
+
+    /// Lets a topic keep only the newest record of each key, or all from now on.
+    pub(crate) async fn set_compaction(
+        &self,
+        name: &TopicName,
+        is_on: bool,
+    ) -> Result<TopicDescription, TopicError> {
+        let topic = self.find_topic(name).await?;
+        if is_on {
+            self.remote.know_version(VERSION_OF_COMPACTION).await?;
+        }
+        if self.node.catalog().is_compacted(topic.id) != is_on {
+            let command = Command::Compact {
+                id: topic.id,
+                is_on,
+            };
+            self.agree(name, command).await?;
+        }
+        Ok(self.described(&topic))
+    }
+
+    /// Makes a gossiped topic whose batches are signed.
+    pub(crate) async fn create_signed(
+        &self,
+        new: NewTopic,
+    ) -> Result<TopicDescription, TopicError> {
+        if new.mode != Mode::Gossip {
+            let why = "only gossiped topics can be signed";
+            return Err(TopicError::Setting(why.to_owned()));
+        }
+        self.remote.know_version(VERSION_OF_SIGNING).await?;
+        let (id, name) = (self.new_topic_id(), new.name.clone());
+        let sign = |is_on| Command::Sign { id, is_on };
+        self.agree(&name, sign(true)).await?;
+        let made = self.create_topic_as(id, new).await;
+        if made.is_err() {
+            // Nothing depends on it.
+            let _ = self.agree(&name, sign(false)).await;
+        }
+        made
+    }
+}
+
+/// A refusal of a change of this topic.
+fn refused(error: ProposeError, name: &TopicName) -> TopicError {
+    let refusal = match error {
+        ProposeError::Refused(refusal) if refusal.is_of_too_many_topics() => {
+            return TopicError::TooManyTopics(refusal.to_string());
+        }
+        ProposeError::Refused(refusal) => refusal,
+        ProposeError::Unavailable(_) => return TopicError::Unavailable(error.to_string()),
+    };
+    match refusal {
+        Refusal::TopicExists(name) => TopicError::Exists(name),
+        Refusal::UnknownTopic => TopicError::Unknown(name.to_string()),
+        Refusal::Partitions(count) => TopicError::Partitions(count),
+        Refusal::Replication(factor) => TopicError::Replication(factor),
+        Refusal::Mode => TopicError::Mode,
+        Refusal::NoPlace => TopicError::NoPlace,
+        Refusal::Limit(why) => TopicError::TooMany(why),
+        Refusal::Invalid(why) => TopicError::Setting(why),
+        other => TopicError::Unavailable(other.to_string()),
+    }
+}
+
+/// The command that creates a topic on these nodes. Without nodes each partition has one copy, which all releases
+/// understand.
+pub(crate) fn creation(
+    id: TopicId,
+    new: NewTopic,
+    (partitions, places): (u32, Option<Vec<Vec<NodeId>>>),
+    created: Timestamp,
+    home: Option<NodeId>,
+) -> Command {
+    match places {
+        Some(places) => Command::PlaceTopic {
+            id,
+            name: new.name,
+            places,
+            copies: new.replication_factor,
+            mode: new.mode,
+            settings: new.settings,
+            created,
+        },
+        None => Command::CreateTopic {
+            id,
+            name: new.name,
+            partitions,
+            replication_factor: 1,
+            mode: new.mode,
+            settings: new.settings,
+            created,
+            home,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_limit_has_its_own_code() {
+        let refused_with = |why: &str| {
+            let name = "t".parse::<TopicName>().unwrap();
+            let refusal = Refusal::Limit(why.to_owned());
+            refused(ProposeError::Refused(refusal), &name).code()
+        };
+        let topics = "a cluster has at most 100000 topics; delete some that are no longer needed";
+        assert_eq!(refused_with(topics), "too_many_topics");
+        let partitions = "each holds at most 200000; add a node, or delete topics";
+        assert_eq!(refused_with(partitions), "too_many_partitions");
+        let store = seglog::StoreError::TooMany("a node stores at most 9 partitions".to_owned());
+        assert_eq!(TopicError::from(store).code(), "too_many_partitions");
+    }
+}

@@ -1,0 +1,77 @@
+//! Hark's own topics. Each has the same id in every cluster, so two nodes that create it at once create one.
+
+use catalog::{Command, Refusal};
+use model::limits::GROUPS_LOG_SEGMENT_BYTES;
+use model::{Mode, TopicId, TopicName};
+
+use super::Topics;
+use crate::api::{BrokerOptions, TopicSettings};
+use crate::error::{NO_MAJORITY, TopicError};
+use crate::seams::ProposeError;
+
+const SUBSCRIPTIONS_TOPIC: &str = "__subscriptions";
+pub(crate) const SUBSCRIPTIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__subscribe");
+/// Only the last record of each log counts.
+const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
+    retention: None,
+    retention_bytes: Some(4 << 20),
+    segment_bytes: Some(1 << 20),
+    max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
+};
+
+pub(crate) const PROGRESS_ID: TopicId = TopicId::from_bytes(*b"hark-__progress-");
+
+pub(crate) const GROUPS_ID: TopicId = TopicId::from_bytes(*b"hark-__groups-at");
+
+impl Topics {
+    /// Creates a gossiped topic that every node keeps. Idempotent.
+    pub(crate) async fn create_internal_topic(
+        &self,
+        id: TopicId,
+        name: &str,
+        settings: TopicSettings,
+    ) -> Result<(), TopicError> {
+        if self.node.catalog().topic_by_id(id).is_some() {
+            return Ok(());
+        }
+        let name = name.parse();
+        let made = self.node.cluster.propose(Command::PlaceTopic {
+            id,
+            name: name.map_err(|_| TopicError::Unknown(id.to_string()))?,
+            places: Vec::new(),
+            copies: None,
+            mode: Mode::Gossip,
+            settings,
+            created: self.node.time(),
+        });
+        match made.await {
+            // Another node may have made it a moment ago.
+            Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(()),
+            Err(ProposeError::Unavailable(_)) => {
+                Err(TopicError::Unavailable(NO_MAJORITY.to_owned()))
+            }
+            Err(error) => Err(TopicError::Unavailable(error.to_string())),
+        }
+    }
+
+    /// Makes `__subscriptions`, if there is none.
+    pub(crate) async fn create_subscriptions_topic(&self) -> Result<(), TopicError> {
+        self.create_internal_topic(
+            SUBSCRIPTIONS_ID,
+            SUBSCRIPTIONS_TOPIC,
+            SUBSCRIPTIONS_SETTINGS,
+        )
+        .await
+    }
+}
+
+/// What holds for a topic where it sets nothing. Internal topics keep their records permanently, in small segments.
+pub(crate) fn defaults_of(topic: &TopicName, options: &BrokerOptions) -> TopicSettings {
+    match topic.is_internal() {
+        true => TopicSettings {
+            segment_bytes: Some(GROUPS_LOG_SEGMENT_BYTES),
+            ..TopicSettings::default()
+        },
+        false => options.topic_defaults.clone(),
+    }
+}

@@ -1,0 +1,142 @@
+//! Saves what idempotent producers wrote, so that a restart need not read it from the logs.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use model::Offset;
+use model::limits::PRODUCER_REPLAY_BYTES_MAX;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use wire::Batch;
+
+use super::Topics;
+use crate::error::PublishError;
+use crate::metadata::SavedProducers;
+use crate::replica::Replica;
+use crate::replica::producers::ProducerTable;
+use crate::revision::News;
+use crate::topic::duplicates::duplicates_id;
+
+/// How often producers are saved while they write.
+const SAVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What is not saved yet.
+#[derive(Debug, Default)]
+pub(super) struct Snapshots {
+    /// The replicas that idempotent producers write to.
+    pub(super) replicas: Mutex<Vec<Weak<Replica>>>,
+    /// Bytes that a restart would read to learn what producers wrote.
+    unsaved_bytes: AtomicU64,
+    save_now: Notify,
+}
+
+impl Topics {
+    pub(crate) async fn save_regularly(self: Arc<Self>, mut stopped: News) {
+        loop {
+            tokio::select! {
+                biased;
+                () = stopped.changed() => return,
+                // A restart now would have much to read.
+                () = self.snapshots.save_now.notified() => {}
+                () = sleep(SAVE_INTERVAL) => {}
+            }
+            self.save_producers().await;
+        }
+    }
+
+    /// Makes sure that a restart will look for this partition's producers, and not too far back.
+    pub(crate) async fn note_producer(
+        &self,
+        replica: &Arc<Replica>,
+        batch: &Batch,
+    ) -> Result<(), PublishError> {
+        let size = batch.bytes().len() as u64;
+        let unsaved = self
+            .snapshots
+            .unsaved_bytes
+            .fetch_add(size, Ordering::Relaxed)
+            + size;
+        if unsaved >= PRODUCER_REPLAY_BYTES_MAX {
+            self.snapshots.save_now.notify_one();
+        }
+        if replica.snapshot.has_producers.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let up_to = replica.end();
+        let mark = SavedProducers {
+            partition: replica.id,
+            up_to,
+            table: ProducerTable::default().encode(up_to),
+        };
+        Box::pin(self.node.metadata.run(move |db| db.save_producers(&[mark]))).await?;
+        self.has_producers(replica);
+        Ok(())
+    }
+
+    /// From now on what its producers write is saved now and then.
+    pub(crate) fn has_producers(&self, replica: &Arc<Replica>) {
+        if !replica.snapshot.has_producers.swap(true, Ordering::AcqRel) {
+            self.snapshots.replicas.lock().push(Arc::downgrade(replica));
+        }
+    }
+
+    /// Saves what idempotent producers have written since the last time, so that a restart need not
+    /// read it. Whether all of it is saved.
+    pub(crate) async fn save_producers(&self) -> bool {
+        self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
+        let mut partitions = Vec::new();
+        self.snapshots.replicas.lock().retain(|replica| {
+            partitions.extend(replica.upgrade());
+            replica.strong_count() > 0
+        });
+        partitions.retain(|replica| replica.snapshot.unsaved_bytes.load(Ordering::Relaxed) > 0);
+        let saved = partitions.iter().filter_map(|replica| {
+            let (table, up_to) = replica.saved_producers()?;
+            Some(SavedProducers {
+                partition: replica.id,
+                up_to,
+                table,
+            })
+        });
+        let saved: Vec<_> = saved.chain(self.changed_duplicates()).collect();
+        if saved.is_empty() {
+            return true;
+        }
+        let written = self
+            .node
+            .metadata
+            .run(move |db| db.save_producers(&saved))
+            .await;
+        if let Err(error) = written {
+            tracing::warn!(?error, "producers were not saved; a restart reads more");
+            // Dirty as before.
+            for replica in partitions {
+                replica
+                    .snapshot
+                    .unsaved_bytes
+                    .fetch_add(1, Ordering::Relaxed);
+            }
+            return false;
+        }
+        true
+    }
+
+    /// What is known of batches in two logs, of the topics in which that has changed.
+    fn changed_duplicates(&self) -> Vec<SavedProducers> {
+        let changed = self.gossiped().into_iter().filter_map(|topic| {
+            // Before the rest: what comes now is read again.
+            let ends: Vec<_> = topic
+                .replicas()
+                .map(|log| (log.id.index, log.synced_end()))
+                .collect();
+            Some(SavedProducers {
+                partition: duplicates_id(topic.id),
+                up_to: Offset::ZERO,
+                table: topic.gossip.duplicates.encode_news(ends.into_iter())?,
+            })
+        });
+        changed.collect()
+    }
+}

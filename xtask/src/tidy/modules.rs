@@ -1,0 +1,91 @@
+//! The services of the broker: no circle of imports among its top modules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::{files, read, shown};
+
+/// The top modules, each with those that it names.
+type Imports = BTreeMap<String, BTreeSet<String>>;
+
+pub(super) fn check(root: &Path) -> Result<Vec<String>> {
+    let src = root.join("crates/broker/src");
+    let mut imports = Imports::new();
+    for path in files(&src, "rs")? {
+        add(&mut imports, &shown(&src, &path), &read(&path)?);
+    }
+    Ok(faults(&imports))
+}
+
+/// Adds what a file names, apart from its comments and tests.
+fn add(imports: &mut Imports, file: &str, text: &str) {
+    let path: Vec<&str> = file.trim_end_matches(".rs").split('/').collect();
+    let Some(module) = path.first().filter(|_| !path.contains(&"tests")) else {
+        return;
+    };
+    let to_root = "super::".repeat(path.len());
+    let code = text.lines().take_while(|line| *line != "mod tests {");
+    let named = imports.entry((*module).to_owned()).or_default();
+    for line in code.filter(|line| !line.trim_start().starts_with("//")) {
+        for rest in line.replace(&to_root, "crate::").split("crate::").skip(1) {
+            let mut words = rest.split(|it: char| !it.is_alphanumeric() && it != '_');
+            named.extend(words.next().filter(|it| it != module).map(str::to_owned));
+        }
+    }
+}
+
+fn faults(imports: &Imports) -> Vec<String> {
+    let mut found = Vec::new();
+    for (module, named) in imports {
+        for name in named {
+            if !imports.contains_key(name) {
+                // A list in braces, or an item that the root exports, would hide its module.
+                found.push(format!(
+                    "broker: {module} must name the module of 'crate::{name}'"
+                ));
+            } else if reaches(imports, name, module, &mut BTreeSet::new()) {
+                found.push(format!("broker: {module} imports {name} in a circle"));
+            }
+        }
+    }
+    found
+}
+
+fn reaches<'a>(
+    imports: &'a Imports,
+    from: &'a str,
+    to: &str,
+    seen: &mut BTreeSet<&'a str>,
+) -> bool {
+    let mut next = imports.get(from).into_iter().flatten();
+    from == to || seen.insert(from) && next.any(|it| reaches(imports, it, to, seen))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Imports, add, faults};
+
+    #[test]
+    fn every_way_to_close_a_circle_is_found() {
+        let cases = [
+            ("node.rs", "", 0),
+            ("node.rs", "use crate::read::Reading;", 3),
+            ("node.rs", "let it = super::topics::find();", 2),
+            ("node/budget.rs", "use super::super::read::Reading;", 3),
+            ("node/budget.rs", "use super::Node;", 0),
+            ("node.rs", "use crate::{read, topics};", 1),
+            ("node.rs", "use crate::Reading;", 1),
+            ("node.rs", "/// See [`crate::read`].", 0),
+            ("node.rs", "mod tests {\nuse crate::read::Reading;", 0),
+        ];
+        for (file, text, expected) in cases {
+            let mut imports = Imports::new();
+            add(&mut imports, "read.rs", "use crate::topics::Topics;");
+            add(&mut imports, "topics/change.rs", "use crate::node::Node;");
+            add(&mut imports, file, text);
+            assert_eq!(faults(&imports).len(), expected, "{file}: {text}");
+        }
+    }
+}
