@@ -25,7 +25,11 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     let shared = format!("--target-dir={}", target.as_deref().unwrap_or("target"));
     // Not `--locked`: their lock files name the release of the workspace, which may be a new one.
     lint(root, &[COMPARISON, &shared])?;
-    cargo(root, &["check", FUZZ, &shared, "--no-default-features"], &[])
+    cargo(
+        root,
+        &["check", FUZZ, &shared, "--no-default-features"],
+        &[],
+    )
 }
 
 fn lint(root: &Path, what: &[&str]) -> Result<()> {

@@ -3,6 +3,7 @@
 use axum::extract::{FromRequest, Request};
 use axum::http::{Method, StatusCode, Uri};
 use broker::{CopyChanges, TopicSettings, check_settings};
+use listener::UNCOUNTED_BYTES;
 use model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
@@ -10,7 +11,7 @@ use crate::convert::{
     changes, copy_changes, followers, mode_name, mode_of, new_topic, numbers, partition_answer,
     publishers, record_answer, topic_answer, topic_summary,
 };
-use crate::door::{Door, UNCOUNTED_BYTES};
+use crate::door::Door;
 use crate::dto::{
     CleanupName, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer,
     LastAnswer, ModeName, ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicsAnswer,
@@ -98,7 +99,7 @@ pub(crate) async fn configure(
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
     client: OfFirstRelease,
-    Json(request, _room): Json<ConfigRequest>,
+    Json(request, _memory): Json<ConfigRequest>,
 ) -> Reply {
     let (copies, changes) = (copy_changes(&request), changes(&request));
     // Before the copies are changed, so that a refusal changes nothing.
@@ -122,7 +123,7 @@ pub(crate) async fn switch_mode(
     door: Door,
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
-    Json(request, _room): Json<ModeRequest>,
+    Json(request, _memory): Json<ModeRequest>,
 ) -> Reply {
     let mode = mode_of(request.mode);
     let switched = door.client().switch_mode(&topic, mode, request.partitions);
@@ -147,7 +148,7 @@ pub(crate) async fn delete_records(
     door: Door,
     Topic(topic): Topic,
     Query(NoQuery {}): Query<NoQuery>,
-    Json(request, _room): Json<DeleteRecordsRequest>,
+    Json(request, _memory): Json<DeleteRecordsRequest>,
 ) -> Reply {
     let before = Offset::new(request.before)
         .ok_or_else(|| Refusal::new(Code::InvalidRequest, "'before' is past every offset"))?;

@@ -72,8 +72,8 @@ pub(crate) async fn append(
     }
     drop(parts);
     let id = query.topic_id.as_deref().map(topic_id).transpose()?;
-    let limit = door.options().body_bytes_max.min(BATCH_BYTES_MAX);
-    let (bytes, _room) = whole(&door, coding, body, limit).await?;
+    let limit = door.limits().body_bytes_max.min(BATCH_BYTES_MAX);
+    let (bytes, _memory) = whole(&door, coding, body, limit).await?;
     let batch = Batch::parse_of_client(bytes, door.client().now());
     let batch = checked(&door, batch.map_err(PublishError::from)?).await?;
     let records = batch.header().record_count;
@@ -86,19 +86,14 @@ pub(crate) async fn append(
     }
 }
 
-/// The batch, once its records are known to be readable. Those of a compressed one may be many, so
-/// they are looked at beside the async workers, and few at a time: a small batch can take 64 MiB then.
+/// The batch, once its records are known to be readable.
 async fn checked(door: &Door, batch: Batch) -> Result<Batch, Refusal> {
     if batch.header().compression == Compression::None {
         check_records(&batch)?;
         return Ok(batch);
     }
-    let turn = door.turn_to_check().await;
-    let check = move || {
-        let _turn = turn;
-        check_records(&batch).map(|()| batch)
-    };
-    let checked = tokio::task::spawn_blocking(check).await;
+    let check = move || check_records(&batch).map(|()| batch);
+    let checked = door.budget().decompress(check).await;
     let checked = checked.map_err(|error| {
         tracing::error!(%error, "a batch could not be checked");
         Refusal::new(Code::Internal, "the batch could not be checked")

@@ -33,7 +33,7 @@ impl fmt::Debug for BrokerMapListener {
 pub(crate) async fn receive(
     door: Door,
     Query(NoQuery {}): Query<NoQuery>,
-    Json(map, _room): Json<BrokerMap>,
+    Json(map, _memory): Json<BrokerMap>,
 ) -> Reply {
     door.client().check(Operation::Alter, Resource::Cluster)?;
     if let Some(BrokerMapListener(listener)) = &door.options().on_broker_map {

@@ -4,34 +4,28 @@
 //! node that cannot reach it runs on without it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, FromRequest, Json, Request, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use model::limits::{BROKER_MAP_BYTES_MAX, DISCOVERY_CONNECTIONS_MAX, HTTP_HEADER_TIMEOUT};
+use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse};
+use model::limits::{BROKER_MAP_BYTES_MAX, DISCOVERY_CONNECTIONS_MAX};
 use serde::de::DeserializeOwned;
 use textfile::decoded;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::net::TcpListener;
 
 use crate::dto::{BrokerEntry, BrokerMap};
+use crate::error::Refusal;
 use crate::hosts::{HostName, Hosts};
 use crate::input::{media_type, read_json};
 use crate::origins;
-
-/// Longest time from the first byte of a request to the last of its answer.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause after an accept that failed.
-const BACK_OFF: Duration = Duration::from_millis(50);
 
 /// Keeps the map.
 pub trait Registry: Send + Sync + 'static {
@@ -71,21 +65,19 @@ pub async fn serve_discovery(
     names: &[HostName],
     shutdown: impl Future<Output = ()>,
 ) {
-    let seats = Arc::new(Semaphore::new(DISCOVERY_CONNECTIONS_MAX));
-    let guard = from_fn_with_state(Arc::new(Hosts::new(names)), guard);
-    let router = router(registry).layer(guard);
     tokio::select! {
-        () = accept(&listener, &seats, &router) => {}
+        () = serve_short_requests(&listener, router(registry, names)) => {}
         () = shutdown => {}
     }
 }
 
-fn router(registry: Arc<dyn Registry>) -> Router {
+fn router(registry: Arc<dyn Registry>, names: &[HostName]) -> Router {
     Router::new()
         .route("/brokers", get(brokers))
         .route("/register", post(register))
         .route("/unregister", post(unregister))
         .layer(DefaultBodyLimit::max(BROKER_MAP_BYTES_MAX))
+        .layer(from_fn_with_state(Arc::new(Hosts::new(names)), guard))
         .with_state(registry)
 }
 
@@ -102,39 +94,26 @@ async fn guard(State(hosts): State<Arc<Hosts>>, request: Request, next: Next) ->
 }
 
 /// Serves small requests, one for each connection.
-pub(crate) async fn accept(listener: &TcpListener, seats: &Arc<Semaphore>, router: &Router) {
-    loop {
-        // Never closed, so there is always a seat in the end.
-        let Ok(seat) = Arc::clone(seats).acquire_owned().await else {
-            return;
-        };
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let served = connection(stream, router.clone());
-                tokio::spawn(async move {
-                    // Registrations are one request each; who needs longer comes again.
-                    let _ = tokio::time::timeout(REQUEST_TIMEOUT, served).await;
-                    drop(seat);
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "accept failed");
-                tokio::time::sleep(BACK_OFF).await;
-            }
-        }
-    }
+pub(crate) async fn serve_short_requests(port: &TcpListener, router: Router) {
+    let listener = Listener::new(Limits {
+        connections_max: DISCOVERY_CONNECTIONS_MAX,
+        ..Limits::default()
+    });
+    let handler = Arc::new(Plain(TowerToHyperService::new(router)));
+    listener.accept(port, handler, Reuse::SingleRequest).await;
 }
 
-async fn connection(stream: TcpStream, router: Router) {
-    let served = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HTTP_HEADER_TIMEOUT)
-        .keep_alive(false)
-        .half_close(true)
-        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
-        .await;
-    if let Err(error) = served {
-        tracing::debug!(%error, "a connection ended early");
+/// A router with nothing around it.
+struct Plain(TowerToHyperService<Router>);
+
+impl Handler for Plain {
+    fn answer(&self, request: Request, _: &Arc<Connection>) -> BoxFuture<'static, Response> {
+        let answer = self.0.call(request);
+        Box::pin(async { answer.await.into_response() })
+    }
+
+    fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response {
+        Refusal::from(why).into_response()
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use broker::{Denied, Fault, FetchError, GroupError, NodeError, PublishError, TopicError};
+use listener::LimitError;
 
 use crate::dto::{ErrorAnswer, ErrorBody};
 
@@ -13,7 +14,7 @@ use crate::dto::{ErrorAnswer, ErrorBody};
 const MESSAGE_CHARS_MAX: usize = 400;
 
 /// A request that was refused or has failed: a status and a stable code. Boxed, because handlers
-/// keep room for it while they wait.
+/// reserve its size while they wait.
 #[derive(Debug)]
 pub(crate) struct Refusal(Box<Parts>);
 
@@ -216,6 +217,21 @@ impl IntoResponse for Refusal {
 impl From<TopicError> for Refusal {
     fn from(error: TopicError) -> Self {
         Self::of_broker(error.fault(), error.code(), error.to_string())
+    }
+}
+
+impl From<LimitError> for Refusal {
+    fn from(error: LimitError) -> Self {
+        use LimitError::*;
+        let code = match error {
+            RequestMemory(_) | AnswerMemory | TooSlow => Code::Busy,
+            BodyTimeout => Code::BodyTimeout,
+            BodyBroken => Code::BodyBroken,
+            BodyTooLarge(_) => Code::BodyTooLarge,
+            Connections(_) | Readers(_) | Descriptors => Code::TooManyConnections,
+            Closing => Code::ShuttingDown,
+        };
+        Self::new(code, error.to_string())
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use broker::{Delivered, FetchError, Gap, Poll, Polled, Start, Unavailable};
+use listener::ReaderSlot;
 use memory::{Hold, Kept};
 use model::{PartitionIndex, TopicName};
 use serde::Deserialize;
@@ -15,7 +16,6 @@ use crate::dto::{Partitions, list_text_or_null, owned_text_or_null};
 use crate::error::Refusal;
 use crate::paced::cost;
 use crate::poll::{Order, ReadOptions, partitions, start};
-use crate::readers::Place;
 
 /// Most records fetched at once: they wait here until the client has taken them.
 const RECORDS_AHEAD_MAX: usize = 1024;
@@ -54,7 +54,7 @@ pub(crate) struct Follower {
     end: Cursor,
     /// The partitions that the reader knows to be away.
     away: Vec<PartitionIndex>,
-    _place: Place,
+    _slot: ReaderSlot,
 }
 
 /// What a reader is told.
@@ -73,7 +73,7 @@ impl Follower {
         topic: TopicName,
         query: FollowQuery,
     ) -> Result<Self, Refusal> {
-        let place = door.readers().place()?;
+        let slot = door.readers().slot()?;
         let wanted = query.partition.as_deref().map(partitions).transpose()?;
         let start = start(
             door.client().now(),
@@ -97,7 +97,7 @@ impl Follower {
             ahead: Kept::gone(),
             news: None,
             away: Vec::new(),
-            _place: place,
+            _slot: slot,
         })
     }
 
@@ -139,7 +139,7 @@ impl Follower {
         if polled.records.is_empty() && polled.gaps.is_empty() {
             self.cursor.clone_from(&self.end);
         }
-        self.ahead = self.door.keep_in(memory, in_order(polled));
+        self.ahead = self.door.budget().keep_in(memory, in_order(polled));
         let away: Vec<_> = unavailable.iter().map(|it| it.partition).collect();
         if self.away != away {
             self.away = away;
@@ -154,13 +154,13 @@ impl Follower {
         loop {
             let polled = self.door.client().poll(request.clone()).await?;
             let bytes = cost(polled.records.iter().map(|it| it.record.size()));
-            let enough = bytes.min(self.door.answers().bytes_max());
+            let enough = bytes.min(self.door.budget().memory().answers.bytes_max());
             let taken = memory.take().filter(|it: &Hold| it.bytes() >= enough);
-            if let Some(memory) = taken.or_else(|| self.door.answer_memory_now(bytes)) {
+            if let Some(memory) = taken.or_else(|| self.door.budget().answer_memory_now(bytes)) {
                 return Ok((polled, memory));
             }
             drop(polled);
-            memory = Some(self.door.answer_memory(bytes).await);
+            memory = Some(self.door.budget().answer_memory(bytes).await);
         }
     }
 

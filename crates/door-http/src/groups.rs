@@ -23,7 +23,7 @@ use crate::subscriptions;
 pub(crate) async fn subscribe(
     door: Door,
     Query(NoQuery {}): Query<NoQuery>,
-    Json(request, _room): Json<SubscribeRequest>,
+    Json(request, _memory): Json<SubscribeRequest>,
 ) -> Reply {
     let topics = topics_named(request.topic.as_ref(), &request.topics)?;
     let member = member(request.group, request.consumer, request.node)?;
@@ -50,7 +50,7 @@ pub(crate) async fn subscribe(
 pub(crate) async fn unsubscribe(
     door: Door,
     Query(NoQuery {}): Query<NoQuery>,
-    Json(request, _room): Json<UnsubscribeRequest>,
+    Json(request, _memory): Json<UnsubscribeRequest>,
 ) -> Reply {
     let member = member(request.group, request.consumer, request.node)?;
     let Some((group, consumer)) = member else {
@@ -100,7 +100,7 @@ fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicNa
 pub(crate) async fn commit(
     door: Door,
     Query(NoQuery {}): Query<NoQuery>,
-    Json(request, _room): Json<CommitRequest>,
+    Json(request, _memory): Json<CommitRequest>,
 ) -> Reply {
     let commit = Commit {
         group: request.group.clone(),
@@ -161,7 +161,7 @@ pub(crate) async fn delete(door: Door, Group(group): Group) -> Reply {
 pub(crate) async fn reset(
     door: Door,
     Group(group): Group,
-    Json(request, _room): Json<ResetRequest>,
+    Json(request, _memory): Json<ResetRequest>,
 ) -> Reply {
     let topic = topic_name(&request.topic)?;
     let start = parse_from(&request.from, door.client().now())?;

@@ -1,8 +1,6 @@
 //! Requests, checked: paths, query parameters, JSON bodies.
 
-mod blocks;
 mod body;
-mod body_reader;
 mod depth;
 mod from;
 mod json;
@@ -10,9 +8,7 @@ mod params;
 mod query;
 mod released;
 
-pub(crate) use blocks::Blocks;
 pub(crate) use body::{Json, check_transfer, coding, media_type, refuse_body, unpacked, whole};
-pub(crate) use body_reader::{BodyReader, too_large, too_slow};
 pub(crate) use from::parse_from;
 pub use from::{STARTS, parse_start};
 #[cfg(feature = "testing")]

@@ -12,21 +12,19 @@ use axum::http::StatusCode;
 use broker::{Delivered, FetchError, Part, Poll, ReadRequest, Share, Start};
 use bytes::Bytes;
 use futures_util::stream;
+use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Kept;
 use model::limits::{BATCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
 use model::{Offset, PartitionIndex, TopicId, TopicName};
 use wire::Batch;
 use wire::cursor::Cursor;
 
-use crate::door::{Door, UNCOUNTED_BYTES};
+use crate::door::Door;
 use crate::dto::{LastAnswer, PollAnswer};
 use crate::error::{Code, Refusal};
 use crate::record_text::{self, Kinds, RecordText};
 use crate::reply::{self, Reply};
 
-/// What a connection is given at once. It waits in memory for a client that takes nothing, beside what the connection has
-/// gathered before.
-pub(crate) const PIECE_BYTES: usize = 16 * 1024;
 /// After this many bytes others are served, however fast this client is.
 const TURN_BYTES: usize = 64 * 1024;
 /// What a record takes besides its own bytes, about.
@@ -113,7 +111,7 @@ impl Paced {
             begin,
             entries: items.iter().map(|item| item.entry(Bytes::new())).collect(),
             taken: record_text::Place::default(),
-            items: door.keep(Items::new(items), bytes),
+            items: door.budget().keep(Items::new(items), bytes),
             given: 0,
             end: Vec::new(),
             door: door.clone(),
@@ -218,7 +216,7 @@ impl Paced {
         };
         let wanted = self.entries.iter().take(count);
         let bytes = cost(wanted.map(|entry| entry.bytes));
-        let memory = self.door.answer_memory(bytes).await;
+        let memory = self.door.budget().answer_memory(bytes).await;
         let found = read_items(&self.door, poll, first.is_batch).await;
         let found = found.map_err(|_| Lost)?.into_iter().zip(&self.entries);
         let is_same = |(item, entry): &(Item, &Entry)| item.is_at(entry);
@@ -226,7 +224,7 @@ impl Paced {
         if items.is_empty() {
             return Err(Lost);
         }
-        self.items = self.door.keep_in(memory, Items::new(items));
+        self.items = self.door.budget().keep_in(memory, Items::new(items));
         Ok(())
     }
 }

@@ -13,6 +13,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use broker::{Acks, Publish};
+use listener::BodyReader;
 use memory::Hold;
 use model::{PartitionIndex, Record, TopicName};
 use serde::Deserialize;
@@ -21,9 +22,7 @@ use crate::convert::{receipt, request_record};
 use crate::door::Door;
 use crate::dto::{self, BulkReceipt, PublishRequest};
 use crate::error::{Code, Refusal};
-use crate::input::{
-    BodyReader, Json, Query, Topic, coding, media_type, topic_name, unpacked, whole,
-};
+use crate::input::{Json, Query, Topic, coding, media_type, topic_name, unpacked, whole};
 use crate::reply::{self, Reply};
 
 /// The types of a body of many messages: none is registered, and these are all in use. A body that
@@ -114,10 +113,10 @@ pub(crate) async fn records(
             return Err(Refusal::new(Code::InvalidQuery, message));
         }
         let body = unpacked(&door, coding, body).await?;
-        let reader = BodyReader::new(body, &door);
+        let reader = BodyReader::new(body, door.budget());
         return Box::pin(bulk::publish_lines(&door, topic, partition, acks, reader)).await;
     }
-    let (value, memory) = whole(&door, coding, body, door.options().body_bytes_max).await?;
+    let (value, memory) = whole(&door, coding, body, door.limits().body_bytes_max).await?;
     let record = Record {
         key: query.key.map(Into::into),
         value: Some(value),
@@ -160,7 +159,7 @@ pub(crate) async fn publish_one(
     mut memory: Hold,
     acks: Acks,
 ) -> Result<Option<dto::Receipt>, Refusal> {
-    door.grow(&mut memory, record.size()).await?;
+    door.budget().grow(&mut memory, record.size()).await?;
     let publish = Publish {
         topic: topic.clone(),
         partition,

@@ -1,77 +1,52 @@
-//! The server: accepts connections, bounds them, and closes in good order.
+//! The door on its listener: what happens to every request before and after its route.
 
-mod accept;
-mod connection;
-mod half_closed;
-mod io;
-
-use std::io as std_io;
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Client;
-use memory::Memory;
-use model::limits::{HTTP_BODY_BYTES_MAX, HTTP_CONNECTIONS_MAX, HTTP_HEADER_TIMEOUT};
+use axum::Router;
+use axum::body::HttpBody as _;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, header};
+use axum::response::{IntoResponse as _, Response};
+use broker::{Caller, Client};
+use futures_util::future::{BoxFuture, ready};
+use http_body_util::BodyExt as _;
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+use listener::{Budget, Connection, Handler, LimitError, Limits, Reuse, UNCOUNTED_BYTES};
 use tokio::net::TcpListener;
-use tokio::sync::watch;
 
 use crate::door::Door;
-use crate::route::router;
-use crate::{BrokerMapListener, HostName, Origin};
+use crate::error::{Code, Refusal};
+use crate::event_source::{come_back, takes_only_events};
+use crate::hosts::Hosts;
+use crate::origins::{self, ByLink};
+use crate::{BrokerMapListener, HostName, Origin, quiet, route};
 
-pub(crate) use connection::Seat;
-
-/// What the door is told at its start. The defaults are those of a node.
+/// The door's settings. The defaults are those of a node.
 #[derive(Debug, Clone)]
 pub struct ServerOptions {
-    /// The node's name, as answers give it.
+    /// The node's name in answers.
     pub node: String,
-    /// Time that a client has to send a request's head.
-    pub header_timeout: Duration,
-    /// Longest pause within a body.
-    pub body_timeout: Duration,
-    /// How long a connection may lie idle between two requests.
-    pub idle_timeout: Duration,
-    /// Longest time in which a client takes nothing of an answer.
-    pub write_timeout: Duration,
-    /// How long a client may take for a large answer that cannot be read again, and for a large request, when others wait
-    /// for the memory.
-    pub slow_timeout: Duration,
-    /// How often a quiet stream says that it lives.
+    /// Time, memory and connections for clients.
+    pub limits: Limits,
+    /// How often a quiet stream sends a heartbeat.
     pub heartbeat: Duration,
-    /// How long connections may take to finish once the door closes.
-    pub drain_timeout: Duration,
-    /// Largest body, and largest line of NDJSON.
-    pub body_bytes_max: usize,
-    /// Most connections at once, 1 or more.
-    pub connections_max: usize,
-    /// For requests and answers.
-    pub memory: Memory,
-    /// How long a request waits for memory.
-    pub room_timeout: Duration,
     /// Names with a dot by which clients call the node.
     pub hosts: Vec<HostName>,
     /// Other sites whose pages may use the node.
     pub origins: Vec<Origin>,
-    /// Who wants to know of the map that a discovery service pushes.
+    /// Gets each map that a discovery service pushes.
     pub on_broker_map: Option<BrokerMapListener>,
 }
 
-impl Default for ServerOptions {
-    fn default() -> Self {
+impl From<Limits> for ServerOptions {
+    fn from(limits: Limits) -> Self {
         Self {
             node: "hark".to_owned(),
-            header_timeout: HTTP_HEADER_TIMEOUT,
-            body_timeout: Duration::from_secs(30),
-            idle_timeout: Duration::from_secs(75),
-            // A client that reads 1 KB/s may tell the system only once a minute that it has room for more.
-            write_timeout: Duration::from_secs(120),
-            slow_timeout: Duration::from_secs(5),
+            limits,
             heartbeat: Duration::from_secs(15),
-            drain_timeout: Duration::from_secs(10),
-            body_bytes_max: HTTP_BODY_BYTES_MAX,
-            connections_max: HTTP_CONNECTIONS_MAX,
-            memory: Memory::default(),
-            room_timeout: Duration::from_secs(10),
             hosts: Vec::new(),
             origins: Vec::new(),
             on_broker_map: None,
@@ -79,31 +54,121 @@ impl Default for ServerOptions {
     }
 }
 
-/// Serves the broker behind `client` on `listener` until `shutdown` completes.
+impl Default for ServerOptions {
+    fn default() -> Self {
+        Limits::default().into()
+    }
+}
+
+/// Serves the broker behind `client` on `port` until `shutdown` completes.
 ///
-/// Then no connection is accepted any more, reads that wait are answered with `shutting_down`,
-/// streams end, and requests under way may finish within `drain_timeout`. The broker is left open.
+/// Then the port closes, waiting reads are answered with `shutting_down`, streams end, and requests under way may finish
+/// within the drain timeout. The broker stays open.
 ///
 /// # Errors
-/// When the listener has no local address. A failing accept is waited out, never returned.
+/// When the port has no local address. A failing accept is retried, never returned.
 pub async fn serve(
-    listener: TcpListener,
+    port: TcpListener,
     client: Client,
     options: ServerOptions,
     shutdown: impl Future<Output = ()>,
-) -> std_io::Result<()> {
-    let address = listener.local_addr()?;
+) -> io::Result<()> {
+    let address = port.local_addr()?;
     tracing::info!(%address, "the HTTP door is open");
-    let (close, closing) = watch::channel(false);
-    let drain_timeout = options.drain_timeout;
-    let door = Door::new(client, options, closing);
-    let mut acceptor =
-        accept::Acceptor::new(listener, door.clone(), router(&door.options().origins));
+    let door = Door::new(client, options);
     tokio::select! {
-        () = acceptor.run() => {}
+        () = door.listener().accept(&port, handler(&door), Reuse::KeepAlive) => {}
         () = shutdown => {}
     }
-    let _ = close.send(true);
-    acceptor.drain(drain_timeout).await;
+    drop(port);
+    door.listener().close().await;
     Ok(())
+}
+
+struct Routes {
+    door: Door,
+    hosts: Hosts,
+    router: TowerToHyperService<Router>,
+}
+
+fn handler(door: &Door) -> Arc<dyn Handler> {
+    Arc::new(Routes {
+        door: door.clone(),
+        hosts: Hosts::new(&door.options().hosts),
+        router: TowerToHyperService::new(route::router(&door.options().origins)),
+    })
+}
+
+impl Handler for Routes {
+    fn answer(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
+        let (mut parts, body) = request.into_parts();
+        let label = route::label(parts.uri.path());
+        let origins = &self.door.options().origins;
+        if let Err(refusal) = route::check(&parts, &self.hosts, origins) {
+            self.door.metrics().answered(label, refusal.status());
+            return Box::pin(ready(refused(refusal, &parts.headers, origins)));
+        }
+        let takes_only_events = takes_only_events(&parts.headers);
+        let ByLink(by_link) = ByLink::new(&parts.method, &parts.headers);
+        let agent = parts.headers.get(header::USER_AGENT);
+        let door = self.door.for_caller(Caller {
+            address: Some(from.client),
+            agent: agent.and_then(|it| it.to_str().ok()).map(Arc::from),
+            ..Caller::default()
+        });
+        parts.extensions.insert(door.clone());
+        parts.extensions.insert(Arc::clone(from));
+        let answer = self.router.call(Request::from_parts(parts, body));
+        // Rare steps are boxed: every waiting request has the size of this future.
+        Box::pin(async move {
+            let Ok(mut response) = match by_link {
+                true => Box::pin(quiet::answer(answer)).await,
+                false => answer.await,
+            };
+            // An answer of unknown length is made in pieces, and counts itself.
+            if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
+                response = Box::pin(counted(door.budget(), response)).await;
+            }
+            door.metrics().answered(label, response.status());
+            match takes_only_events {
+                true => come_back(response),
+                false => response,
+            }
+        })
+    }
+
+    fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response {
+        refused(why.into(), headers, &self.door.options().origins)
+    }
+}
+
+/// The answer to a request that reaches no route, in a form that browsers can read.
+pub(crate) fn refused(refusal: Refusal, asked: &HeaderMap, origins: &[Origin]) -> Response {
+    let mut response = refusal.into_response();
+    origins::allow(&mut response, asked, origins);
+    match takes_only_events(asked) {
+        true => come_back(response),
+        false => response,
+    }
+}
+
+/// The same answer, counted against the budget until its client has taken it.
+async fn counted(budget: &Budget, response: Response) -> Response {
+    let (mut parts, body) = response.into_parts();
+    let Ok(whole) = body.collect().await.map(|it| it.to_bytes()) else {
+        return Refusal::new(Code::Internal, "the answer was not made").into_response();
+    };
+    let length = whole.len().into();
+    parts.headers.insert(header::CONTENT_LENGTH, length);
+    let mut refusal = match budget.counted(whole).await {
+        Ok(body) => return Response::from_parts(parts, body),
+        Err(error) => Refusal::from(error).into_response(),
+    };
+    // These let a page of another site read the refusal.
+    let is_cors =
+        |name: &HeaderName| *name == header::VARY || name.as_str().starts_with("access-control-");
+    for (name, value) in parts.headers.iter().filter(|(name, _)| is_cors(name)) {
+        refusal.headers_mut().append(name, value.clone());
+    }
+    refusal
 }

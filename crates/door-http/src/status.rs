@@ -42,7 +42,7 @@ pub(crate) async fn status(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Rep
         partitions_lacking: status.partitions_lacking as u64,
         partitions_unavailable: status.partitions_away as u64,
         groups: status.groups as u64,
-        connections: door.metrics().connections(),
+        connections: door.listener().connections(),
         counters: counters(monitor.counters()),
         cluster: cluster_answer(&monitor),
     })

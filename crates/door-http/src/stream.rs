@@ -5,7 +5,6 @@
 //! miss what is published meanwhile.
 
 use std::collections::VecDeque;
-use std::future::pending;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -14,6 +13,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use broker::FetchError;
 use bytes::Bytes;
 use futures_util::stream;
+use listener::Connection;
 use serde::Serialize;
 
 use crate::convert::{gap_answer, unavailable};
@@ -26,7 +26,6 @@ use crate::input::{Params, Topic};
 use crate::origins::ByLink;
 use crate::paced::{self, Lost, Paced};
 use crate::reply::{self, Reply};
-use crate::serve::Seat;
 use crate::subscriptions::read_by_link;
 
 /// How long a browser waits before it connects again.
@@ -37,7 +36,7 @@ const END_OF_EVENT: &[u8] = b"\n\n";
 pub(crate) async fn stream(
     door: Door,
     Topic(topic): Topic,
-    seat: Option<Extension<Arc<Seat>>>,
+    Extension(connection): Extension<Arc<Connection>>,
     (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
     headers: HeaderMap,
     Params(mut query): Params<FollowQuery>,
@@ -59,8 +58,7 @@ pub(crate) async fn stream(
             true => read_by_link(&door, &topic, (&method, &uri), begin).await?,
             false => begin.await?,
         };
-        let seat = seat.map(|Extension(seat)| seat);
-        let begin = Step::Begin(Client { door, seat }, follower);
+        let begin = Step::Begin(Client { door, connection }, follower);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
         reply::plain(StatusCode::OK, EVENTS, body)
     };
@@ -83,23 +81,17 @@ enum Step {
 /// Who follows, and by which door.
 struct Client {
     door: Door,
-    seat: Option<Arc<Seat>>,
+    connection: Arc<Connection>,
 }
 
 impl Client {
     /// Waits for something to tell; false when it is time for a sign of life. One that has closed its side gets one at once,
     /// which tells whether it is there.
     async fn wait(&self, follower: &mut Follower) -> Result<bool, FetchError> {
-        let half_closed = async {
-            match &self.seat {
-                Some(seat) => seat.half_closed().await,
-                None => pending().await,
-            }
-        };
         tokio::select! {
             biased;
             filled = follower.fill(self.door.options().heartbeat) => filled,
-            () = half_closed => Ok(false),
+            () = self.connection.half_closed() => Ok(false),
         }
     }
 }

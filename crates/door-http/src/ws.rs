@@ -17,16 +17,16 @@ use std::time::{Duration, Instant};
 use axum::Extension;
 use broker::Delivered;
 use bytes::Bytes;
+use listener::{Connection, LimitError};
 
 use crate::convert::{gap_answer, record_answer, unavailable};
 use crate::door::Door;
 use crate::dto::{Receipt, SocketFrame};
 use crate::error::{Code, Refusal};
 use crate::follow::{FollowQuery, Follower, Item};
-use crate::input::{Query, Topic, too_slow};
+use crate::input::{Query, Topic};
 use crate::paced::{self, Paced};
 use crate::reply::Reply;
-use crate::serve::Seat;
 
 #[cfg(feature = "testing")]
 pub(crate) use self::frame::Decoder;
@@ -54,26 +54,26 @@ pub(crate) async fn socket(
     door: Door,
     Topic(topic): Topic,
     Query(query): Query<FollowQuery>,
-    seat: Option<Extension<Arc<Seat>>>,
+    Extension(connection): Extension<Arc<Connection>>,
     handshake: Handshake,
 ) -> Reply {
     let follower = match (&query.cursor, query.from.as_deref()) {
         (None, Some(NOWHERE)) => None,
         _ => Some(Follower::new(&door, topic.clone(), query).await?),
     };
-    let (accept, connection) = handshake.into_parts();
+    let (accept, upgraded) = handshake.into_parts();
     tokio::spawn(async move {
         // An error means that the client did not wait for the answer.
-        let Ok(connection) = connection.await else {
+        let Ok(upgraded) = upgraded.await else {
             return;
         };
         let conversation = Conversation {
-            socket: Socket::new(connection, &door),
+            socket: Socket::new(upgraded, &door),
             publishes: Publishes::new(door.clone(), topic),
             door,
             follower,
             heard: Instant::now(),
-            seat,
+            connection,
         };
         conversation.run().await;
     });
@@ -89,7 +89,7 @@ struct Conversation {
     /// When the client was last heard of.
     heard: Instant,
     /// The connection counts until the end of the conversation.
-    seat: Option<Extension<Arc<Seat>>>,
+    connection: Arc<Connection>,
 }
 
 /// What the loop waits for.
@@ -110,11 +110,11 @@ impl Conversation {
             publishes,
             socket,
             follower,
-            seat,
+            connection,
             ..
         } = self;
         // The connection ends now. What has come is published, also when its client is gone.
-        drop((socket, follower, seat));
+        drop((socket, follower, connection));
         publishes.finish().await;
     }
 
@@ -138,7 +138,7 @@ impl Conversation {
     }
 
     async fn next_event(&mut self) -> Event {
-        let may_read = self.publishes.has_room();
+        let may_read = self.publishes.has_capacity();
         if !may_read {
             // It is not the client that is silent: nobody listens.
             self.heard = Instant::now();
@@ -148,7 +148,7 @@ impl Conversation {
             message = self.socket.receive(), if may_read => Event::Received(message),
             Some(progress) = self.publishes.next() => Event::Published(progress),
             followed = fill(&mut self.follower, heartbeat) => Event::Followed(followed),
-            () = self.door.closing() => Event::Closing,
+            () = self.door.listener().closing() => Event::Closing,
         }
     }
 
@@ -160,7 +160,7 @@ impl Conversation {
                 Ok(())
             }
             Ok(Message::Dropped) => {
-                self.publishes.refuse(too_slow());
+                self.publishes.refuse(LimitError::TooSlow.into());
                 Ok(())
             }
             Ok(Message::Binary) => {
@@ -190,7 +190,7 @@ impl Conversation {
             }
             Err(End::Gone) => Err(Over),
             Err(End::Fault(fault)) => {
-                let max = self.door.options().body_bytes_max;
+                let max = self.door.limits().body_bytes_max;
                 match fault {
                     Fault::TooLarge => {
                         let why = format!("a message has at most {max} bytes");
@@ -306,9 +306,7 @@ impl Conversation {
             let payload = [&code.to_be_bytes(), reason].concat();
             self.socket.feed(Kind::Close, true, &payload).await?;
             self.socket.flush().await?;
-            if let Some(Extension(seat)) = &self.seat {
-                seat.say_farewell();
-            }
+            self.connection.close_after_flush();
             self.socket.flush().await
         };
         // A client that takes nothing is left to itself.

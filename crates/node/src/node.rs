@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use broker::{AllowAll, Broker};
 use control::{Control, Loaded, Seams};
-use door_http::{BrokerMapListener, ServerOptions};
+use door_http::{BrokerMapListener, Limits, ServerOptions};
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
-use memory::Memory;
 use model::NodeId;
 use peer::membership::Gossip;
 use system::{OsEntropy, SystemClock};
@@ -200,12 +199,15 @@ fn door_options(plan: NodePlan, control: &Control, links: Links) -> ServerOption
         }
     });
     ServerOptions {
+        limits: Limits {
+            connections_max: Shares::now().clients.min(memory.connections),
+            memory,
+            ..Limits::default()
+        },
         node: plan.name,
         on_broker_map: Some(on_broker_map),
         hosts: plan.hosts,
         origins: plan.origins,
-        connections_max: Shares::now().clients.min(memory.connections),
-        memory: Memory::new(memory),
         ..ServerOptions::default()
     }
 }

@@ -10,15 +10,15 @@ use model::NodeId;
 
 use crate::dto::{ClusterAnswer, DiskAnswer, NodeAnswer};
 
-/// Binary digits that a corner is shown with at least.
-const CORNER_DIGITS_MIN: u32 = 3;
+/// Binary digits that a node id is shown with at least.
+const BINARY_DIGITS_MIN: u32 = 3;
 
 /// The cluster as this node sees it.
 pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
     let overview = monitor.overview();
     let ids = overview.nodes.iter().map(|node| node.id.0);
     let highest = ids.max().unwrap_or_default();
-    let digits = (u16::BITS - highest.leading_zeros()).max(CORNER_DIGITS_MIN);
+    let digits = (u16::BITS - highest.leading_zeros()).max(BINARY_DIGITS_MIN);
     ClusterAnswer {
         id: overview.me.0,
         cluster: overview.cluster.map(|id| id.to_string()),

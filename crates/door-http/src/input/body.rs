@@ -8,11 +8,11 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use bytes::Bytes;
 use compress::DecompressError;
 use futures_util::stream;
+use listener::BodyReader;
 use memory::Hold;
 use serde::de::DeserializeOwned;
 use wire::Compression;
 
-use super::body_reader::BodyReader;
 use super::json::parse_json;
 use crate::door::Door;
 use crate::error::{Code, Refusal};
@@ -43,9 +43,9 @@ impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
             return Err(Refusal::new(Code::UnsupportedType, message));
         }
         drop(parts);
-        let (bytes, mut memory) = whole(door, coding, body, door.options().body_bytes_max).await?;
+        let (bytes, mut memory) = whole(door, coding, body, door.limits().body_bytes_max).await?;
         // What is in it is copied out of it.
-        door.grow(&mut memory, 2 * bytes.len()).await?;
+        door.budget().grow(&mut memory, 2 * bytes.len()).await?;
         let value = parse_json(&bytes)?;
         memory.shrink_to(bytes.len());
         Ok(Self(value, memory))
@@ -55,7 +55,7 @@ impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
 /// Refuses a body that says something, for a request whose parameters are in its query.
 pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), Refusal> {
     let coding = coding(request.headers())?;
-    let limit = door.options().body_bytes_max;
+    let limit = door.limits().body_bytes_max;
     let (body, _memory) = whole(door, coding, request.into_body(), limit).await?;
     match body.trim_ascii() {
         b"" | b"{}" => Ok(()),
@@ -139,18 +139,17 @@ pub(crate) async fn whole(
     body: Body,
     limit: usize,
 ) -> Result<(Bytes, Hold), Refusal> {
-    let (packed, packed_memory) = BodyReader::new(body, door).all(limit).await?;
+    let (packed, packed_memory) = BodyReader::new(body, door.budget()).all(limit).await?;
     if coding == Coding::Plain {
         return Ok((packed, packed_memory));
     }
     // What comes out may be a thousand times as large, and nobody knows before.
-    let mut memory = door.reserve(limit).await?;
-    let turn = door.turn_to_check().await;
+    let mut memory = door.budget().reserve(limit).await?;
     let unpack = move || {
-        let _held = (turn, packed_memory);
+        let _held = packed_memory;
         compress::decompress(Compression::Gzip, &packed, limit)
     };
-    let unpacked = tokio::task::spawn_blocking(unpack).await.map_err(|error| {
+    let unpacked = door.budget().decompress(unpack).await.map_err(|error| {
         tracing::error!(%error, "a body could not be decompressed");
         Refusal::new(Code::Internal, "the body could not be decompressed")
     })?;
@@ -175,7 +174,7 @@ pub(crate) async fn unpacked(door: &Door, coding: Coding, body: Body) -> Result<
     if coding == Coding::Plain {
         return Ok(body);
     }
-    let (bytes, memory) = whole(door, coding, body, door.options().body_bytes_max).await?;
+    let (bytes, memory) = whole(door, coding, body, door.limits().body_bytes_max).await?;
     let pieces = (0..bytes.len()).step_by(PIECE_BYTES).map(move |at| {
         // Held until the last piece was taken.
         let _memory = &memory;

@@ -25,7 +25,7 @@ impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
         if request.uri().query().is_some_and(|query| !query.is_empty()) {
             return Err(in_both());
         }
-        // The room is given back: a poll may wait for minutes, and keeps only what it needs of the body.
+        // The memory is given back: a poll may wait for minutes, and keeps only what it needs of the body.
         let Json(params, _) = Json::from_request(request, &()).await?;
         Ok(Self(params))
     }

@@ -1,58 +1,15 @@
 //! Figures of the cluster, as this node sees it when the page is asked for.
 
-use std::fmt;
 use std::time::Duration;
 
 use broker::seams::{ClusterOverview, Liveness};
 use broker::{Condition, Monitor, NodeHealth};
 use model::NodeId;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::gauge::ConstGauge;
 
-use super::put;
+use super::page::Page;
 
 /// Largest cluster whose nodes tell of each other's disks.
 const NODES_SHOWN_MAX: usize = 32;
-
-pub(super) struct Cluster(pub(super) Monitor);
-
-impl Collector for Cluster {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let overview = self.0.overview();
-        encode_nodes(&mut encoder, &overview)?;
-        self.encode_disks(&mut encoder, &overview)?;
-        let is_controller = overview.controller == Some(overview.me);
-        let figures = [
-            (
-                "cluster_controller",
-                "Whether this node is the controller",
-                u64::from(is_controller),
-            ),
-            (
-                "cluster_has_controller",
-                "Whether this node knows of a controller",
-                u64::from(overview.controller.is_some()),
-            ),
-            ("cluster_term", "The controller's term", overview.term),
-            (
-                "cluster_revision",
-                "How far this node follows the catalog",
-                overview.revision,
-            ),
-        ];
-        for (name, help, value) in figures {
-            put(&mut encoder, name, help, &gauge(value))?;
-        }
-        // Exact enough for any clock.
-        let millis = self.0.clock_ahead();
-        let ahead = Duration::from_millis(millis.unsigned_abs()).as_secs_f64();
-        let ahead = ConstGauge::new(if millis < 0 { -ahead } else { ahead });
-        let help = "Seconds that the clock of this node is ahead of those of the others";
-        put(&mut encoder, "clock_ahead_seconds", help, &ahead)
-    }
-}
 
 /// Takes one figure of the health of a node.
 type Figure = fn(&NodeHealth) -> Option<u64>;
@@ -75,54 +32,44 @@ const OF_DISKS: [(&str, &str, Figure); 3] = [
     ),
 ];
 
-impl Cluster {
-    /// Of this node, and of others as far as they have told.
-    fn encode_disks(
-        &self,
-        encoder: &mut DescriptorEncoder<'_>,
-        overview: &ClusterOverview,
-    ) -> fmt::Result {
-        // In a large cluster each node tells of itself, or there would be too many series.
-        let is_shown = |id: &NodeId| *id == overview.me || overview.nodes.len() <= NODES_SHOWN_MAX;
-        let ids = overview.nodes.iter().map(|node| node.id);
-        let known = ids.filter(is_shown).filter_map(|id| {
-            let health = self.0.health_of(id)?;
-            Some((id.to_string(), health))
-        });
-        let known: Vec<(String, NodeHealth)> = known.collect();
-        for (name, help, figure) in OF_DISKS {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (id, health) in &known {
-                if let Some(value) = figure(health) {
-                    let labels = [("node", id.as_str())];
-                    gauge(value).encode(family.encode_family(&labels)?)?;
-                }
+pub(super) fn write(page: &mut Page, monitor: &Monitor) {
+    let overview = monitor.overview();
+    let help = "Nodes of the cluster, as this one sees them";
+    page.gauge("cluster_nodes", help);
+    for liveness in [Liveness::Alive, Liveness::Suspect, Liveness::Down] {
+        let nodes = overview.nodes.iter().filter(|it| it.liveness == liveness);
+        page.labelled(&[("liveness", &liveness.as_str())], nodes.count());
+    }
+    disks(page, monitor, &overview);
+    let is_controller = overview.controller == Some(overview.me);
+    page.gauge("cluster_controller", "Whether this node is the controller")
+        .value(u64::from(is_controller));
+    let help = "Whether this node knows of a controller";
+    page.gauge("cluster_has_controller", help)
+        .value(u64::from(overview.controller.is_some()));
+    page.gauge("cluster_term", "The controller's term")
+        .value(overview.term);
+    page.gauge("cluster_revision", "How far this node follows the catalog")
+        .value(overview.revision);
+    let millis = monitor.clock_ahead();
+    let ahead = Duration::from_millis(millis.unsigned_abs()).as_secs_f64();
+    let help = "Seconds that the clock of this node is ahead of those of the others";
+    page.gauge("clock_ahead_seconds", help)
+        .value(if millis < 0 { -ahead } else { ahead });
+}
+
+/// The disk of this node, and those that others have reported.
+fn disks(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
+    // In a large cluster each node shows only its own, or there would be too many series.
+    let is_shown = |id: &NodeId| *id == overview.me || overview.nodes.len() <= NODES_SHOWN_MAX;
+    let ids = overview.nodes.iter().map(|node| node.id).filter(is_shown);
+    let known = Vec::from_iter(ids.filter_map(|id| Some((id, monitor.health_of(id)?))));
+    for (name, help, figure) in OF_DISKS {
+        page.gauge(name, help);
+        for (id, health) in &known {
+            if let Some(value) = figure(health) {
+                page.labelled(&[("node", id)], value);
             }
         }
-        Ok(())
-    }
-}
-
-fn encode_nodes(encoder: &mut DescriptorEncoder<'_>, overview: &ClusterOverview) -> fmt::Result {
-    let help = "Nodes of the cluster, as this one sees them";
-    let mut nodes = encoder.encode_descriptor("cluster_nodes", help, None, MetricType::Gauge)?;
-    for liveness in [Liveness::Alive, Liveness::Suspect, Liveness::Down] {
-        let of_these = overview
-            .nodes
-            .iter()
-            .filter(|node| node.liveness == liveness);
-        let labels = [("liveness", liveness.as_str())];
-        gauge(of_these.count() as u64).encode(nodes.encode_family(&labels)?)?;
-    }
-    Ok(())
-}
-
-fn gauge(value: u64) -> ConstGauge {
-    ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX))
-}
-
-impl fmt::Debug for Cluster {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Cluster").finish_non_exhaustive()
     }
 }

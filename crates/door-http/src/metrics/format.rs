@@ -1,14 +1,9 @@
 //! The two text formats of Prometheus, and which of them a client gets.
-//!
-//! The library writes OpenMetrics. The older format, which everything reads that is not asked to do better, names a counter
-//! in full where it tells its type, and has no end mark.
-
-use std::fmt::Write as _;
 
 use axum::http::{HeaderMap, header};
 
 /// What the older format is called by those who ask for it.
-const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub(super) const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Scrapers from before the standard ask for this version. It differs in nothing that is written here.
 const OPEN_METRICS_DRAFT: &str = "application/openmetrics-text; version=0.0.1; charset=utf-8";
@@ -47,51 +42,6 @@ fn offered(range: &str) -> Option<(f32, &'static str)> {
         _ => return None,
     };
     Some((quality, format))
-}
-
-/// The page in this format.
-pub(super) fn written(page: String, format: &str) -> String {
-    match format {
-        PLAIN => plain(&page),
-        _ => page,
-    }
-}
-
-fn plain(page: &str) -> String {
-    let mut text = String::with_capacity(page.len());
-    let mut lines = page.lines().peekable();
-    while let Some(line) = lines.next() {
-        let words: Vec<&str> = line.splitn(4, ' ').collect();
-        match words[..] {
-            ["#", "EOF"] | ["#", "UNIT", ..] => {}
-            // The type comes behind it.
-            ["#", "HELP", name, help] => {
-                let is_counter = lines
-                    .peek()
-                    .is_some_and(|next| is_type_of_counter(next, name));
-                let total = if is_counter { "_total" } else { "" };
-                let _ = writeln!(text, "# HELP {name}{total} {help}");
-            }
-            ["#", "TYPE", name, "counter"] => {
-                let _ = writeln!(text, "# TYPE {name}_total counter");
-            }
-            ["#", "TYPE", name, "unknown"] => {
-                let _ = writeln!(text, "# TYPE {name} untyped");
-            }
-            _ => {
-                text.push_str(line);
-                text.push('\n');
-            }
-        }
-    }
-    text
-}
-
-fn is_type_of_counter(line: &str, name: &str) -> bool {
-    let rest = line
-        .strip_prefix("# TYPE ")
-        .and_then(|rest| rest.strip_prefix(name));
-    rest == Some(" counter")
 }
 
 #[cfg(test)]
@@ -152,15 +102,5 @@ mod tests {
             }
             assert_eq!(wanted(&headers), expected, "{accept}");
         }
-    }
-
-    #[test]
-    fn the_older_format_names_counters_in_full() {
-        let page = "# HELP a Some.\n# TYPE a counter\na_total{x=\"# TYPE a counter\"} 1\n# HELP b Size.\n# TYPE b gauge\n\
-                    # UNIT b bytes\nb 2\n# EOF\n";
-        let expected = "# HELP a_total Some.\n# TYPE a_total counter\na_total{x=\"# TYPE a counter\"} 1\n\
-                        # HELP b Size.\n# TYPE b gauge\nb 2\n";
-        assert_eq!(written(page.to_owned(), PLAIN), expected);
-        assert_eq!(written(page.to_owned(), OPEN_METRICS), page);
     }
 }

@@ -1,19 +1,13 @@
 //! How far groups are behind. Each node tells of those that it coordinates, so all nodes together tell of each once.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{GroupDescription, Monitor};
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::gauge::ConstGauge;
-use tokio::sync::watch;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::put;
+use super::page::Page;
 
 /// Most partitions of groups that have a figure of their own, for each is a time series; the others are counted.
 const SERIES_MAX: usize = 2_000;
@@ -22,8 +16,8 @@ const SERIES_MAX: usize = 2_000;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The lag of each group in each partition, as of the last look.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Lags(Arc<watch::Sender<Known>>);
+#[derive(Debug, Default)]
+pub(super) struct Lags(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
@@ -45,7 +39,24 @@ impl Lags {
         let Ok(groups) = timeout(PATIENCE, monitor.local_groups()).await else {
             return;
         };
-        self.0.send_replace(Known::of(&groups));
+        *self.0.lock() = Known::of(&groups);
+    }
+
+    pub(super) fn write(&self, page: &mut Page) {
+        let known = self.0.lock();
+        let help =
+            "Messages that a group has not finished, of the groups that this node coordinates";
+        page.gauge("group_lag", help);
+        for row in &known.rows {
+            let (group, topic, index) = (&row.group, &row.topic, &row.partition);
+            page.labelled(
+                &[("group", group), ("topic", topic), ("partition", index)],
+                row.lag,
+            );
+        }
+        let help = "Partitions of groups that have no hark_group_lag because there are too many";
+        page.gauge("group_lags_left_out", help)
+            .value(known.left_out);
     }
 }
 
@@ -77,34 +88,6 @@ impl Known {
             left_out,
         }
     }
-}
-
-impl Collector for Lags {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let known = self.0.borrow();
-        let help =
-            "Messages that a group has not finished, of the groups that this node coordinates";
-        let mut family = encoder.encode_descriptor("group_lag", help, None, MetricType::Gauge)?;
-        for row in &known.rows {
-            let labels = [
-                ("group", row.group.as_str()),
-                ("topic", row.topic.as_str()),
-                ("partition", row.partition.as_str()),
-            ];
-            gauge(row.lag).encode(family.encode_family(&labels)?)?;
-        }
-        let help = "Partitions of groups without a hark_group_lag, for there are too many";
-        put(
-            &mut encoder,
-            "group_lags_left_out",
-            help,
-            &gauge(known.left_out as u64),
-        )
-    }
-}
-
-fn gauge(value: u64) -> ConstGauge {
-    ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! A body of many messages: published in chunks while it still comes in, in bounded memory.
 //!
 //! One chunk is on its way to the disk while the next is read and parsed. There are never two on
-//! their way: the broker may accept parts of a large publish while others wait for room, and a
+//! their way: the broker may accept parts of a large publish while others wait for memory, and a
 //! second chunk could then overtake the first within a partition.
 
 use std::collections::BTreeMap;
@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use broker::{Acks, Publish, PublishError, Receipt};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use listener::{BodyReader, LimitError};
 use model::{PartitionIndex, TopicName};
 use tokio::task::{JoinError, JoinHandle};
 
@@ -17,7 +18,6 @@ use super::taken;
 use crate::door::Door;
 use crate::dto::{BulkReceipt, PartitionReceipt};
 use crate::error::{Code, Refusal};
-use crate::input::{BodyReader, too_large};
 use crate::reply::{self, Reply};
 
 /// A chunk grows to this while the one before it is on its way; then reading waits.
@@ -33,7 +33,7 @@ pub(super) async fn publish_lines(
     topic: TopicName,
     partition: Option<PartitionIndex>,
     acks: Acks,
-    reader: BodyReader,
+    reader: BodyReader<'_>,
 ) -> Reply {
     let mut bulk = Bulk {
         door: door.clone(),
@@ -43,22 +43,22 @@ pub(super) async fn publish_lines(
         pending: Chunk::new(1),
         reader,
         in_flight: None,
-        settled: Settled::default(),
+        written: Written::default(),
     };
     let read = bulk.read().await;
     bulk.reader.end();
     // The lines before a bad one still count.
     match bulk.finish().await.and(read) {
-        Ok(()) if acks == Acks::None => Ok(taken(&bulk.topic, bulk.settled.records)),
-        Ok(()) => reply::ok(&bulk.settled.receipt(&bulk.topic)),
+        Ok(()) if acks == Acks::None => Ok(taken(&bulk.topic, bulk.written.records)),
+        Ok(()) => reply::ok(&bulk.written.receipt(&bulk.topic)),
         Err(refusal) => {
             let line = refusal.body().line;
-            Err(refusal.at_line(line, bulk.settled.lines))
+            Err(refusal.at_line(line, bulk.written.lines))
         }
     }
 }
 
-struct Bulk {
+struct Bulk<'a> {
     door: Door,
     topic: TopicName,
     partition: Option<PartitionIndex>,
@@ -66,10 +66,10 @@ struct Bulk {
     /// Parsed, not yet on its way.
     pending: Chunk,
     /// Has the memory for `pending`, and for what is not parsed yet.
-    reader: BodyReader,
+    reader: BodyReader<'a>,
     /// On its way to the disk, on another worker.
     in_flight: Option<JoinHandle<Result<Done, Refusal>>>,
-    settled: Settled,
+    written: Written,
 }
 
 /// What the loop waits for.
@@ -77,17 +77,17 @@ enum Event {
     /// The body went on, or ended.
     Piece(Option<Bytes>),
     /// The chunk is on disk.
-    Settled,
+    Written,
 }
 
-impl Bulk {
+impl Bulk<'_> {
     async fn read(&mut self) -> Result<(), Refusal> {
         let mut buffer = LineBuffer::default();
         loop {
             match self.next_event().await? {
                 Event::Piece(Some(piece)) => buffer.push(&piece),
                 Event::Piece(None) => break,
-                Event::Settled => {}
+                Event::Written => {}
             }
             // Lines that wait for nothing go at once; others gather while a chunk is on its way.
             if buffer.ready() >= BLOCK_BYTES || self.in_flight.is_none() {
@@ -96,7 +96,7 @@ impl Bulk {
             }
             self.check_line(&buffer)?;
             if self.pending.size() >= CHUNK_BYTES_MAX {
-                self.settle().await?;
+                self.flush().await?;
             }
             self.start_if_idle();
         }
@@ -107,25 +107,25 @@ impl Bulk {
     /// The next piece of the body or the end of the chunk in flight, whichever comes first.
     async fn next_event(&mut self) -> Result<Event, Refusal> {
         let Some(in_flight) = &mut self.in_flight else {
-            return self.reader.next().await.map(Event::Piece);
+            return Ok(Event::Piece(self.reader.next().await?));
         };
         let done = tokio::select! {
             biased;
-            piece = self.reader.next() => return piece.map(Event::Piece),
+            piece = self.reader.next() => return Ok(Event::Piece(piece?)),
             done = in_flight => done,
         };
         self.in_flight = None;
-        self.settled.add(done)?;
-        Ok(Event::Settled)
+        self.written.add(done)?;
+        Ok(Event::Written)
     }
 
     fn check_line(&self, buffer: &LineBuffer) -> Result<(), Refusal> {
-        let max = self.door.options().body_bytes_max;
+        let max = self.door.limits().body_bytes_max;
         if buffer.unfinished() <= max {
             return Ok(());
         }
         let line = self.pending.next_line() + buffer.whole_lines();
-        Err(too_large(max).at_line(Some(line), 0))
+        Err(Refusal::from(LimitError::BodyTooLarge(max)).at_line(Some(line), 0))
     }
 
     fn start_if_idle(&mut self) {
@@ -134,27 +134,27 @@ impl Bulk {
             let (door, mut memory) = (self.door.clone(), self.reader.serve(chunk.bytes));
             let (topic, acks) = (self.topic.clone(), self.acks);
             self.in_flight = Some(tokio::spawn(async move {
-                door.grow(&mut memory, chunk.record_bytes).await?;
+                door.budget().grow(&mut memory, chunk.record_bytes).await?;
                 let done = send(&door, &topic, acks, chunk).await?;
                 Ok(done)
             }));
         }
     }
 
-    async fn settle(&mut self) -> Result<(), Refusal> {
+    async fn flush(&mut self) -> Result<(), Refusal> {
         match self.in_flight.take() {
-            Some(in_flight) => self.settled.add(in_flight.await),
+            Some(in_flight) => self.written.add(in_flight.await),
             None => Ok(()),
         }
     }
 
     /// Publishes what is pending, unless the chunk before it failed.
     async fn finish(&mut self) -> Result<(), Refusal> {
-        self.settle().await?;
-        if !self.settled.has_failed {
+        self.flush().await?;
+        if !self.written.has_failed {
             self.start_if_idle();
         }
-        self.settle().await
+        self.flush().await
     }
 }
 
@@ -198,7 +198,7 @@ fn refusal(error: PublishError, largest_line: u64) -> Refusal {
 
 /// What is on disk of the whole request.
 #[derive(Default)]
-struct Settled {
+struct Written {
     /// That many lines from the first on.
     lines: u64,
     records: u64,
@@ -206,7 +206,7 @@ struct Settled {
     ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
 }
 
-impl Settled {
+impl Written {
     /// Adds the next chunk, unless it failed.
     fn add(&mut self, done: Result<Result<Done, Refusal>, JoinError>) -> Result<(), Refusal> {
         let done = done.unwrap_or_else(|error| {

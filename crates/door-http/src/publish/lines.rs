@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use listener::Blocks;
 use memchr::{memchr, memchr_iter, memrchr};
 use model::{PartitionIndex, Record, TopicName};
 
 use crate::convert::line_record;
 use crate::dto::PublishLine;
 use crate::error::{Code, Refusal};
-use crate::input::{Blocks, json_refusal, json_text, refuse_list, with_whole_number};
+use crate::input::{json_refusal, json_text, refuse_list, with_whole_number};
 
 /// Cuts a stream of bytes into whole lines.
 #[derive(Debug, Default)]

@@ -2,8 +2,7 @@
 //! out. Nothing here believes a length that a client states: memory is taken only for what has come.
 
 use bytes::{Buf as _, Bytes, BytesMut};
-
-use crate::input::Blocks;
+use listener::Blocks;
 
 /// Longest payload of a frame that is no part of a message.
 const CONTROL_BYTES_MAX: u64 = 125;
@@ -31,7 +30,7 @@ pub(crate) enum Message {
 
 /// What becomes of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Content {
     Text,
     Binary,
     Dropped,
@@ -53,7 +52,7 @@ pub(crate) struct Decoder {
     /// The frame of which the payload is coming.
     frame: Option<Frame>,
     /// The message of which some has come.
-    message: Option<(Fate, Blocks)>,
+    message: Option<(Content, Blocks)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -84,7 +83,7 @@ impl Decoder {
         self.message = self
             .message
             .take()
-            .map(|_| (Fate::Dropped, Blocks::default()));
+            .map(|_| (Content::Dropped, Blocks::default()));
     }
 
     /// Takes from what has come, up to the end of a message; `None` when more must come first.
@@ -117,16 +116,16 @@ impl Decoder {
                 self.frame = None;
                 let mut payload = input.split_to(here);
                 unmask(&mut payload, frame.mask);
-                return data(fate(frame.opcode), payload.freeze()).map(Some);
+                return data(content(frame.opcode), payload.freeze()).map(Some);
             }
             self.gather(frame, here, input);
             if !is_whole {
                 return Ok(None);
             }
             if frame.is_final
-                && let Some((fate, message)) = self.message.take()
+                && let Some((content, message)) = self.message.take()
             {
-                return data(fate, message.into_bytes()).map(Some);
+                return data(content, message.into_bytes()).map(Some);
             }
         }
     }
@@ -156,10 +155,10 @@ impl Decoder {
 
     /// Moves what has come of a message into memory of its own.
     fn gather(&mut self, frame: Frame, here: usize, input: &mut BytesMut) {
-        let begin = || (fate(frame.opcode), Blocks::default());
-        let (fate, text) = self.message.get_or_insert_with(begin);
+        let begin = || (content(frame.opcode), Blocks::default());
+        let (content, text) = self.message.get_or_insert_with(begin);
         let mut mask = frame.mask;
-        if *fate != Fate::Dropped {
+        if *content != Content::Dropped {
             text.push(input.get(..here).unwrap_or_default(), |part| {
                 unmask(part, mask);
                 mask.rotate_left(part.len() % 4);
@@ -220,19 +219,19 @@ fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, Fault> {
     Ok(Some((frame, input.len() - rest.len())))
 }
 
-fn fate(opcode: u8) -> Fate {
+fn content(opcode: u8) -> Content {
     match opcode {
-        TEXT => Fate::Text,
-        _ => Fate::Binary,
+        TEXT => Content::Text,
+        _ => Content::Binary,
     }
 }
 
-fn data(fate: Fate, payload: Bytes) -> Result<Message, Fault> {
-    match fate {
-        Fate::Text if std::str::from_utf8(&payload).is_err() => Err(Fault::NotUtf8),
-        Fate::Text => Ok(Message::Text(payload)),
-        Fate::Binary => Ok(Message::Binary),
-        Fate::Dropped => Ok(Message::Dropped),
+fn data(content: Content, payload: Bytes) -> Result<Message, Fault> {
+    match content {
+        Content::Text if std::str::from_utf8(&payload).is_err() => Err(Fault::NotUtf8),
+        Content::Text => Ok(Message::Text(payload)),
+        Content::Binary => Ok(Message::Binary),
+        Content::Dropped => Ok(Message::Dropped),
     }
 }
 

@@ -64,14 +64,14 @@ impl Publishes {
     }
 
     /// Whether another message may come.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.waiting.is_none() && self.under_way.len() < MESSAGES_MAX && self.bytes < BYTES_MAX
     }
 
     /// Publishes a message once there is memory for it.
     pub(super) fn add(&mut self, text: Bytes) {
         let (door, bytes) = (self.door.clone(), text.len());
-        let memory = Box::pin(async move { door.reserve(bytes).await });
+        let memory = Box::pin(async move { Ok(door.budget().reserve(bytes).await?) });
         self.waiting = Some(Waiting { text, memory });
     }
 

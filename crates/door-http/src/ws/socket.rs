@@ -40,10 +40,10 @@ impl Socket {
     pub(super) fn new(connection: Upgraded, door: &Door) -> Self {
         Self {
             connection: TokioIo::new(connection),
-            decoder: Decoder::new(door.options().body_bytes_max),
+            decoder: Decoder::new(door.limits().body_bytes_max),
             input: BytesMut::new(),
             output: BytesMut::new(),
-            memory: upload(door),
+            memory: door.budget().upload(),
             door: door.clone(),
         }
     }
@@ -58,7 +58,7 @@ impl Socket {
             let held = self.decoder.held();
             if held > self.memory.bytes() {
                 let more = held - self.memory.bytes();
-                let patience = self.door.options().room_timeout;
+                let patience = self.door.limits().memory_timeout;
                 if let Err(Full) = self.memory.grow(more, patience).await {
                     self.give_way();
                 }
@@ -80,7 +80,7 @@ impl Socket {
     /// Passes over the message that is coming, so that its memory is free.
     fn give_way(&mut self) {
         self.decoder.drop_message();
-        self.memory = upload(&self.door);
+        self.memory = self.door.budget().upload();
     }
 
     /// Adds a frame to what is to be sent, and sends that if it is much.
@@ -110,8 +110,4 @@ impl Socket {
         }
         Ok(())
     }
-}
-
-fn upload(door: &Door) -> Upload {
-    door.requests().upload(door.options().slow_timeout)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use door_http::ServerOptions;
+use door_http::Limits;
 use serde_json::Value;
 
 use crate::node::{Node, cursor, node_with};
@@ -53,12 +53,12 @@ fn post(name: &'static str, path: &str, body: &str, status: u16, code: &'static 
     case(name, request, status, code)
 }
 
-fn options() -> ServerOptions {
-    ServerOptions {
+fn options() -> Limits {
+    Limits {
         header_timeout: Duration::from_millis(200),
         body_timeout: Duration::from_millis(200),
         body_bytes_max: 64 * 1024,
-        ..ServerOptions::default()
+        ..Limits::default()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Raw batches of idempotent producers.
 
 use bytes::Bytes;
+use door_http::Limits;
 use model::{ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -339,9 +340,9 @@ fn crc_of(bytes: &[u8]) -> u32 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_limit_of_bodies_holds() {
-    let options = door_http::ServerOptions {
+    let options = Limits {
         body_bytes_max: 1000,
-        ..Default::default()
+        ..Limits::default()
     };
     let node = node_with(options).await;
     let batch = plain(&[&"x".repeat(1000)]);

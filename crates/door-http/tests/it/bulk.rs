@@ -1,4 +1,5 @@
 use bytes::Bytes;
+use door_http::Limits;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -174,9 +175,9 @@ async fn a_line_too_large_for_the_topic_is_named() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_line_without_end_is_refused() {
-    let options = door_http::ServerOptions {
+    let options = Limits {
         body_bytes_max: 100_000,
-        ..Default::default()
+        ..Limits::default()
     };
     let node = node_with(options).await;
     let body = format!(

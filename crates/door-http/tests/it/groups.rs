@@ -45,7 +45,7 @@ async fn two_consumers_share_a_topic() {
     };
     let (status, second) = tokio::select! {
         joined = b => joined,
-        () = keep_polling => unreachable!("it polls for ever"),
+        () = keep_polling => unreachable!("it polls without end"),
     };
     assert_eq!(status, 200, "{second}");
 

@@ -34,8 +34,8 @@ pub(crate) async fn node() -> Node {
     node_with(ServerOptions::default()).await
 }
 
-pub(crate) async fn node_with(options: ServerOptions) -> Node {
-    node_on("127.0.0.1:0", options).await
+pub(crate) async fn node_with(options: impl Into<ServerOptions>) -> Node {
+    node_on("127.0.0.1:0", options.into()).await
 }
 
 /// One that listens on `address`.

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use door_http::ServerOptions;
+use door_http::Limits;
 use reqwest::Method;
 use serde_json::json;
 use test_support::allow_open_files;
@@ -36,10 +36,10 @@ async fn lifetime(node: &Node, first: &[u8], piece: &[u8]) -> Duration {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_heads_are_cut_off_and_idle_connections_end() {
     let limit = Duration::from_millis(200);
-    let options = ServerOptions {
+    let options = Limits {
         header_timeout: limit,
         idle_timeout: 2 * limit,
-        ..ServerOptions::default()
+        ..Limits::default()
     };
     let node = node_with(options).await;
     let silent = lifetime(&node, b"", b"").await;
@@ -67,11 +67,11 @@ async fn slow_heads_are_cut_off_and_idle_connections_end() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_is_not_idling() {
-    let options = ServerOptions {
+    let options = Limits {
         header_timeout: Duration::from_millis(50),
         idle_timeout: Duration::from_millis(50),
         write_timeout: Duration::from_millis(50),
-        ..ServerOptions::default()
+        ..Limits::default()
     };
     let node = node_with(options).await;
     node.publish("t", "m").await;
@@ -104,9 +104,9 @@ async fn five_hundred_waiting_polls_all_get_the_record() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_too_many_is_told_so() {
-    let node = node_with(ServerOptions {
+    let node = node_with(Limits {
         connections_max: 2,
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     let first = TcpStream::connect(node.address).await.unwrap();
@@ -127,9 +127,9 @@ async fn a_connection_too_many_is_told_so() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_wait_leave_connections_to_others() {
     const READERS: usize = 15;
-    let node = node_with(ServerOptions {
+    let node = node_with(Limits {
         connections_max: READERS + 1,
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     node.publish("t", "old").await;
@@ -166,9 +166,9 @@ async fn clients_that_wait_leave_connections_to_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_node_still_says_how_it_is() {
-    let node = node_with(ServerOptions {
+    let node = node_with(Limits {
         connections_max: 1,
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     let _only = TcpStream::connect(node.address).await.unwrap();

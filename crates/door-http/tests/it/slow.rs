@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use door_http::ServerOptions;
+use door_http::Limits;
 use futures_util::StreamExt as _;
-use memory::{Memory, Plan};
+use memory::Plan;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use crate::node::{Node, PATIENCE, node_with};
 const MESSAGES: usize = 8;
 const MESSAGE_BYTES: usize = 1_000_000;
 const CLIENTS: usize = 3;
-/// Room for one such answer.
+/// Memory for one such answer.
 const ANSWER_BYTES_MAX: usize = 9_400_000;
 
 /// Sends a request, and reads only the head of the answer.
@@ -44,8 +44,8 @@ async fn until(node: &Node, name: &str, is_so: impl Fn(usize) -> bool) {
     }
 }
 
-async fn node_with_large_messages(options: ServerOptions) -> Node {
-    let node = node_with(options).await;
+async fn node_with_large_messages(limits: Limits) -> Node {
+    let node = node_with(limits).await;
     publish_large_messages(&node).await;
     node
 }
@@ -82,12 +82,12 @@ async fn read(path: &str, response: Response) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_clients_share_little_memory_and_get_everything() {
-    let node = node_with_large_messages(ServerOptions {
-        memory: Memory::new(Plan {
+    let node = node_with_large_messages(Limits {
+        memory: Plan {
             answers: ANSWER_BYTES_MAX,
             ..Plan::default()
-        }),
-        ..ServerOptions::default()
+        },
+        ..Limits::default()
     })
     .await;
     for path in [
@@ -124,9 +124,9 @@ async fn slow_clients_share_little_memory_and_get_everything() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_takes_nothing_is_cut_off() {
-    let node = node_with_large_messages(ServerOptions {
+    let node = node_with_large_messages(Limits {
         write_timeout: Duration::from_millis(200),
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     let stuck = ask(&node, "/poll?topic=t&from=earliest").await;
@@ -136,17 +136,17 @@ async fn a_client_that_takes_nothing_is_cut_off() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_answer_whose_records_are_gone_ends_early() {
-    let node = node_with_large_messages(ServerOptions {
-        memory: Memory::new(Plan {
+    let node = node_with_large_messages(Limits {
+        memory: Plan {
             answers: ANSWER_BYTES_MAX,
             ..Plan::default()
-        }),
-        ..ServerOptions::default()
+        },
+        ..Limits::default()
     })
     .await;
     let path = "/poll?topic=t&from=earliest";
     let slow = ask(&node, path).await;
-    // There is no room for both, so the first has lost its part once the other has everything.
+    // There is no memory for both, so the first has lost its part once the other has everything.
     let other = ask(&node, path).await.bytes().await.unwrap();
     assert!(other.len() > MESSAGE_BYTES);
     let request = json!({"partition": 0, "before": MESSAGES});
@@ -158,12 +158,12 @@ async fn an_answer_whose_records_are_gone_ends_early() {
 /// Reading a gossiped topic makes a node keep it, and an image on any page must not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_image_subscribes_no_node() {
-    let node = node_with(ServerOptions {
-        memory: Memory::new(Plan {
+    let node = node_with(Limits {
+        memory: Plan {
             answers: ANSWER_BYTES_MAX,
             ..Plan::default()
-        }),
-        ..ServerOptions::default()
+        },
+        ..Limits::default()
     })
     .await;
     let gossiped = json!({"name": "t", "mode": "gossip"});
@@ -181,7 +181,7 @@ async fn a_slow_image_subscribes_no_node() {
     ] {
         let before = metric(&node, "hark_http_answers_read_again_total").await;
         let slow = image(path).await;
-        // There is no room for both, so the first has lost its part once the other has everything.
+        // There is no memory for both, so the first has lost its part once the other has everything.
         let other = read(path, image(path).await).await;
         assert!(other.len() > MESSAGE_BYTES, "{path}");
         assert!(read(path, slow).await.len() > MESSAGE_BYTES, "{path}");
@@ -196,13 +196,13 @@ async fn a_slow_image_subscribes_no_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
     const PATH: &str = "/admin/topics/wide";
-    let node = node_with(ServerOptions {
-        memory: Memory::new(Plan {
+    let node = node_with(Limits {
+        memory: Plan {
             answers: 3 << 20,
             ..Plan::default()
-        }),
+        },
         slow_timeout: Duration::from_millis(50),
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     let wide = json!({"name": "wide", "partitions": 10_000});

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use door_http::{ServerOptions, serve_waiting};
+use door_http::{Limits, ServerOptions, serve_waiting};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
@@ -14,10 +14,10 @@ use crate::node::{Node, messages, node, node_with, raw_to};
 const PAGE: &str = "http://app.example";
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
 
-async fn for_pages(options: ServerOptions) -> Node {
+async fn for_pages(limits: Limits) -> Node {
     node_with(ServerOptions {
         origins: vec![PAGE.parse().unwrap()],
-        ..options
+        ..limits.into()
     })
     .await
 }
@@ -57,7 +57,7 @@ async fn ask_at(address: SocketAddr, request: &str) -> (u16, BTreeMap<String, St
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_path_says_which_methods_it_takes() {
-    let node = for_pages(ServerOptions::default()).await;
+    let node = for_pages(Limits::default()).await;
     for (path, mut methods) in routes() {
         if methods.contains("GET") {
             methods.insert("HEAD".to_owned());
@@ -82,10 +82,10 @@ async fn every_path_says_which_methods_it_takes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[expect(clippy::too_many_lines, reason = "it is a table")]
 async fn pages_of_allowed_sites_read_every_refusal() {
-    let node = for_pages(ServerOptions {
+    let node = for_pages(Limits {
         body_timeout: Duration::from_millis(100),
         body_bytes_max: 1000,
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     let host = "host: localhost\r\n";
@@ -189,13 +189,13 @@ async fn pages_of_allowed_sites_read_every_refusal() {
 /// `EventSource` gives up for good on any status but 200.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn browsers_come_back_after_a_refused_stream() {
-    let full = for_pages(ServerOptions {
+    let full = for_pages(Limits {
         connections_max: 1,
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     let _only = TcpStream::connect(full.address).await.unwrap();
-    let stopped = for_pages(ServerOptions::default()).await;
+    let stopped = for_pages(Limits::default()).await;
     stopped.broker.close().await;
     let waiting = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let waits = waiting.local_addr().unwrap();
@@ -294,9 +294,9 @@ async fn head_changes_nothing_and_waits_for_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compressed_bodies_are_read_within_the_limit() {
-    let node = node_with(ServerOptions {
+    let node = node_with(Limits {
         body_bytes_max: 200_000,
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     let packed = |text: &str| compress::compress(wire::Compression::Gzip, text.as_bytes());

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
-use door_http::ServerOptions;
+use door_http::{Limits, ServerOptions};
 use futures_util::{SinkExt, StreamExt};
-use memory::{Memory, Plan};
+use memory::Plan;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
@@ -158,15 +158,15 @@ async fn only_so_many_bytes_wait_for_the_disk() {
 
 /// Frames and bodies share one budget.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_without_room_waits_and_is_refused_in_the_end() {
+async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
     const FRAME: usize = 200_000;
-    let node = node_with(ServerOptions {
-        memory: Memory::new(Plan {
+    let node = node_with(Limits {
+        memory: Plan {
             requests: FRAME + FRAME / 2,
             ..Plan::default()
-        }),
-        room_timeout: Duration::from_millis(100),
-        ..Default::default()
+        },
+        memory_timeout: Duration::from_millis(100),
+        ..Limits::default()
     })
     .await;
     node.publish("t", "m").await;
@@ -258,9 +258,9 @@ async fn the_socket_is_closed_in_good_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_hears_why_its_socket_is_closed() {
     const MAX: usize = 100_000;
-    let node = node_with(ServerOptions {
+    let node = node_with(Limits {
         body_bytes_max: MAX,
-        ..Default::default()
+        ..Limits::default()
     })
     .await;
     node.publish("t", "m").await;
@@ -301,9 +301,9 @@ async fn slow_clients_share_little_memory_and_get_everything() {
         answers: 3 << 20,
         ..Plan::default()
     };
-    let node = node_with(ServerOptions {
-        memory: Memory::new(plan),
-        ..ServerOptions::default()
+    let node = node_with(Limits {
+        memory: plan,
+        ..Limits::default()
     })
     .await;
     // More than a connection holds, and longer as JSON.

@@ -3,7 +3,7 @@
 //! The end of what a client sends looks the same if the client is gone. Only something that is sent to it tells: for a
 //! socket that nobody has any more, its machine answers with a reset. An answer that comes at once is all that is needed.
 //! While a client waits for longer, it is sent `100 Continue`, which every client of HTTP/1.1 passes over (RFC 9110, section
-//! 15.2). A stream sends a heartbeat. So a long poll whose client is gone holds its place for a moment only.
+//! 15.2). A stream sends a heartbeat. So a long poll whose client is gone holds its slot for a moment only.
 
 use std::io;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
-use super::connection::{Phase, Seat};
+use crate::connection::{Connection, Phase};
 
 const INTERIM: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 /// An answer that comes within this time needs no interim one.
@@ -29,7 +29,7 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Whether a client has closed its sending side, and what is known of it since.
 #[derive(Default)]
-pub(super) struct HalfClosed(Option<Box<Since>>);
+pub(crate) struct HalfClosed(Option<Box<Since>>);
 
 struct Since {
     /// Until the next look.
@@ -41,11 +41,11 @@ struct Since {
 impl HalfClosed {
     /// Why the client is gone, once that is known. To be asked while a request is served, when all that there is to send was
     /// sent.
-    pub(super) fn poll_gone(
+    pub(crate) fn poll_gone(
         &mut self,
         cx: &mut Context<'_>,
         stream: &TcpStream,
-        seat: &Seat,
+        connection: &Connection,
     ) -> Poll<io::Error> {
         let since = match &mut self.0 {
             Some(since) => since,
@@ -53,7 +53,7 @@ impl HalfClosed {
                 if let Err(error) = ready!(poll_end(cx, stream)) {
                     return Poll::Ready(error);
                 }
-                seat.half_closed.notify_one();
+                connection.half_closed.notify_one();
                 self.0.insert(Box::new(Since {
                     timer: Box::pin(tokio::time::sleep(PROMPT)),
                     pause: LOOK_MIN,
@@ -67,9 +67,9 @@ impl HalfClosed {
             if let Ok(Some(error)) | Err(error) = stream.take_error() {
                 return Poll::Ready(error);
             }
-            if seat.phase() == Phase::Serving
+            if connection.phase() == Phase::Serving
                 && !std::mem::replace(&mut since.is_asked, true)
-                && let Err(error) = ask(stream, seat.is_old.load(Ordering::Acquire))
+                && let Err(error) = ask(stream, connection.is_old.load(Ordering::Acquire))
             {
                 return Poll::Ready(error);
             }
@@ -84,7 +84,7 @@ fn poll_end(cx: &mut Context<'_>, stream: &TcpStream) -> Poll<io::Result<()>> {
     let mut first = [0];
     match ready!(stream.poll_peek(cx, &mut ReadBuf::new(&mut first))) {
         Ok(0) => Poll::Ready(Ok(())),
-        // The next request, or the rest of this one: it will be read in its turn.
+        // The next request, or the rest of this one: it will be read later.
         Ok(_) => Poll::Pending,
         Err(error) => Poll::Ready(Err(error)),
     }

@@ -7,28 +7,34 @@ const BLOCK_BYTES: usize = 64 * 1024;
 
 /// A row of bytes that grows at its end.
 #[derive(Debug, Default)]
-pub(crate) struct Blocks {
+pub struct Blocks {
     blocks: Vec<BytesMut>,
     length: usize,
 }
 
 impl Blocks {
-    pub(crate) const fn len(&self) -> usize {
+    /// Whether nothing has arrived.
+    pub const fn is_empty(&self) -> bool {
+        self.length == 0
+    }
+
+    /// Bytes that have arrived.
+    pub const fn len(&self) -> usize {
         self.length
     }
 
     /// Bytes of memory that it takes.
-    pub(crate) fn held(&self) -> usize {
+    pub fn held(&self) -> usize {
         let last = self.blocks.last().map_or(0, BytesMut::capacity);
         self.blocks.len().saturating_sub(1) * BLOCK_BYTES + last
     }
 
     /// Adds bytes, changed on their way if need be.
-    pub(crate) fn push(&mut self, mut bytes: &[u8], mut change: impl FnMut(&mut [u8])) {
+    pub fn push(&mut self, mut bytes: &[u8], mut change: impl FnMut(&mut [u8])) {
         self.length += bytes.len();
         while !bytes.is_empty() {
-            let has_room = |block: &&mut BytesMut| block.len() < BLOCK_BYTES;
-            let block = match self.blocks.last_mut().filter(has_room) {
+            let has_space = |block: &&mut BytesMut| block.len() < BLOCK_BYTES;
+            let block = match self.blocks.last_mut().filter(has_space) {
                 Some(block) => block,
                 None => self.blocks.push_mut(BytesMut::new()),
             };
@@ -41,7 +47,7 @@ impl Blocks {
     }
 
     /// All of it in one piece. Each block is given back once it is copied.
-    pub(crate) fn into_buffer(self) -> BytesMut {
+    pub fn into_buffer(self) -> BytesMut {
         let mut blocks = self.blocks.into_iter();
         if blocks.len() <= 1 {
             return blocks.next().unwrap_or_default();
@@ -52,7 +58,7 @@ impl Blocks {
     }
 
     /// See [`Self::into_buffer`].
-    pub(crate) fn into_bytes(self) -> Bytes {
+    pub fn into_bytes(self) -> Bytes {
         self.into_buffer().freeze()
     }
 }

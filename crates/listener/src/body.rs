@@ -2,39 +2,39 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
+use axum_core::body::Body;
 use bytes::Bytes;
 use http_body_util::BodyExt;
+use hyper::body::Body as _;
 use memory::{Full, Hold, Upload};
 use model::limits::HTTP_BODY_RATE_MIN;
 
-use super::blocks::Blocks;
-use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::{Blocks, Budget, LimitError};
 
 /// A body's pieces; each must come in time, and find memory.
 #[derive(Debug)]
-pub(crate) struct BodyReader {
+pub struct BodyReader<'a> {
     body: Body,
-    door: Door,
+    budget: &'a Budget,
     /// For what has come and is not served yet.
     memory: Upload,
     /// Read, and without memory yet.
     waiting: Option<Bytes>,
 }
 
-impl BodyReader {
-    pub(crate) fn new(body: Body, door: &Door) -> Self {
+impl<'a> BodyReader<'a> {
+    /// Reads `body` within the budget.
+    pub fn new(body: Body, budget: &'a Budget) -> Self {
         Self {
             body,
-            memory: door.requests().upload(door.options().slow_timeout),
-            door: door.clone(),
+            memory: budget.upload(),
+            budget,
             waiting: None,
         }
     }
 
     /// The next piece, or `None` at the end. May be dropped while it waits: nothing is lost.
-    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, LimitError> {
         if self.waiting.is_none() {
             self.waiting = self.next_piece().await?;
         }
@@ -44,30 +44,33 @@ impl BodyReader {
     }
 
     /// Nothing more is read. The connection learns of it at once.
-    pub(crate) fn end(&mut self) {
+    pub fn end(&mut self) {
         self.body = Body::empty();
     }
 
     /// The memory of what is served now. What is left begins to count as new.
-    pub(crate) fn serve(&mut self, bytes: usize) -> Hold {
+    pub fn serve(&mut self, bytes: usize) -> Hold {
         self.memory.serve(bytes)
     }
 
     /// The whole body, at most `limit` bytes of it, and the memory that it takes.
-    pub(crate) async fn all(mut self, limit: usize) -> Result<(Bytes, Hold), Refusal> {
+    pub async fn all(mut self, limit: usize) -> Result<(Bytes, Hold), LimitError> {
         let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
         if announced > limit {
-            return Err(too_large(limit));
+            return Err(LimitError::BodyTooLarge(limit));
         }
         // Others cannot use this memory meanwhile, so the whole body has a time limit too.
         let slowest = Duration::from_secs((limit / HTTP_BODY_RATE_MIN) as u64);
-        let patience = self.door.options().body_timeout.saturating_add(slowest);
+        let patience = self.budget.limits().body_timeout.saturating_add(slowest);
         let read = self.gather(announced, limit);
         let whole = tokio::time::timeout(patience, read).await;
-        Ok((whole.map_err(|_| timed_out())??, self.memory.finish()))
+        Ok((
+            whole.map_err(|_| LimitError::BodyTimeout)??,
+            self.memory.finish(),
+        ))
     }
 
-    async fn gather(&mut self, announced: usize, limit: usize) -> Result<Bytes, Refusal> {
+    async fn gather(&mut self, announced: usize, limit: usize) -> Result<Bytes, LimitError> {
         let Some(first) = self.next_piece().await? else {
             return Ok(Bytes::new());
         };
@@ -78,7 +81,7 @@ impl BodyReader {
         let (mut whole, mut next) = (Blocks::default(), Some(first));
         while let Some(piece) = next {
             if whole.len() + piece.len() > limit {
-                return Err(too_large(limit));
+                return Err(LimitError::BodyTooLarge(limit));
             }
             whole.push(&piece, |_| ());
             drop(piece);
@@ -89,23 +92,23 @@ impl BodyReader {
         Ok(whole.into_bytes())
     }
 
-    async fn grow(&mut self, bytes: usize) -> Result<(), Refusal> {
-        let patience = self.door.options().room_timeout;
+    async fn grow(&mut self, bytes: usize) -> Result<(), LimitError> {
+        let patience = self.budget.limits().memory_timeout;
         let grown = self.memory.grow(bytes, patience).await;
-        grown.map_err(|Full| self.door.busy())
+        grown.map_err(|Full| self.budget.exhausted())
     }
 
-    async fn next_piece(&mut self) -> Result<Option<Bytes>, Refusal> {
-        let timeout = self.door.options().body_timeout;
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, LimitError> {
+        let timeout = self.budget.limits().body_timeout;
         loop {
             let frame = tokio::select! {
                 biased;
                 frame = tokio::time::timeout(timeout, self.body.frame()) => frame,
-                () = self.memory.is_wanted() => return Err(too_slow()),
+                () = self.memory.is_wanted() => return Err(LimitError::TooSlow),
             };
-            match frame.map_err(|_| timed_out())? {
+            match frame.map_err(|_| LimitError::BodyTimeout)? {
                 None => return Ok(None),
-                Some(Err(_)) => return Err(incomplete()),
+                Some(Err(_)) => return Err(LimitError::BodyBroken),
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
                         return Ok(Some(data));
@@ -114,31 +117,4 @@ impl BodyReader {
             }
         }
     }
-}
-
-fn timed_out() -> Refusal {
-    Refusal::new(
-        Code::BodyTimeout,
-        "the rest of the body did not arrive in time",
-    )
-}
-
-/// What comes slowly gives way.
-pub(crate) fn too_slow() -> Refusal {
-    let message = "this came slowly, and others need the memory for it; try again, or send it in smaller parts";
-    Refusal::new(Code::Busy, message)
-}
-
-fn incomplete() -> Refusal {
-    Refusal::new(
-        Code::BodyBroken,
-        "the body ended too early, or its chunks are invalid",
-    )
-}
-
-pub(crate) fn too_large(limit: usize) -> Refusal {
-    Refusal::new(
-        Code::BodyTooLarge,
-        format!("the body is larger than {limit} bytes"),
-    )
 }

@@ -9,6 +9,7 @@
 //! the answer on its way (the usual end of a request whose body was refused). So the rest of the
 //! input is read and thrown away for a while first.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,12 +17,14 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use model::limits::HTTP_BODY_BYTES_MAX;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
-use super::connection::{Phase, Seat};
-use super::half_closed::HalfClosed;
+use crate::connection::{Connection, Phase};
+use crate::half_closed::HalfClosed;
+use crate::{Limits, Protocol};
 
 /// How long, and how much, a closing connection still listens: many clients read why a body was refused only once they have
 /// sent all of it.
@@ -29,9 +32,11 @@ const LINGER: Duration = Duration::from_secs(2);
 const LINGER_BYTES_MAX: usize = 2 * HTTP_BODY_BYTES_MAX;
 const LINGER_READ_BYTES: usize = 4096;
 
-pub(super) struct TimedIo {
+pub(crate) struct Socket {
     stream: TcpStream,
-    seat: Arc<Seat>,
+    pub(crate) connection: Arc<Connection>,
+    /// Bytes that were looked at, and are still to be read.
+    ahead: Vec<u8>,
     /// The phase for which the read timer runs.
     timed: Phase,
     read_timer: Timer,
@@ -45,35 +50,61 @@ struct Linger {
     bytes: usize,
 }
 
-impl TimedIo {
-    pub(super) fn new(stream: TcpStream, seat: Arc<Seat>) -> Self {
+impl Socket {
+    /// Boxed, because the task of a connection would hold several copies.
+    pub(crate) fn new(stream: TcpStream, connection: Connection) -> Box<Self> {
+        // If this fails, small answers only wait a little.
+        let _ = stream.set_nodelay(true);
+        // The system would buffer megabytes for a slow client. Bytes in flight do not count.
+        let unsent = u32::try_from(connection.listener.limits().memory.unsent).unwrap_or(u32::MAX);
+        let _ = SockRef::from(&stream).set_tcp_notsent_lowat(unsent);
         let mut read_timer = Timer::default();
-        read_timer.start(seat.door.options().header_timeout);
+        read_timer.start(connection.listener.limits().header_timeout);
         let write_timer = Timer::default();
-        Self {
+        Box::new(Self {
             stream,
-            seat,
+            connection: Arc::new(connection),
+            ahead: Vec::new(),
             timed: Phase::Head,
             read_timer,
             write_timer,
             linger: None,
             half_closed: HalfClosed::default(),
+        })
+    }
+
+    /// Receives the first bytes until `decide` has an answer; they can still be read afterwards. `None` if the client leaves,
+    /// its time for a head runs out, or the listener closes.
+    pub(crate) async fn look_ahead<T>(&mut self, decide: fn(&[u8]) -> Option<T>) -> Option<T> {
+        loop {
+            if let Some(decision) = decide(&self.ahead) {
+                return Some(decision);
+            }
+            self.ahead.reserve(Protocol::BYTES_MAX);
+            tokio::select! {
+                biased;
+                read = self.stream.read_buf(&mut self.ahead) => read.ok().filter(|it| *it > 0)?,
+                _ = poll_fn(|cx| self.read_timer.poll(cx)) => return None,
+                () = self.connection.listener.closing() => return None,
+            };
         }
+    }
+
+    fn limits(&self) -> &Limits {
+        self.connection.listener.limits()
     }
 
     /// Starts or stops the read timer when the phase has changed since the last call.
     fn follow_phase(&mut self) {
-        let phase = self.seat.phase();
+        let phase = self.connection.phase();
         if phase == self.timed {
             return;
         }
         self.timed = phase;
         match phase {
-            Phase::Head => self
-                .read_timer
-                .start(self.seat.door.options().header_timeout),
-            Phase::Idle => self.read_timer.start(self.seat.door.options().idle_timeout),
-            Phase::Serving | Phase::Answering | Phase::Upgraded | Phase::Farewell => {
+            Phase::Head => self.read_timer.start(self.limits().header_timeout),
+            Phase::Idle => self.read_timer.start(self.limits().idle_timeout),
+            Phase::Serving | Phase::Answering | Phase::Upgraded | Phase::Closing => {
                 self.read_timer.stop();
             }
         }
@@ -86,7 +117,7 @@ impl TimedIo {
             if !self.write_timer.is_running() {
                 return Poll::Ready(result);
             }
-            self.read_timer.start(self.seat.door.options().idle_timeout);
+            self.read_timer.start(self.limits().idle_timeout);
         }
         Poll::Pending
     }
@@ -109,7 +140,7 @@ impl TimedIo {
     }
 }
 
-impl AsyncRead for TimedIo {
+impl AsyncRead for Socket {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -118,10 +149,19 @@ impl AsyncRead for TimedIo {
         let this = self.get_mut();
         this.follow_phase();
         let filled = buf.filled().len();
+        if !this.ahead.is_empty() {
+            let count = this.ahead.len().min(buf.remaining());
+            buf.put_slice(this.ahead.drain(..count).as_slice());
+            // The rest of the head comes in the same read, or hyper would double its buffer.
+            if buf.remaining() > 0 {
+                let _ = Pin::new(&mut this.stream).poll_read(cx, buf)?;
+            }
+            return Poll::Ready(Ok(()));
+        }
         match Pin::new(&mut this.stream).poll_read(cx, buf) {
             Poll::Ready(result) => {
                 if buf.filled().len() > filled && this.timed == Phase::Idle {
-                    this.seat.enter(Phase::Head);
+                    this.connection.enter(Phase::Head);
                     this.follow_phase();
                 }
                 Poll::Ready(result)
@@ -131,7 +171,7 @@ impl AsyncRead for TimedIo {
     }
 }
 
-impl AsyncWrite for TimedIo {
+impl AsyncWrite for Socket {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -161,7 +201,7 @@ impl AsyncWrite for TimedIo {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.follow_phase();
-        if this.timed == Phase::Farewell {
+        if this.timed == Phase::Closing {
             return Pin::new(this).poll_shutdown(cx);
         }
         if this.timed == Phase::Idle {
@@ -173,7 +213,9 @@ impl AsyncWrite for TimedIo {
         }
         ready!(Pin::new(&mut this.stream).poll_flush(cx))?;
         if matches!(this.timed, Phase::Serving | Phase::Answering)
-            && let Poll::Ready(gone) = this.half_closed.poll_gone(cx, &this.stream, &this.seat)
+            && let Poll::Ready(gone) =
+                this.half_closed
+                    .poll_gone(cx, &this.stream, &this.connection)
         {
             return Poll::Ready(Err(gone));
         }
@@ -189,7 +231,7 @@ impl AsyncWrite for TimedIo {
     }
 }
 
-impl TimedIo {
+impl Socket {
     fn or_stalled(
         &mut self,
         cx: &mut Context<'_>,
@@ -200,20 +242,18 @@ impl TimedIo {
             return written;
         }
         if !self.write_timer.is_running() {
-            self.write_timer
-                .start(self.seat.door.options().write_timeout);
+            self.write_timer.start(self.limits().write_timeout);
         }
         let stalled = ready!(self.write_timer.poll(cx));
         self.write_timer.stop();
-        let (door, client) = (&self.seat.door, self.seat.client);
-        let time = door.options().write_timeout;
+        let (client, time) = (self.connection.client, self.limits().write_timeout);
         tracing::info!(%client, ?time, "a client that took nothing of its answer is disconnected");
-        door.metrics().cut_off();
+        self.connection.listener.count_cut_off();
         Poll::Ready(stalled.map(|()| 0))
     }
 }
 
-/// A timer that takes room only while it runs.
+/// A timer that takes memory only while it runs.
 #[derive(Default)]
 struct Timer(Option<Pin<Box<Sleep>>>);
 

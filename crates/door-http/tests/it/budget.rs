@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use door_http::ServerOptions;
-use memory::{Memory, Plan};
+use door_http::Limits;
+use memory::Plan;
 use reqwest::{Method, RequestBuilder};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,11 +20,11 @@ async fn small_node() -> Node {
         requests: 1_000_000,
         ..Plan::default()
     };
-    let node = node_with(ServerOptions {
-        memory: Memory::new(plan),
-        room_timeout: Duration::from_millis(300),
+    let node = node_with(Limits {
+        memory: plan,
+        memory_timeout: Duration::from_millis(300),
         slow_timeout: Duration::from_millis(50),
-        ..ServerOptions::default()
+        ..Limits::default()
     })
     .await;
     node.publish("t", "m").await;

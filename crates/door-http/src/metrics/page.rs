@@ -1,0 +1,83 @@
+//! Writes the two text formats of Prometheus. The older one names a counter in full in its description, and has no end mark.
+
+use std::fmt::{Debug, Display, Write as _};
+
+/// A page of metrics. Every name gets the prefix `hark_`.
+#[derive(Debug, Default)]
+pub(super) struct Page {
+    text: String,
+    is_open_metrics: bool,
+    /// The full name of the metric that was described last.
+    name: String,
+}
+
+impl Page {
+    pub(super) fn new(is_open_metrics: bool) -> Self {
+        Self {
+            is_open_metrics,
+            ..Self::default()
+        }
+    }
+
+    /// Begins a metric that only grows.
+    pub(super) fn counter(&mut self, name: &str, help: &str) -> &mut Self {
+        self.describe("counter", name, "_total", help)
+    }
+
+    /// Begins a metric that goes up and down.
+    pub(super) fn gauge(&mut self, name: &str, help: &str) -> &mut Self {
+        self.describe("gauge", name, "", help)
+    }
+
+    /// Adds the only sample of the current metric.
+    pub(super) fn value(&mut self, number: impl Debug) {
+        let _ = writeln!(self.text, "{} {number:?}", self.name);
+    }
+
+    /// Adds one of its samples.
+    pub(super) fn labelled(&mut self, labels: &[(&str, &dyn Display)], number: impl Debug) {
+        let labels = labels.iter().map(|(name, value)| {
+            let value = value.to_string().replace('\\', r"\\").replace('\n', r"\n");
+            format!("{name}=\"{}\"", value.replace('"', "\\\""))
+        });
+        let labels = Vec::from_iter(labels).join(",");
+        let _ = writeln!(self.text, "{}{{{labels}}} {number:?}", self.name);
+    }
+
+    pub(super) fn finish(self) -> String {
+        self.text + if self.is_open_metrics { "# EOF\n" } else { "" }
+    }
+
+    fn describe(&mut self, kind: &str, name: &str, suffix: &str, help: &str) -> &mut Self {
+        self.name = format!("hark_{name}{suffix}");
+        let suffix = if self.is_open_metrics { "" } else { suffix };
+        let _ = writeln!(self.text, "# HELP hark_{name}{suffix} {help}");
+        let _ = writeln!(self.text, "# TYPE hark_{name}{suffix} {kind}");
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_older_format_names_counters_in_full() {
+        for (is_open_metrics, a, end) in [(false, "a_total", ""), (true, "a", "# EOF\n")] {
+            let mut page = Page::new(is_open_metrics);
+            page.counter("a", "Some");
+            page.labelled(&[("x", &"\"\\\n"), ("y", &7)], 1);
+            page.gauge("b", "Size").value(2.0);
+            let expected = format!(
+                r#"# HELP hark_{a} Some
+# TYPE hark_{a} counter
+hark_a_total{{x="\"\\\n",y="7"}} 1
+# HELP hark_b Size
+# TYPE hark_b gauge
+hark_b 2.0
+{end}"#
+            );
+            assert_eq!(page.finish(), expected);
+        }
+    }
+}

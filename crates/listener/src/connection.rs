@@ -1,0 +1,83 @@
+//! The state of one connection, shared by its socket and the requests on it.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+
+use crate::Listener;
+
+/// A client's connection. It counts against the limit until its last reference is dropped.
+#[derive(Debug)]
+pub struct Connection {
+    pub(crate) listener: Listener,
+    /// Where the connection comes from.
+    pub client: SocketAddr,
+    phase: AtomicU8,
+    /// Whether the request is of HTTP/1.0, which knows no interim answers.
+    pub(crate) is_old: AtomicBool,
+    /// Notified when the client has closed its sending side.
+    pub(crate) half_closed: Notify,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// What a connection does, which decides how long it may be silent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Phase {
+    /// A request's head is coming, or the connection is new.
+    Head,
+    /// A request is being served, and nothing of its answer was sent.
+    Serving,
+    /// Its answer is on its way.
+    Answering,
+    /// Between two requests.
+    Idle,
+    /// It speaks another protocol now, with its own sign of life.
+    Upgraded,
+    /// That protocol has sent its last frame.
+    Closing,
+}
+
+impl Connection {
+    pub(crate) fn new(
+        listener: Listener,
+        client: SocketAddr,
+        permit: OwnedSemaphorePermit,
+    ) -> Self {
+        Self {
+            listener,
+            client,
+            phase: AtomicU8::new(Phase::Head as u8),
+            is_old: AtomicBool::new(false),
+            half_closed: Notify::new(),
+            _permit: permit,
+        }
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        match self.phase.load(Ordering::Acquire) {
+            0 => Phase::Head,
+            1 => Phase::Serving,
+            2 => Phase::Answering,
+            3 => Phase::Idle,
+            4 => Phase::Upgraded,
+            _ => Phase::Closing,
+        }
+    }
+
+    /// Returns once the client has closed its sending side. It may wait for more, or be gone: something that is sent to it
+    /// soon tells.
+    pub async fn half_closed(&self) {
+        self.half_closed.notified().await;
+    }
+
+    /// Lets the next flush close the connection cleanly.
+    pub fn close_after_flush(&self) {
+        self.enter(Phase::Closing);
+    }
+
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.phase.store(phase as u8, Ordering::Release);
+    }
+}

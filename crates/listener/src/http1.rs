@@ -1,0 +1,221 @@
+//! HTTP/1 on one connection: hyper parses, a door's handler answers.
+
+use std::convert::Infallible;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum_core::body::Body;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt as _, Collected};
+use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode, Version};
+use hyper_util::rt::TokioIo;
+use model::limits::HTTP_HEAD_BYTES_MAX;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::connection::Phase;
+use crate::protocol::starts_with_any;
+use crate::socket::Socket;
+use crate::{Connection, LimitError, Protocol, Reuse};
+
+/// Largest read buffer of a connection: a head must fit, and large bodies come in such pieces.
+const BUFFER_BYTES_MAX: usize = 64 * 1024;
+/// What a connection beyond the limit may ask, and how soon.
+const HEALTH_CHECKS: [&[u8]; 4] = [
+    b"GET /healthz",
+    b"GET /readyz",
+    b"HEAD /healthz",
+    b"HEAD /readyz",
+];
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// What is read of any other request, so that the client gets the refusal instead of a reset.
+const REFUSED_BYTES: usize = 16 * 1024;
+
+/// A door's side of HTTP.
+pub trait Handler: Send + Sync {
+    /// Answers a request.
+    fn answer(
+        &self,
+        request: Request<Body>,
+        from: &Arc<Connection>,
+    ) -> BoxFuture<'static, Response<Body>>;
+
+    /// The answer to a connection that cannot be served, given the headers that have arrived. Its body must be complete.
+    fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response<Body>;
+}
+
+/// Serves a connection to its end. Other protocols than HTTP/1 are refused.
+pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
+    let Some(protocol) = socket.look_ahead(Protocol::of).await else {
+        return;
+    };
+    if let Some(refusal) = protocol.refusal() {
+        tracing::debug!(?protocol, "refused a protocol that is not served");
+        // Best effort: the connection ends either way.
+        let _ = socket.write_all(refusal).await;
+        let _ = socket.shutdown().await;
+        return;
+    }
+    let connection = Arc::clone(&socket.connection);
+    let listener = connection.listener.clone();
+    let service = service_fn(move |request: Request<Incoming>| {
+        let served = Served::begin(&connection, request.version());
+        let answer = handler.answer(request.map(Body::new), &connection);
+        answer.map(|response| Ok::<_, Infallible>(served.finish(response)))
+    });
+    let io = TokioIo::new(socket);
+    let mut http = pin!(builder(reuse).serve_connection(io, service).with_upgrades());
+    let served = tokio::select! {
+        served = http.as_mut() => served,
+        () = listener.closing() => {
+            http.as_mut().graceful_shutdown();
+            http.await
+        }
+    };
+    if let Err(error) = served {
+        // What a client does to its own connection is not worth a warning.
+        tracing::debug!(%error, "a connection ended");
+    }
+}
+
+/// Refuses a connection beyond the limit, but answers its health check: a monitor must not take a busy node for a dead one.
+pub(crate) async fn serve_health_check(
+    mut socket: Box<Socket>,
+    handler: Arc<dyn Handler>,
+    full: LimitError,
+) {
+    let is_check = socket.look_ahead(|first| starts_with_any(first, &HEALTH_CHECKS));
+    if timeout(HEALTH_CHECK_TIMEOUT, is_check).await == Ok(Some(true)) {
+        return serve(socket, handler, Reuse::SingleRequest).await;
+    }
+    let mut head = Vec::with_capacity(REFUSED_BYTES);
+    let _ = socket.read_buf(&mut head).now_or_never();
+    let answer = match Protocol::of(&head).and_then(Protocol::refusal) {
+        Some(refusal) => refusal.to_vec(),
+        None => refusal(&*handler, full, &head),
+    };
+    let _ = socket.write_all(&answer).await;
+}
+
+fn builder(reuse: Reuse) -> Builder {
+    let mut builder = Builder::new();
+    builder
+        .keep_alive(reuse == Reuse::KeepAlive)
+        .max_buf_size(BUFFER_BYTES_MAX)
+        .max_header_size(HTTP_HEAD_BYTES_MAX)
+        // A client that only closed its sending side gets its answer. `half_closed` finds those that are gone.
+        .half_close(true)
+        // The socket's own timers replace it: they know the connection's phase.
+        .header_read_timeout(None);
+    builder
+}
+
+/// The bytes of the refusal of a request with this head, as far as that was read.
+pub(crate) fn refusal(handler: &dyn Handler, why: LimitError, head: &[u8]) -> Vec<u8> {
+    let (parts, body) = handler.refuse(why, &headers_in(head)).into_parts();
+    let body = body.collect().now_or_never().and_then(Result::ok);
+    let body = body.map(Collected::to_bytes).unwrap_or_default();
+    let (status, length) = (parts.status, body.len());
+    let mut bytes = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n").into_bytes();
+    for (name, value) in &parts.headers {
+        bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+    }
+    bytes.extend_from_slice(b"\r\n");
+    if !head.starts_with(b"HEAD ") {
+        bytes.extend_from_slice(&body);
+    }
+    bytes
+}
+
+fn headers_in(head: &[u8]) -> HeaderMap {
+    let text = String::from_utf8_lossy(head);
+    let lines = text.lines().skip(1).take_while(|line| !line.is_empty());
+    let field = |(name, value): (&str, &str)| {
+        let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
+        Some((name, HeaderValue::from_str(value.trim()).ok()?))
+    };
+    let mut headers = HeaderMap::new();
+    for (name, value) in lines.filter_map(|line| line.split_once(':').and_then(field)) {
+        headers.append(name, value);
+    }
+    headers
+}
+
+/// Ends the serving of a request when it is dropped.
+struct Served(Arc<Connection>);
+
+impl Served {
+    fn begin(connection: &Arc<Connection>, version: Version) -> Self {
+        let is_old = version < Version::HTTP_11;
+        connection.is_old.store(is_old, Ordering::Release);
+        connection.enter(Phase::Serving);
+        Self(Arc::clone(connection))
+    }
+
+    /// There is an answer; the request is over once it is sent.
+    fn finish(self, response: Response<Body>) -> Response<TrackedBody> {
+        self.0.enter(match response.status() {
+            StatusCode::SWITCHING_PROTOCOLS => Phase::Upgraded,
+            _ => Phase::Answering,
+        });
+        response.map(|body| TrackedBody::new(body, self))
+    }
+}
+
+impl Drop for Served {
+    fn drop(&mut self) {
+        if matches!(self.0.phase(), Phase::Serving | Phase::Answering) {
+            self.0.enter(Phase::Idle);
+        }
+    }
+}
+
+/// An answer's body: once all of it was taken or it is given up, the request is over. It must not
+/// end later, by being dropped: hyper has begun to wait for the next request by then.
+struct TrackedBody {
+    body: Body,
+    served: Option<Served>,
+}
+
+impl TrackedBody {
+    fn new(body: Body, served: Served) -> Self {
+        let is_empty = body.is_end_stream();
+        Self {
+            body,
+            served: (!is_empty).then_some(served),
+        }
+    }
+}
+
+impl HttpBody for TrackedBody {
+    type Data = Bytes;
+    type Error = axum_core::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum_core::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if matches!(frame, Poll::Ready(None)) || self.body.is_end_stream() {
+            self.served = None;
+        }
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,89 @@
+//! A listener with a handler that echoes the path. The tests of `door-http` cover deadlines and budgets through its routes.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum_core::body::Body;
+use futures_util::future::{BoxFuture, join_all};
+use hyper::{HeaderMap, Request, Response};
+use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+const HTTP1: &[u8] = b"PRINT /this HTTP/1.1\r\nconnection: close\r\n\r\n";
+const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const TLS: &[u8] = b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03";
+const ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
+
+struct Echo;
+
+impl Handler for Echo {
+    fn answer(
+        &self,
+        request: Request<Body>,
+        _: &Arc<Connection>,
+    ) -> BoxFuture<'static, Response<Body>> {
+        let line = format!("{} {}", request.method(), request.uri());
+        Box::pin(async { Response::new(line.into()) })
+    }
+
+    fn refuse(&self, _: LimitError, _: &HeaderMap) -> Response<Body> {
+        Response::new("refused".into())
+    }
+}
+
+async fn listen(connections_max: usize, reuse: Reuse) -> SocketAddr {
+    let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = port.local_addr().unwrap();
+    let listener = Listener::new(Limits {
+        connections_max,
+        header_timeout: Duration::from_secs(2),
+        ..Limits::default()
+    });
+    tokio::spawn(async move { listener.accept(&port, Arc::new(Echo), reuse).await });
+    address
+}
+
+/// Sends a request in pieces of this size, and reads to the end.
+async fn ask(address: SocketAddr, request: &[u8], piece_bytes: usize) -> Vec<u8> {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.set_nodelay(true).unwrap();
+    for piece in request.chunks(piece_bytes) {
+        stream.write_all(piece).await.unwrap();
+        tokio::task::yield_now().await;
+    }
+    let mut answer = Vec::new();
+    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut answer));
+    read.await.unwrap().unwrap();
+    answer
+}
+
+#[tokio::test]
+async fn each_protocol_is_answered_in_its_own_terms() {
+    let address = listen(100, Reuse::KeepAlive).await;
+    let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+    let go_away = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 13];
+    let frames = [&settings[..], &go_away].concat();
+    for piece in [1, 5, 100] {
+        assert!(ask(address, HTTP1, piece).await.ends_with(b"PRINT /this"));
+        assert_eq!(ask(address, HTTP2, piece).await, frames);
+        assert_eq!(ask(address, TLS, piece).await, ALERT);
+    }
+    assert_eq!(ask(address, b"PRI", 1).await, b"", "the header timeout");
+}
+
+#[tokio::test]
+async fn clients_beyond_the_limit_are_refused_unless_requests_are_short() {
+    let address = listen(1, Reuse::KeepAlive).await;
+    let mut only = TcpStream::connect(address).await.unwrap();
+    only.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    assert!(ask(address, HTTP1, 100).await.ends_with(b"refused"));
+    assert_eq!(ask(address, TLS, 100).await, ALERT);
+
+    let address = listen(1, Reuse::SingleRequest).await;
+    let answers = join_all([1; 4].map(|piece| ask(address, HTTP1, piece))).await;
+    assert!(answers.iter().all(|it| it.ends_with(b"PRINT /this")));
+}
