@@ -18,8 +18,8 @@ mod join {
 }
 
 use book::Book;
-use door_http::dto::{BrokerEntry, BrokerMap};
-use door_http::read_json;
+use http_api::{BrokerEntry, BrokerMap};
+use http_api::read_json;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
 

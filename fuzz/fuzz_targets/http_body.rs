@@ -3,7 +3,7 @@
 
 #![no_main]
 
-use door_http::dto::{
+use http_api::{
     BrokerMap, CommitRequest, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, ModeRequest,
     ResetRequest, SubscribeRequest, UnsubscribeRequest,
 };

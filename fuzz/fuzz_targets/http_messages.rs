@@ -5,8 +5,8 @@
 #![no_main]
 
 use broker::{Delivered, Publish};
-use door_http::dto::{PublishLine, RecordAnswer};
-use door_http::record_answer;
+use http_api::{PublishLine, RecordAnswer};
+use http_api::record_answer;
 use door_http::testing::{read_message, read_messages};
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;

@@ -15,6 +15,7 @@ use model::{
 };
 
 pub use catalog::{CopyChanges, CopySettings, TopicChanges, TopicSettings};
+pub use model::Delivered;
 pub use replica::Lag;
 
 pub use self::groups::*;

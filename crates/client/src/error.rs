@@ -1,6 +1,6 @@
 //! What can go wrong between a command and a node.
 
-use door_http::dto::{ErrorAnswer, ErrorBody};
+use http_api::{ErrorAnswer, ErrorBody};
 use reqwest::StatusCode;
 use thiserror::Error;
 

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use door_http::dto::StatusAnswer;
 use futures_util::future::BoxFuture;
+use http_api::StatusAnswer;
 use parking_lot::Mutex;
 use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;

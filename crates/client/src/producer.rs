@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use door_http::dto::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic};
+use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic};
 use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use tokio::time::Instant;
 

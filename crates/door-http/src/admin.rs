@@ -3,19 +3,19 @@
 use axum::extract::{FromRequest, Request};
 use axum::http::{Method, StatusCode, Uri};
 use broker::{CopyChanges, TopicSettings, check_settings};
+use http_api::{
+    CleanupName, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer,
+    LastAnswer, ModeName, ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicsAnswer, record_answer,
+};
 use listener::UNCOUNTED_BYTES;
 use model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
 use crate::convert::{
     changes, copy_changes, followers, mode_name, mode_of, new_topic, numbers, partition_answer,
-    publishers, record_answer, topic_answer, topic_summary,
+    publishers, topic_answer, topic_summary,
 };
 use crate::door::Door;
-use crate::dto::{
-    CleanupName, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer,
-    LastAnswer, ModeName, ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicsAnswer,
-};
 use crate::error::{Code, Refusal};
 use crate::input::{Json, OfFirstRelease, Query, Topic, refuse_body};
 use crate::origins::ByLink;

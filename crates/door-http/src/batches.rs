@@ -6,6 +6,7 @@
 
 use axum::extract::Request;
 use broker::{PublishError, check_records};
+use http_api::ProducerAnswer;
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, TopicId};
 use serde::Deserialize;
@@ -13,7 +14,6 @@ use wire::{Batch, Compression};
 
 use crate::convert::{batch_receipt, producer_topic};
 use crate::door::Door;
-use crate::dto::ProducerAnswer;
 use crate::error::{Code, Refusal};
 use crate::input::{Query, Topic, coding, media_type, topic_name, whole};
 use crate::publish::{AcksName, taken};

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use broker::{Operation, Resource};
+use http_api::{BrokerMap, HealthAnswer};
 
 use crate::door::Door;
-use crate::dto::{BrokerMap, HealthAnswer};
 use crate::input::{Json, Query};
 use crate::reply::{self, Reply};
 use crate::route::NoQuery;

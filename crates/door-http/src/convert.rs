@@ -11,8 +11,7 @@ pub(crate) use admin::{
 };
 pub(crate) use cluster::{cluster_answer, condition, numbers};
 pub(crate) use groups::{group_answer, groups_answer};
-pub use records::record_answer;
 pub(crate) use records::{
-    assignment, batch_receipt, by_name, cursor, gap_answer, is_text, line_record, receipt,
-    request_record, unavailable,
+    assignment, batch_receipt, cursor, gap_answer, line_record, receipt, request_record,
+    unavailable,
 };

@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use http_api::{BrokerEntry, BrokerMap, read_json};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse};
@@ -21,10 +22,9 @@ use serde::de::DeserializeOwned;
 use textfile::decoded;
 use tokio::net::TcpListener;
 
-use crate::dto::{BrokerEntry, BrokerMap};
 use crate::error::Refusal;
 use crate::hosts::{HostName, Hosts};
-use crate::input::{media_type, read_json};
+use crate::input::media_type;
 use crate::origins;
 
 /// Keeps the map.

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use broker::{Denied, Fault, FetchError, GroupError, NodeError, PublishError, TopicError};
+use http_api::{ErrorAnswer, ErrorBody};
 use listener::LimitError;
-
-use crate::dto::{ErrorAnswer, ErrorBody};
 
 /// Longest message, so that no answer repeats a large input.
 const MESSAGE_CHARS_MAX: usize = 400;

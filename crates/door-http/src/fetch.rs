@@ -5,12 +5,12 @@
 
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use broker::{Batches, Part, Poll};
+use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
 use serde::Deserialize;
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
-use crate::dto::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
 use crate::error::{Code, Refusal};
 use crate::input::{Params, Topic};
 use crate::origins::ByLink;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use broker::{Delivered, FetchError, Gap, Poll, Polled, Start, Unavailable};
+use http_api::{Partitions, list_text_or_null, owned_text_or_null};
 use listener::ReaderSlot;
 use memory::{Hold, Kept};
 use model::{PartitionIndex, TopicName};
@@ -12,7 +13,6 @@ use serde::Deserialize;
 use wire::cursor::Cursor;
 
 use crate::door::Door;
-use crate::dto::{Partitions, list_text_or_null, owned_text_or_null};
 use crate::error::Refusal;
 use crate::paced::cost;
 use crate::poll::{Order, ReadOptions, partitions, start};

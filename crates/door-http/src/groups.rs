@@ -3,15 +3,15 @@
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use broker::{Commit, GroupSubscribe};
+use http_api::{
+    AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, ResetRequest, SubscribeRequest,
+    UnsubscribeRequest,
+};
 use model::TopicName;
 use serde::Deserialize;
 
 use crate::convert::{assignment, cursor, group_answer, groups_answer};
 use crate::door::Door;
-use crate::dto::{
-    AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, ResetRequest, SubscribeRequest,
-    UnsubscribeRequest,
-};
 use crate::error::{Code, Refusal};
 use crate::input::{Json, Param, Query, parse_from, topic_name};
 use crate::poll::session_timeout;

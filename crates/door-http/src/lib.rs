@@ -2,7 +2,7 @@
 //!
 //! It converts requests into calls of the broker and the answers back, and decides nothing itself.
 //!
-//! Where to start: [`serve`] runs the door; [`dto`] has every JSON shape; the table of routes is in
+//! Where to start: [`serve`] runs the door; [`http_api`] has every JSON shape; the table of routes is in
 //! `route.rs`, and each family of routes has its own file.
 
 mod admin;
@@ -11,7 +11,6 @@ mod brokers;
 mod convert;
 mod discovery;
 mod door;
-pub mod dto;
 mod error;
 mod event_source;
 mod fetch;
@@ -39,10 +38,8 @@ mod waiting;
 mod ws;
 
 pub use brokers::BrokerMapListener;
-pub use convert::record_answer;
 pub use discovery::{Registry, RegistryError, serve_discovery};
 pub use hosts::HostName;
-pub use input::{STARTS, parse_start, plain_words, read_json};
 pub use listener::Limits;
 pub use origins::Origin;
 pub use serve::{ServerOptions, serve};

@@ -12,6 +12,7 @@ use axum::http::StatusCode;
 use broker::{Delivered, FetchError, Part, Poll, ReadRequest, Share, Start};
 use bytes::Bytes;
 use futures_util::stream;
+use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Kept;
 use model::limits::{BATCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
@@ -20,7 +21,6 @@ use wire::Batch;
 use wire::cursor::Cursor;
 
 use crate::door::Door;
-use crate::dto::{LastAnswer, PollAnswer};
 use crate::error::{Code, Refusal};
 use crate::record_text::{self, Kinds, RecordText};
 use crate::reply::{self, Reply};

@@ -5,6 +5,9 @@ use std::time::Duration;
 use axum::http::{Method, Uri};
 use axum::response::Response;
 use broker::{GroupPoll, Poll, Polled, ReadRequest, Start};
+use http_api::{
+    Partitions, PollAnswer, list_text_or_null, owned_text_or_null, record_answer, too_many,
+};
 use model::limits::{
     PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX, POLL_TIMEOUT_DEFAULT,
     POLL_TIMEOUT_MAX, SESSION_TIMEOUT_DEFAULT,
@@ -13,9 +16,8 @@ use model::{NodeId, PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
 use wire::cursor::Cursor;
 
-use crate::convert::{assignment, cursor, gap_answer, record_answer, unavailable};
+use crate::convert::{assignment, cursor, gap_answer, unavailable};
 use crate::door::Door;
-use crate::dto::{Partitions, PollAnswer, list_text_or_null, owned_text_or_null, too_many};
 use crate::error::{Code, Refusal};
 use crate::input::{Params, parse_from, topic_name};
 use crate::origins::ByLink;

@@ -13,6 +13,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use broker::{Acks, Publish};
+use http_api::{BulkReceipt, PublishRequest};
 use listener::BodyReader;
 use memory::Hold;
 use model::{PartitionIndex, Record, TopicName};
@@ -20,7 +21,6 @@ use serde::Deserialize;
 
 use crate::convert::{receipt, request_record};
 use crate::door::Door;
-use crate::dto::{self, BulkReceipt, PublishRequest};
 use crate::error::{Code, Refusal};
 use crate::input::{Json, Query, Topic, coding, media_type, topic_name, unpacked, whole};
 use crate::reply::{self, Reply};
@@ -158,7 +158,7 @@ pub(crate) async fn publish_one(
     record: Record,
     mut memory: Hold,
     acks: Acks,
-) -> Result<Option<dto::Receipt>, Refusal> {
+) -> Result<Option<http_api::Receipt>, Refusal> {
     door.budget().grow(&mut memory, record.size()).await?;
     let publish = Publish {
         topic: topic.clone(),

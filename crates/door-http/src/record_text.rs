@@ -4,11 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker::Delivered;
 use bytes::Bytes;
+use http_api::{Encoding, Headers, RecordAnswer, by_name, is_text, record_answer};
 use model::Header;
 use serde::Serialize;
-
-use crate::convert::{by_name, is_text, record_answer};
-use crate::dto::{Encoding, Headers, RecordAnswer};
 
 /// A record up to this size is written at once.
 const SMALL_BYTES: usize = 16 * 1024;

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use axum::http::StatusCode;
 use broker::{Condition, Counters, Health};
+use http_api::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
 use model::NodeId;
 
 use crate::convert::{cluster_answer, condition};
 use crate::door::Door;
-use crate::dto::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
 use crate::error::Refusal;
 use crate::input::Query;
 use crate::reply::{self, Reply};

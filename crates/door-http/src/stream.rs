@@ -13,12 +13,12 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use broker::FetchError;
 use bytes::Bytes;
 use futures_util::stream;
+use http_api::SocketFrame;
 use listener::Connection;
 use serde::Serialize;
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
-use crate::dto::SocketFrame;
 use crate::error::{Code, Refusal};
 use crate::event_source::EVENTS;
 use crate::follow::{FollowQuery, Follower, Item};

@@ -1,11 +1,11 @@
 //! Which nodes keep which gossiped topics.
 
 use axum::http::{Method, Uri};
+use http_api::{SubscribersAnswer, SubscriptionAnswer, TopicSubscribersAnswer};
 use model::{NodeId, TopicName};
 
 use crate::convert::numbers;
 use crate::door::Door;
-use crate::dto::{SubscribersAnswer, SubscriptionAnswer, TopicSubscribersAnswer};
 use crate::error::Refusal;
 use crate::input::Query;
 use crate::reply::{self, Reply};

@@ -3,10 +3,10 @@
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 use broker::Publish;
 use bytes::{Bytes, BytesMut};
+use http_api::{ErrorBody, PublishRequest};
 use model::{PartitionIndex, Timestamp, TopicName};
 use serde::de::DeserializeOwned;
 
-use crate::dto::{ErrorBody, PublishRequest};
 use crate::error::Refusal;
 use crate::hosts::Hosts;
 use crate::input::{OfFirstRelease, coding, media_type, parse_json, read_query, topic_name};

@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 use axum::Extension;
 use broker::Delivered;
 use bytes::Bytes;
+use http_api::{Receipt, SocketFrame, record_answer};
 use listener::{Connection, LimitError};
 
-use crate::convert::{gap_answer, record_answer, unavailable};
+use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
-use crate::dto::{Receipt, SocketFrame};
 use crate::error::{Code, Refusal};
 use crate::follow::{FollowQuery, Follower, Item};
 use crate::input::{Query, Topic};

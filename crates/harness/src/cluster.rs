@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use door_http::dto::{ClusterAnswer, NodeAnswer};
+use http_api::{ClusterAnswer, NodeAnswer};
 use model::NodeId;
 use model::limits::voters_among;
 use terminal::exit::{Failure, Outcome};

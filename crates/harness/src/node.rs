@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-use door_http::dto::StatusAnswer;
+use http_api::StatusAnswer;
 use reqwest::{Client, Method, RequestBuilder};
 use serde_json::Value;
 use terminal::exit::{Failure, Outcome, While as _};

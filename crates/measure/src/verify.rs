@@ -26,8 +26,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use door_http::dto::TopicAnswer;
 use futures_util::future::{try_join, try_join_all};
+use http_api::TopicAnswer;
 use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;

@@ -32,6 +32,6 @@ pub use node::{Argument, Binary, Incarnation, NodeId, NodeIdError, Site, SiteErr
 pub use offset::{LeaderEpoch, Offset};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::{Entropy, Rng, mix};
-pub use record::{Header, Record};
+pub use record::{Delivered, Header, Record};
 pub use time::{Clock, Instant, Timestamp, Uptime};
 pub use topic::{FORMER_PREFIX, Mode, PartitionId, PartitionIndex, TopicName, TopicNameError};

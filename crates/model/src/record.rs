@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::Timestamp;
+use crate::{Offset, PartitionIndex, Timestamp};
 
 /// One message: a value, and what was said about it. Hark never looks inside key, value or headers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -26,6 +26,17 @@ pub struct Header {
     pub name: Bytes,
     /// `None` and empty are different on the wire.
     pub value: Option<Bytes>,
+}
+
+/// A record and where it stands.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Delivered {
+    /// Partition.
+    pub partition: PartitionIndex,
+    /// Offset.
+    pub offset: Offset,
+    /// The record, its timestamp always filled.
+    pub record: Record,
 }
 
 impl Record {

@@ -21,9 +21,9 @@ pub fn read<T, E: fmt::Display>(
 
 /// The same for JSON.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
-    read(path, |text| door_http::read_json(text.as_bytes()))
+    read(path, |text| http_api::read_json(text.as_bytes()))
 }
 
 fn said(error: impl fmt::Display) -> String {
-    door_http::plain_words(error.to_string().trim_end().to_owned())
+    http_api::plain_words(error.to_string().trim_end().to_owned())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use client::Request;
-use door_http::dto::LastAnswer;
+use http_api::LastAnswer;
 use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};

@@ -24,7 +24,7 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use client::batcher::{Batcher, Unfit};
 use client::producer::{Acks, Producer, Retry};
-use door_http::dto::Receipt;
+use http_api::Receipt;
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, PartitionIndex, Record, TopicName};
 use terminal::context::{Context, block_on};

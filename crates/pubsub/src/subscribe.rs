@@ -25,7 +25,7 @@ use std::io::{IsTerminal as _, stdin};
 use std::time::Duration;
 
 use client::{Backoff, CallError, Request};
-use door_http::dto::{StatusAnswer, TopicsAnswer};
+use http_api::{StatusAnswer, TopicsAnswer};
 use model::{NodeId, Timestamp, TopicName};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Exit, Failure, Outcome};

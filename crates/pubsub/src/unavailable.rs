@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use door_http::dto::UnavailableAnswer;
+use http_api::UnavailableAnswer;
 use terminal::output::note;
 use terminal::text::counted;
 

@@ -154,7 +154,7 @@ impl From<Exit> for ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use door_http::dto::ErrorBody;
+    use http_api::ErrorBody;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The mode of a topic as an option.
 
 use clap::ValueEnum;
-use door_http::dto::ModeName;
+use http_api::ModeName;
 use model::Mode;
 use serde::Deserialize;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::limits::{POLL_RECORDS_MAX, POLL_TIMEOUT_MAX};
-use model::{NodeId, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use model::{Delivered, NodeId, Offset, PartitionIndex, Timestamp, TopicName};
 use tokio::time::Instant;
 use wire::Batch;
 use wire::cursor::Cursor;
@@ -102,17 +102,6 @@ pub struct Polled {
     pub unavailable: Vec<Unavailable>,
     /// Give it back to get what comes next.
     pub cursor: Cursor,
-}
-
-/// A record and where it stands.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Delivered {
-    /// Partition.
-    pub partition: PartitionIndex,
-    /// Offset.
-    pub offset: Offset,
-    /// The record, its timestamp always filled.
-    pub record: Record,
 }
 
 /// Offsets `from..to` that a reader expected and cannot have.

@@ -6,14 +6,14 @@ use broker::{
     CopyChanges, Lag, NewTopic, PartitionDescription, TopicChanges, TopicDescription, TopicError,
     TopicKind, TopicSettings,
 };
-use model::{Mode, Timestamp};
-
-use super::cluster::{Addresses, numbers};
-use crate::dto::{
+use http_api::{
     CleanupName, ConfigRequest, CreateTopicRequest, FollowerAnswer, IntegrityName, ModeName,
     PartitionAnswer, ProducerTopic, PublisherAnswer, TopicAnswer, TopicConfig, TopicSummary,
     UnavailableAnswer,
 };
+use model::{Mode, Timestamp};
+
+use super::cluster::{Addresses, numbers};
 use crate::error::Refusal;
 use crate::input::topic_name;
 

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 
 use broker::seams::NodeOverview;
 use broker::{Condition, DiskSpace, Monitor, NodeHealth};
+use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer};
 
 use model::NodeId;
-
-use crate::dto::{ClusterAnswer, DiskAnswer, NodeAnswer};
 
 /// Binary digits that a node id is shown with at least.
 const BINARY_DIGITS_MIN: u32 = 3;

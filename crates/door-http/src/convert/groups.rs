@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use broker::{GroupCommit, GroupDescription, GroupList, GroupMember, SilentCoordinator};
-
-use super::records::by_topic;
-use crate::dto::{
+use http_api::{
     GroupAnswer, GroupCommitAnswer, GroupMemberAnswer, GroupsAnswer, SilentCoordinatorAnswer,
 };
+
+use super::records::by_topic;
 
 /// All groups.
 pub(crate) fn groups_answer(list: GroupList) -> GroupsAnswer {

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use broker::{Assignment, Delivered, Gap, GapReason, Unavailable};
+use broker::{Assignment, Gap, GapReason, Unavailable};
 use bytes::Bytes;
+use http_api::{
+    Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
+    Receipt, UnavailableAnswer,
+};
 use model::{Header, Record, Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use super::mode_name;
-use crate::dto::{
-    Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
-    Receipt, RecordAnswer, UnavailableAnswer,
-};
 use crate::error::{Code, Refusal};
 
 /// The record that a single publish asks for.
@@ -99,77 +99,6 @@ fn invalid(message: String) -> Refusal {
     Refusal::new(Code::InvalidRequest, message)
 }
 
-/// A record as it is read.
-#[must_use]
-pub fn record_answer(delivered: &Delivered) -> RecordAnswer<'_> {
-    let Delivered {
-        partition,
-        offset,
-        record,
-    } = delivered;
-    let (key, key_encoding) = text(record.key.as_ref());
-    let (message, message_encoding) = text(record.value.as_ref());
-    RecordAnswer {
-        partition: partition.0,
-        offset: offset.get(),
-        timestamp: record.timestamp.unwrap_or_default().as_millis(),
-        key,
-        message,
-        headers: headers_answer(&record.headers),
-        key_encoding,
-        message_encoding,
-    }
-}
-
-fn text(bytes: Option<&Bytes>) -> (Option<Cow<'_, str>>, Encoding) {
-    match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => (None, Encoding::Utf8),
-        Some((_, Ok(text))) => (Some(Cow::Borrowed(text)), Encoding::Utf8),
-        Some((bytes, Err(_))) => (Some(Cow::Owned(STANDARD.encode(bytes))), Encoding::Base64),
-    }
-}
-
-/// Whether bytes are written as text.
-pub(crate) fn is_text(bytes: &Bytes) -> bool {
-    std::str::from_utf8(bytes).is_ok()
-}
-
-/// The names in the order of their first values, each with all of its values. A name is looked up, not searched for: one
-/// answer may hold thousands of records with a thousand names each. A name that is not UTF-8 has its bad bytes replaced:
-/// names are text by convention.
-pub(crate) fn by_name(headers: &[Header]) -> Vec<(Cow<'_, str>, Vec<Option<&Bytes>>)> {
-    let mut places = BTreeMap::new();
-    let mut names: Vec<(Cow<'_, str>, Vec<Option<&Bytes>>)> = Vec::new();
-    for header in headers {
-        let name = String::from_utf8_lossy(&header.name);
-        let value = header.value.as_ref();
-        let place = *places.entry(name.clone()).or_insert(names.len());
-        match names.get_mut(place) {
-            Some((_, values)) => values.push(value),
-            None => names.push((name, vec![value])),
-        }
-    }
-    names
-}
-
-fn headers_answer(headers: &[Header]) -> Headers {
-    let names = by_name(headers).into_iter().map(|(name, values)| {
-        let values = values.into_iter().map(header_value);
-        (name.into_owned(), values.collect())
-    });
-    Headers(names.collect())
-}
-
-fn header_value(value: Option<&Bytes>) -> HeaderValue {
-    match text(value) {
-        (None, _) => HeaderValue::Null,
-        (Some(text), Encoding::Utf8) => HeaderValue::Text(text.into_owned()),
-        (Some(text), Encoding::Base64) => HeaderValue::Bytes(Base64 {
-            base64: text.into_owned(),
-        }),
-    }
-}
-
 /// An acknowledgement.
 pub(crate) fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> Receipt {
     Receipt {
@@ -245,7 +174,8 @@ pub(crate) fn cursor(text: &str) -> Result<Cursor, Refusal> {
 
 #[cfg(test)]
 mod tests {
-    use model::{Offset, PartitionIndex};
+    use http_api::{RecordAnswer, record_answer};
+    use model::{Delivered, Offset, PartitionIndex};
 
     use super::*;
 
@@ -287,17 +217,6 @@ mod tests {
             panic!("there are three headers");
         };
         assert_eq!(first.name.as_ptr(), second.name.as_ptr());
-    }
-
-    #[test]
-    fn a_name_stands_once_with_all_its_values() {
-        let header = |name: &'static str| Header {
-            name: name.into(),
-            value: None,
-        };
-        let answer = headers_answer(&["a", "b", "a"].map(header));
-        let text = serde_json::to_string(&answer).unwrap();
-        assert_eq!(text, r#"{"a":[null,null],"b":null}"#);
     }
 
     #[test]

@@ -4,10 +4,11 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::Uri;
 use axum::http::request::Parts;
-use model::TopicName;
+use broker::Start;
+use http_api::{STARTS, StartAt, parse_start, plain_words};
+use model::{Timestamp, TopicName};
 use serde::de::DeserializeOwned;
 
-use super::json::plain_words;
 use crate::error::{Code, Refusal};
 
 /// The query parameters as a `T`, which refuses those it does not know.
@@ -122,6 +123,17 @@ fn digit(byte: u8) -> Option<u8> {
     char::from(byte)
         .to_digit(16)
         .and_then(|digit| u8::try_from(digit).ok())
+}
+
+/// Reads the parameter `from`.
+pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, Refusal> {
+    let invalid = || Refusal::new(Code::InvalidFrom, format!("'from' is {STARTS}"));
+    Ok(match parse_start(text, now).ok_or_else(invalid)? {
+        StartAt::Earliest => Start::Earliest,
+        StartAt::Latest => Start::Latest,
+        StartAt::Offset(offset) => Start::Offset(offset),
+        StartAt::Time(time) => Start::Time(time),
+    })
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use std::convert::Infallible;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
-
-use crate::dto::TopicAnswer;
+use http_api::TopicAnswer;
 
 /// Whether a request comes from the `hark` command of the first release. It names no agent, and refuses an answer with
 /// settings of topics that it does not know.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use broker::{Acks, Publish, PublishError, Receipt};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use http_api::{BulkReceipt, PartitionReceipt};
 use listener::{BodyReader, LimitError};
 use model::{PartitionIndex, TopicName};
 use tokio::task::{JoinError, JoinHandle};
@@ -16,7 +17,6 @@ use tokio::task::{JoinError, JoinHandle};
 use super::lines::{Chunk, LineBuffer};
 use super::taken;
 use crate::door::Door;
-use crate::dto::{BulkReceipt, PartitionReceipt};
 use crate::error::{Code, Refusal};
 use crate::reply::{self, Reply};
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use http_api::{PublishLine, with_whole_number};
 use listener::Blocks;
 use memchr::{memchr, memchr_iter, memrchr};
 use model::{PartitionIndex, Record, TopicName};
 
 use crate::convert::line_record;
-use crate::dto::PublishLine;
 use crate::error::{Code, Refusal};
-use crate::input::{json_refusal, json_text, refuse_list, with_whole_number};
+use crate::input::{json_refusal, json_text, refuse_list};
 
 /// Cuts a stream of bytes into whole lines.
 #[derive(Debug, Default)]

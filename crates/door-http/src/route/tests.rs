@@ -7,7 +7,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::*;
-use crate::dto;
 
 fn description() -> Value {
     serde_json::from_str(include_str!("../../openapi.json")).unwrap()
@@ -165,65 +164,77 @@ fn round_trip<T: Serialize + DeserializeOwned>(example: &Value) -> Value {
 fn examples_are_what_the_code_reads_and_writes() {
     type RoundTrip = fn(&Value) -> Value;
     let checks: &[(&str, RoundTrip)] = &[
-        ("AssignmentAnswer", round_trip::<dto::AssignmentAnswer>),
-        ("BatchReceipt", round_trip::<dto::BatchReceipt>),
-        ("BatchesAnswer", round_trip::<dto::BatchesAnswer>),
-        ("BatchesPart", round_trip::<dto::BatchesPart>),
-        ("BrokerEntry", round_trip::<dto::BrokerEntry>),
-        ("BrokerMap", round_trip::<dto::BrokerMap>),
-        ("BulkReceipt", round_trip::<dto::BulkReceipt>),
-        ("ClusterAnswer", round_trip::<dto::ClusterAnswer>),
-        ("CommitAnswer", round_trip::<dto::CommitAnswer>),
-        ("CommitRequest", round_trip::<dto::CommitRequest>),
-        ("ConfigRequest", round_trip::<dto::ConfigRequest>),
-        ("CreateTopicRequest", round_trip::<dto::CreateTopicRequest>),
+        ("AssignmentAnswer", round_trip::<http_api::AssignmentAnswer>),
+        ("BatchReceipt", round_trip::<http_api::BatchReceipt>),
+        ("BatchesAnswer", round_trip::<http_api::BatchesAnswer>),
+        ("BatchesPart", round_trip::<http_api::BatchesPart>),
+        ("BrokerEntry", round_trip::<http_api::BrokerEntry>),
+        ("BrokerMap", round_trip::<http_api::BrokerMap>),
+        ("BulkReceipt", round_trip::<http_api::BulkReceipt>),
+        ("ClusterAnswer", round_trip::<http_api::ClusterAnswer>),
+        ("CommitAnswer", round_trip::<http_api::CommitAnswer>),
+        ("CommitRequest", round_trip::<http_api::CommitRequest>),
+        ("ConfigRequest", round_trip::<http_api::ConfigRequest>),
+        (
+            "CreateTopicRequest",
+            round_trip::<http_api::CreateTopicRequest>,
+        ),
         (
             "DeleteRecordsRequest",
-            round_trip::<dto::DeleteRecordsRequest>,
+            round_trip::<http_api::DeleteRecordsRequest>,
         ),
-        ("DeletedAnswer", round_trip::<dto::DeletedAnswer>),
-        ("DiskAnswer", round_trip::<dto::DiskAnswer>),
-        ("ErrorAnswer", round_trip::<dto::ErrorAnswer>),
-        ("ErrorBody", round_trip::<dto::ErrorBody>),
-        ("Follower", round_trip::<dto::FollowerAnswer>),
-        ("Gap", round_trip::<dto::GapAnswer>),
-        ("Group", round_trip::<dto::GroupAnswer>),
-        ("GroupsAnswer", round_trip::<dto::GroupsAnswer>),
-        ("Headers", round_trip::<dto::Headers>),
-        ("HealthAnswer", round_trip::<dto::HealthAnswer>),
-        ("LastAnswer", round_trip::<dto::LastAnswer<'static>>),
-        ("Node", round_trip::<dto::NodeAnswer>),
-        ("Partition", round_trip::<dto::PartitionAnswer>),
-        ("ModeRequest", round_trip::<dto::ModeRequest>),
-        ("PartitionReceipt", round_trip::<dto::PartitionReceipt>),
-        ("PollAnswer", round_trip::<dto::PollAnswer<'static>>),
-        ("ProducerAnswer", round_trip::<dto::ProducerAnswer>),
-        ("ProducerTopic", round_trip::<dto::ProducerTopic>),
+        ("DeletedAnswer", round_trip::<http_api::DeletedAnswer>),
+        ("DiskAnswer", round_trip::<http_api::DiskAnswer>),
+        ("ErrorAnswer", round_trip::<http_api::ErrorAnswer>),
+        ("ErrorBody", round_trip::<http_api::ErrorBody>),
+        ("Follower", round_trip::<http_api::FollowerAnswer>),
+        ("Gap", round_trip::<http_api::GapAnswer>),
+        ("Group", round_trip::<http_api::GroupAnswer>),
+        ("GroupsAnswer", round_trip::<http_api::GroupsAnswer>),
+        ("Headers", round_trip::<http_api::Headers>),
+        ("HealthAnswer", round_trip::<http_api::HealthAnswer>),
+        ("LastAnswer", round_trip::<http_api::LastAnswer<'static>>),
+        ("Node", round_trip::<http_api::NodeAnswer>),
+        ("Partition", round_trip::<http_api::PartitionAnswer>),
+        ("ModeRequest", round_trip::<http_api::ModeRequest>),
+        ("PartitionReceipt", round_trip::<http_api::PartitionReceipt>),
+        ("PollAnswer", round_trip::<http_api::PollAnswer<'static>>),
+        ("ProducerAnswer", round_trip::<http_api::ProducerAnswer>),
+        ("ProducerTopic", round_trip::<http_api::ProducerTopic>),
         ("PublishLine", |example| {
             let text = example.to_string();
-            serde_json::to_value(serde_json::from_str::<dto::PublishLine<'_>>(&text).unwrap())
+            serde_json::to_value(serde_json::from_str::<http_api::PublishLine<'_>>(&text).unwrap())
                 .unwrap()
         }),
-        ("PublishRequest", round_trip::<dto::PublishRequest>),
-        ("Receipt", round_trip::<dto::Receipt>),
-        ("Record", round_trip::<dto::RecordAnswer<'static>>),
-        ("ReplicasAnswer", round_trip::<dto::ReplicasAnswer>),
-        ("ResetRequest", round_trip::<dto::ResetRequest>),
-        ("SocketFrame", round_trip::<dto::SocketFrame<'static>>),
-        ("StatusAnswer", round_trip::<dto::StatusAnswer>),
-        ("SubscribeRequest", round_trip::<dto::SubscribeRequest>),
-        ("SubscribersAnswer", round_trip::<dto::SubscribersAnswer>),
-        ("SubscriptionAnswer", round_trip::<dto::SubscriptionAnswer>),
-        ("TopicAnswer", round_trip::<dto::TopicAnswer>),
-        ("TopicConfig", round_trip::<dto::TopicConfig>),
+        ("PublishRequest", round_trip::<http_api::PublishRequest>),
+        ("Receipt", round_trip::<http_api::Receipt>),
+        ("Record", round_trip::<http_api::RecordAnswer<'static>>),
+        ("ReplicasAnswer", round_trip::<http_api::ReplicasAnswer>),
+        ("ResetRequest", round_trip::<http_api::ResetRequest>),
+        ("SocketFrame", round_trip::<http_api::SocketFrame<'static>>),
+        ("StatusAnswer", round_trip::<http_api::StatusAnswer>),
+        ("SubscribeRequest", round_trip::<http_api::SubscribeRequest>),
+        (
+            "SubscribersAnswer",
+            round_trip::<http_api::SubscribersAnswer>,
+        ),
+        (
+            "SubscriptionAnswer",
+            round_trip::<http_api::SubscriptionAnswer>,
+        ),
+        ("TopicAnswer", round_trip::<http_api::TopicAnswer>),
+        ("TopicConfig", round_trip::<http_api::TopicConfig>),
         (
             "TopicSubscribers",
-            round_trip::<dto::TopicSubscribersAnswer>,
+            round_trip::<http_api::TopicSubscribersAnswer>,
         ),
-        ("TopicSummary", round_trip::<dto::TopicSummary>),
-        ("TopicsAnswer", round_trip::<dto::TopicsAnswer>),
-        ("Unavailable", round_trip::<dto::UnavailableAnswer>),
-        ("UnsubscribeRequest", round_trip::<dto::UnsubscribeRequest>),
+        ("TopicSummary", round_trip::<http_api::TopicSummary>),
+        ("TopicsAnswer", round_trip::<http_api::TopicsAnswer>),
+        ("Unavailable", round_trip::<http_api::UnavailableAnswer>),
+        (
+            "UnsubscribeRequest",
+            round_trip::<http_api::UnsubscribeRequest>,
+        ),
     ];
     let description = description();
     let schemas = description["components"]["schemas"].as_object().unwrap();
@@ -247,17 +258,23 @@ fn schemas_have_the_fields_of_the_code() {
         let described: BTreeSet<String> = properties.keys().cloned().collect();
         assert_eq!(described, known.into_iter().collect(), "{schema}");
     };
-    check("PublishRequest", known::<dto::PublishRequest>());
-    check("PublishLine", known::<dto::PublishRequest>());
-    check("SubscribeRequest", known::<dto::SubscribeRequest>());
-    check("UnsubscribeRequest", known::<dto::UnsubscribeRequest>());
-    check("CommitRequest", known::<dto::CommitRequest>());
-    let mut of_config = known::<dto::ConfigRequest>();
+    check("PublishRequest", known::<http_api::PublishRequest>());
+    check("PublishLine", known::<http_api::PublishRequest>());
+    check("SubscribeRequest", known::<http_api::SubscribeRequest>());
+    check(
+        "UnsubscribeRequest",
+        known::<http_api::UnsubscribeRequest>(),
+    );
+    check("CommitRequest", known::<http_api::CommitRequest>());
+    let mut of_config = known::<http_api::ConfigRequest>();
     of_config.retain(|name| name != "rf");
     check("ConfigRequest", of_config);
-    check("DeleteRecordsRequest", known::<dto::DeleteRecordsRequest>());
-    check("ResetRequest", known::<dto::ResetRequest>());
-    let mut of_create = known::<dto::CreateTopicRequest>();
+    check(
+        "DeleteRecordsRequest",
+        known::<http_api::DeleteRecordsRequest>(),
+    );
+    check("ResetRequest", known::<http_api::ResetRequest>());
+    let mut of_create = known::<http_api::CreateTopicRequest>();
     of_create.retain(|name| name != "rf");
     check("CreateTopicRequest", of_create);
 }

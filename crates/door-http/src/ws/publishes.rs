@@ -7,11 +7,11 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
+use http_api::Receipt;
 use memory::Hold;
 use model::TopicName;
 
 use crate::door::Door;
-use crate::dto::Receipt;
 use crate::error::{Code, Refusal};
 use crate::input::json_text;
 use crate::publish::{parse_line, publish_one};

@@ -4,7 +4,7 @@ mod table;
 
 use clap::Subcommand;
 use client::Request;
-use door_http::dto::{DeletedAnswer, GroupAnswer, GroupsAnswer, ResetRequest};
+use http_api::{DeletedAnswer, GroupAnswer, GroupsAnswer, ResetRequest};
 use model::TopicName;
 use pubsub::group_request;
 use terminal::context::Context;

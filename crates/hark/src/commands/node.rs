@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use client::Request;
-use door_http::dto::ClusterAnswer;
+use http_api::ClusterAnswer;
 use model::NodeId;
 use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};

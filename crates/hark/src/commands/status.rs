@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::Request;
-use door_http::dto::{CountersAnswer, StatusAnswer};
+use http_api::{CountersAnswer, StatusAnswer};
 use model::NodeId;
 use node::majority;
 use terminal::context::Context;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use client::Request;
-use door_http::dto::{SubscribeRequest, SubscribersAnswer, SubscriptionAnswer, UnsubscribeRequest};
+use http_api::{SubscribeRequest, SubscribersAnswer, SubscriptionAnswer, UnsubscribeRequest};
 use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::Outcome;

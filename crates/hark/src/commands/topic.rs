@@ -6,7 +6,7 @@ use std::io::IsTerminal as _;
 
 use clap::{Args, Subcommand, ValueEnum};
 use client::Request;
-use door_http::dto::{
+use http_api::{
     CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, DeletedAnswer, IntegrityName,
     ModeName, ModeRequest, TopicAnswer, TopicConfig, TopicsAnswer,
 };

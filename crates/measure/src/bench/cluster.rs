@@ -6,8 +6,8 @@ mod usage;
 use std::time::Instant;
 
 use clap::Args;
-use door_http::dto::ClusterAnswer;
 use harness::Cluster;
+use http_api::ClusterAnswer;
 use terminal::exit::{Outcome, While as _};
 use terminal::units::Span;
 use tokio::task::JoinSet;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use door_http::dto::{ReplicaAnswer, ReplicasAnswer};
 use harness::Node;
+use http_api::{ReplicaAnswer, ReplicasAnswer};
 use terminal::exit::{Failure, Outcome, While as _};
 use tokio::time::sleep;
 

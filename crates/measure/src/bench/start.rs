@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use door_http::dto::PollAnswer;
 use harness::Node;
+use http_api::PollAnswer;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::units::Size;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use door_http::dto::{ClusterAnswer, StatusAnswer};
 use harness::{lacks, was_removed};
+use http_api::{ClusterAnswer, StatusAnswer};
 use model::NodeId;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;

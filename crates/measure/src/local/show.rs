@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use client::{Client, Request};
-use door_http::dto::{NodeAnswer, StatusAnswer};
+use http_api::{NodeAnswer, StatusAnswer};
 use model::NodeId;
 use serde::Serialize;
 use terminal::exit::{Failure, Outcome, While as _};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
-use door_http::dto::RecordAnswer;
+use http_api::RecordAnswer;
 
 use super::findings::{Findings, Location, Problem, Reading};
 use super::message::{Message, Series, Shape};

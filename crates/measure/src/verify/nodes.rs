@@ -1,7 +1,7 @@
 //! The nodes of the cluster, each with a client that talks to it alone.
 
 use client::{Client, Request};
-use door_http::dto::StatusAnswer;
+use http_api::StatusAnswer;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use client::{CallError, Request};
-use door_http::dto::PollAnswer;
+use http_api::PollAnswer;
 use terminal::exit::Outcome;
 use tokio::time::Instant;
 

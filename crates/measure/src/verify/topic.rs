@@ -2,7 +2,7 @@
 
 use ::broker::seams::{Entropy as _, OsEntropy};
 use client::Request;
-use door_http::dto::{
+use http_api::{
     CommitAnswer, CreateTopicRequest, DeletedAnswer, ModeName, TopicAnswer, TopicConfig,
     UnsubscribeRequest,
 };

@@ -1,7 +1,7 @@
 //! Who has registered: a pure map.
 
 use door_http::RegistryError;
-use door_http::dto::{BrokerEntry, BrokerMap};
+use http_api::{BrokerEntry, BrokerMap};
 use model::limits::PEERS_SOUGHT_MAX;
 use reqwest::Url;
 

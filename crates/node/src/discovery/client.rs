@@ -7,7 +7,7 @@ use std::time::Duration;
 use catalog::Addresses;
 use client::url::{ServerUrl, UrlText};
 use control::Control;
-use door_http::dto::{BrokerEntry, BrokerMap};
+use http_api::{BrokerEntry, BrokerMap};
 use model::limits::BROKER_MAP_BYTES_MAX;
 use model::{Entropy as _, NodeId, Rng};
 use reqwest::Url;

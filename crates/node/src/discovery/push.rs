@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use door_http::dto::{BrokerEntry, BrokerMap};
 use futures_util::StreamExt as _;
+use http_api::{BrokerEntry, BrokerMap};
 use tokio::sync::watch;
 
 /// Time that a node has to take the map.

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use door_http::dto::{BrokerEntry, BrokerMap};
 use door_http::{Registry, RegistryError};
 use futures_util::future::BoxFuture;
+use http_api::{BrokerEntry, BrokerMap};
 use terminal::exit::{Failure, Outcome};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     fn file(text: &str) -> PeersFile {
-        door_http::read_json(text.as_bytes()).unwrap()
+        http_api::read_json(text.as_bytes()).unwrap()
     }
 
     #[test]
@@ -228,7 +228,7 @@ mod tests {
         let said: Vec<String> = wrong
             .iter()
             .map(|text| {
-                let error = door_http::read_json::<PeersFile>(text.as_bytes()).unwrap_err();
+                let error = http_api::read_json::<PeersFile>(text.as_bytes()).unwrap_err();
                 format!("{error}\n")
             })
             .collect();
@@ -255,7 +255,7 @@ mod tests {
         let read = |nodes: usize, address: &str| {
             let entries = (0..nodes).map(|node| format!(r#""n{node}": {address}"#));
             let text = format!("{{{}}}", entries.collect::<Vec<_>>().join(","));
-            door_http::read_json::<PeersFile>(text.as_bytes())
+            http_api::read_json::<PeersFile>(text.as_bytes())
         };
         assert!(read(NODES_MAX, r#""a:1""#).is_ok());
         let refusal = read(NODES_MAX + 1, r#""a:1""#).unwrap_err();

@@ -6,11 +6,10 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use broker::Delivered;
 use client::{Backoff, Client, Request};
-use door_http::dto::{PollAnswer, RecordAnswer};
-use door_http::record_answer;
-use model::TopicName;
+use http_api::record_answer;
+use http_api::{PollAnswer, RecordAnswer};
+use model::{Delivered, TopicName};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use wire::cursor::Cursor;
 

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use broker::Start;
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use door_http::{STARTS, parse_start};
+use http_api::{STARTS, StartAt, parse_start};
 use model::{NodeId, Timestamp, TopicName};
 use terminal::units::Span;
 
@@ -155,7 +154,7 @@ fn checked(text: &str) -> Result<String, String> {
 /// connects again later.
 pub(super) fn place(text: &str, now: Timestamp) -> String {
     match parse_start(text, now) {
-        Some(Start::Time(time)) => format!("@{}", time.as_millis()),
+        Some(StartAt::Time(time)) => format!("@{}", time.as_millis()),
         _ => text.to_owned(),
     }
 }

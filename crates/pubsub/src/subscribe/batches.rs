@@ -4,12 +4,11 @@
 
 use std::time::Duration;
 
-use broker::Delivered;
 use bytes::{Buf as _, Bytes};
 use client::{CallError, Client, Request};
-use door_http::dto::{BatchesAnswer, BatchesPart};
+use http_api::{BatchesAnswer, BatchesPart};
 use memchr::memchr;
-use model::{Offset, PartitionIndex};
+use model::{Delivered, Offset, PartitionIndex};
 use terminal::exit::Outcome;
 use terminal::output::note;
 use tokio::task::{JoinHandle, yield_now};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::{Backoff, Client, Request};
-use door_http::dto::{GroupAnswer, TopicAnswer};
+use http_api::{GroupAnswer, TopicAnswer};
 use model::{PartitionIndex, TopicId, TopicName};
 use terminal::exit::{Exit, Failure, Outcome};
 use wire::cursor::Cursor;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{CallError, Request};
-use door_http::dto::{GroupAnswer, PollAnswer, RecordAnswer};
+use http_api::{GroupAnswer, PollAnswer, RecordAnswer};
 use model::TopicName;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::note;

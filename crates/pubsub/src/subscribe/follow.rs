@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::sse::{Event, Parser};
 use client::{CallError, Request};
-use door_http::dto::{GapAnswer, RecordAnswer, SocketFrame};
+use http_api::{GapAnswer, RecordAnswer, SocketFrame};
 use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
 

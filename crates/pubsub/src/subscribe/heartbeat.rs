@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use client::{CallError, Client, Request};
-use door_http::dto::PollAnswer;
+use http_api::PollAnswer;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{Client, Request};
-use door_http::dto::{GroupAnswer, PollAnswer};
+use http_api::{GroupAnswer, PollAnswer};
 use model::TopicName;
 use terminal::output::note;
 use terminal::text::{counted, quoted};
@@ -75,7 +75,7 @@ impl Crowd {
     /// Whether some members of a group have nothing for that reason. Members of which nobody knows what they want are taken
     /// for readers of this topic.
     pub fn of(group: &GroupAnswer, topic: &str) -> Option<Self> {
-        let held = |member: &door_http::dto::GroupMemberAnswer| {
+        let held = |member: &http_api::GroupMemberAnswer| {
             let of_topic = member.assignment.get(topic).map(Vec::len);
             // One that has nothing at all may want this.
             of_topic.or_else(|| member.assignment.is_empty().then_some(0))
@@ -110,7 +110,7 @@ impl std::fmt::Display for Crowd {
 mod tests {
     use std::collections::BTreeMap;
 
-    use door_http::dto::GroupMemberAnswer;
+    use http_api::GroupMemberAnswer;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::CallError;
-use door_http::dto::PollAnswer;
+use http_api::PollAnswer;
 use terminal::output::note;
 use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};

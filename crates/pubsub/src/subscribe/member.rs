@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use client::{CallError, Request};
-use door_http::dto::{GroupAnswer, PollAnswer, RecordAnswer};
+use http_api::{GroupAnswer, PollAnswer, RecordAnswer};
 use model::PartitionIndex;
 use model::limits::{POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX};
 use terminal::exit::Outcome;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{CallError, Client, Request};
-use door_http::dto::{CommitAnswer, CommitRequest, UnsubscribeRequest};
+use http_api::{CommitAnswer, CommitRequest, UnsubscribeRequest};
 use model::limits::SESSION_TIMEOUT_DEFAULT;
 use terminal::exit::{Failure, Outcome};
 use wire::cursor::Cursor;

@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use broker::Delivered;
-use door_http::dto::{Encoding, GapAnswer, RecordAnswer};
-use door_http::record_answer;
+use http_api::record_answer;
+use http_api::{Encoding, GapAnswer, RecordAnswer};
+use model::Delivered;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
 

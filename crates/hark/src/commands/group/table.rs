@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use door_http::dto::{GroupAnswer, GroupCommitAnswer};
+use http_api::{GroupAnswer, GroupCommitAnswer};
 use pubsub::subscribe::Crowd;
 use terminal::output::Table;
 use terminal::time::{now, rough};
@@ -143,8 +143,8 @@ fn topics(group: &GroupAnswer) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
-    use door_http::dto::GroupMemberAnswer;
     use expect_test::expect;
+    use http_api::GroupMemberAnswer;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 use client::Request;
-use door_http::dto::ClusterAnswer;
+use http_api::ClusterAnswer;
 use model::{NodeId, Site};
 use serde::Serialize;
 use terminal::context::Context;
@@ -187,8 +187,8 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use door_http::dto::NodeAnswer;
     use expect_test::expect;
+    use http_api::NodeAnswer;
 
     use super::*;
     use crate::cli::printed::{assert_works, commands};

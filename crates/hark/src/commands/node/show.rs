@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use door_http::dto::{ClusterAnswer, NodeAnswer};
+use http_api::{ClusterAnswer, NodeAnswer};
 use model::NodeId;
 use terminal::output::Table;
 use terminal::text::CORNER_DIGITS_MIN;
@@ -124,8 +124,8 @@ fn neighbours(node: &NodeAnswer) -> String {
 
 #[cfg(test)]
 mod tests {
-    use door_http::dto::DiskAnswer;
     use expect_test::expect;
+    use http_api::DiskAnswer;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Tables about a topic.
 
-use door_http::dto::{CleanupName, IntegrityName, ModeName, TopicAnswer, TopicSummary};
+use http_api::{CleanupName, IntegrityName, ModeName, TopicAnswer, TopicSummary};
 use terminal::output::Table;
 use terminal::text::escaped;
 use terminal::time::rfc3339;

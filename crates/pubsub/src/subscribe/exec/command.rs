@@ -12,7 +12,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use client::{Backoff, Client, Request};
-use door_http::dto::{Encoding, HeaderValue, PublishRequest, Receipt, RecordAnswer};
+use http_api::{Encoding, HeaderValue, PublishRequest, Receipt, RecordAnswer};
 use model::TopicName;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process_group};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use door_http::dto::{Encoding, RecordAnswer};
+use http_api::{Encoding, RecordAnswer};
 use model::{Offset, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
@@ -178,7 +178,7 @@ mod tests {
             timestamp: 0,
             key: (!key.is_empty()).then(|| key.into()),
             message: None,
-            headers: door_http::dto::Headers::default(),
+            headers: http_api::Headers::default(),
             key_encoding: Encoding::Utf8,
             message_encoding: Encoding::Utf8,
         }

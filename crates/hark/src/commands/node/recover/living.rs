@@ -6,8 +6,8 @@ use std::time::Duration;
 use catalog::Node;
 use client::{Client, Request};
 use control::Survivor;
-use door_http::dto::StatusAnswer;
 use futures_util::future::join_all;
+use http_api::StatusAnswer;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output;
 

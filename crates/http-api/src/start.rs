@@ -2,10 +2,20 @@
 //! `@milliseconds`. A bare number is always an offset. A date is its midnight in UTC, as times are UTC wherever Hark
 //! shows them.
 
-use broker::Start;
 use model::{Offset, Timestamp};
 
-use crate::error::{Code, Refusal};
+/// Where reading begins, as far as text can say it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartAt {
+    /// The first record kept.
+    Earliest,
+    /// The next record published.
+    Latest,
+    /// This offset.
+    Offset(Offset),
+    /// The first record at or after this time.
+    Time(Timestamp),
+}
 
 /// What [`parse_start`] takes, for error messages.
 pub const STARTS: &str = "earliest, latest, an offset, how long ago (30m, 1h, 7d), a date (2026-01-31, from midnight \
@@ -20,19 +30,13 @@ const UNITS: [(&str, i64); 5] = [
     ("d", 86_400_000),
 ];
 
-/// Reads `from`.
-pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, Refusal> {
-    let wrong = || Refusal::new(Code::InvalidFrom, format!("'from' is {STARTS}"));
-    parse_start(text, now).ok_or_else(wrong)
-}
-
 /// Reads where to begin; `None` for anything but [`STARTS`]. The place of a `+` may hold a space, which is what an
 /// unescaped `+` in a query becomes.
 #[must_use]
-pub fn parse_start(text: &str, now: Timestamp) -> Option<Start> {
+pub fn parse_start(text: &str, now: Timestamp) -> Option<StartAt> {
     match text {
-        "earliest" => return Some(Start::Earliest),
-        "latest" => return Some(Start::Latest),
+        "earliest" => return Some(StartAt::Earliest),
+        "latest" => return Some(StartAt::Latest),
         _ => {}
     }
     if let Some(millis) = text.strip_prefix('@') {
@@ -41,7 +45,7 @@ pub fn parse_start(text: &str, now: Timestamp) -> Option<Start> {
             .and_then(time);
     }
     match digits(text) {
-        Some(number) => Offset::new(number).map(Start::Offset),
+        Some(number) => Offset::new(number).map(StartAt::Offset),
         None => match ago(text) {
             // There is nothing from before 1970.
             Some(ago) => time(now.as_millis().saturating_sub(ago).max(0)),
@@ -58,8 +62,8 @@ fn ago(text: &str) -> Option<i64> {
     i64::try_from(number).ok()?.checked_mul(*millis)
 }
 
-fn time(millis: i64) -> Option<Start> {
-    Timestamp::from_millis(millis).map(Start::Time)
+fn time(millis: i64) -> Option<StartAt> {
+    Timestamp::from_millis(millis).map(StartAt::Time)
 }
 
 /// A number of digits only: `parse` alone would take a sign.
@@ -163,20 +167,20 @@ mod tests {
 
     const NOW: i64 = 1_800_000_000_000;
 
-    fn start(text: &str) -> Option<Start> {
+    fn start(text: &str) -> Option<StartAt> {
         parse_start(text, Timestamp::from_millis(NOW).unwrap())
     }
 
-    fn at(millis: i64) -> Option<Start> {
-        Some(Start::Time(Timestamp::from_millis(millis).unwrap()))
+    fn at(millis: i64) -> Option<StartAt> {
+        Some(StartAt::Time(Timestamp::from_millis(millis).unwrap()))
     }
 
     #[test]
     fn places_to_begin() {
-        let offset = |n| Some(Start::Offset(Offset::new(n).unwrap()));
+        let offset = |n| Some(StartAt::Offset(Offset::new(n).unwrap()));
         let cases = [
-            ("earliest", Some(Start::Earliest)),
-            ("latest", Some(Start::Latest)),
+            ("earliest", Some(StartAt::Earliest)),
+            ("latest", Some(StartAt::Latest)),
             ("0", offset(0)),
             ("42", offset(42)),
             ("@1700000000123", at(1_700_000_000_123)),

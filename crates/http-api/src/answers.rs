@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::admin::known_settings;
-use super::lists::{
+use crate::admin::known_settings;
+use crate::lists::{
     AllPartitions, AllTopics, Away, ClocksOff, Followers, Homes, InSync, Nodes, Publishers,
     Replicas, Subscriptions, assignment, list,
 };
-use super::{ClusterAnswer, ModeName, TopicConfig, UnavailableAnswer};
+use crate::{ClusterAnswer, ModeName, TopicConfig, UnavailableAnswer};
 
 /// Every answer with a status of 400 or more.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,7 +164,7 @@ pub struct PartitionAnswer {
     pub records: Option<u64>,
     /// Bytes on disk; null with `start`.
     pub bytes: Option<u64>,
-    /// The reign of its leader.
+    /// The epoch of its leader.
     pub epoch: u32,
     /// The copies on other nodes, if the leader has answered.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -204,7 +204,7 @@ pub struct ReplicaAnswer {
     /// Where clients reach that node, as `host:port`; any other node answers for it as well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_http: Option<String>,
-    /// Its reign.
+    /// Its epoch.
     pub epoch: u32,
     /// The numbers of the nodes that keep it; the first is its home.
     #[serde(deserialize_with = "list::<Replicas, _, _>")]

@@ -40,7 +40,7 @@ pub struct CreateTopicRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TopicConfig {
-    /// How long records are kept; for ever by default.
+    /// How long records are kept; without limit by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_ms: Option<u64>,
     /// How many bytes each partition keeps; without end by default.
@@ -76,7 +76,7 @@ const SETTINGS: [&str; 7] = [
 ];
 
 /// The settings in an answer. A node of a later release may know more of them; a client leaves those out.
-pub(super) fn known_settings<'de, D: Deserializer<'de>>(
+pub(crate) fn known_settings<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<TopicConfig, D::Error> {
     deserializer.deserialize_map(KnownSettings)

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use super::lists::{Neighbours, Nodes, SilentVoters, list};
+use crate::lists::{Neighbours, Nodes, SilentVoters, list};
 
 /// The cluster as one node sees it: a part of `GET /status`, and `GET /admin/nodes`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub struct ClusterAnswer {
     pub cluster: Option<String>,
     /// The node that decides; `null` while none is known.
     pub controller: Option<u16>,
-    /// The controller's reign.
+    /// The controller's term.
     pub term: u64,
     /// How far this node follows the catalog.
     pub revision: u64,
@@ -58,7 +58,7 @@ pub struct DiskAnswer {
 pub struct NodeAnswer {
     /// Its number.
     pub id: u16,
-    /// The same in binary: its corner of the hypercube.
+    /// The same in binary: its position in the hypercube.
     pub corner: String,
     /// `alive`, `suspect` or `down`.
     pub liveness: Cow<'static, str>,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::lists::{Brokers, list};
+use crate::lists::{Brokers, list};
 
 /// A broker as it registers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

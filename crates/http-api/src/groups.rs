@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::lists::{Away, Commits, Groups, Members, Uncommitted, assignment, list};
+use crate::lists::{Away, Commits, Groups, Members, Uncommitted, assignment, list};
 
 /// `GET /admin/groups`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

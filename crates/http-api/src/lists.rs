@@ -12,7 +12,7 @@ use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 /// A field with a list.
-pub(crate) trait ListField {
+pub trait ListField {
     /// Its name, for errors.
     const NAME: &'static str;
     /// The most entries that it takes.
@@ -21,8 +21,9 @@ pub(crate) trait ListField {
 
 macro_rules! list_fields {
     ($($field:ident, $name:literal, $max:expr;)*) => {$(
+        #[doc = concat!("The field `", $name, "`.")]
         #[derive(Debug)]
-        pub(crate) struct $field;
+        pub struct $field;
 
         impl ListField for $field {
             const NAME: &'static str = $name;
@@ -67,12 +68,12 @@ list_fields! {
 }
 
 /// What a list is told that has more entries.
-pub(crate) fn too_many<F: ListField>() -> String {
+pub fn too_many<F: ListField>() -> String {
     format!("'{}' has more than {} entries", F::NAME, F::MAX)
 }
 
 /// For `deserialize_with`: reads the list of a field.
-pub(super) fn list<'de, F: ListField, T: Deserialize<'de>, D: Deserializer<'de>>(
+pub(crate) fn list<'de, F: ListField, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<T>, D::Error> {
     deserializer.deserialize_seq(ListVisitor::<F, T>(PhantomData))
@@ -103,14 +104,14 @@ impl<'de, F: ListField, T: Deserialize<'de>> Visitor<'de> for ListVisitor<F, T> 
 }
 
 /// The same for the partitions of a consumer, by topic.
-pub(super) fn assignment<'de, D: Deserializer<'de>>(
+pub(crate) fn assignment<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, Vec<u32>>, D::Error> {
     deserializer.deserialize_map(AssignmentVisitor)
 }
 
 /// The same where only members of a group have any.
-pub(super) fn assignment_if_any<'de, D: Deserializer<'de>>(
+pub(crate) fn assignment_if_any<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<BTreeMap<String, Vec<u32>>>, D::Error> {
     #[derive(Deserialize)]

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::headers::Headers;
-use super::lists::{AllPartitions, Away, Batches, Gaps, Records, Topics, assignment_if_any, list};
-use super::text::{owned_text_or_null, text_or_null};
-use super::{ErrorBody, ModeName, UnavailableAnswer};
+use crate::headers::Headers;
+use crate::lists::{AllPartitions, Away, Batches, Gaps, Records, Topics, assignment_if_any, list};
+use crate::text::{owned_text_or_null, text_or_null};
+use crate::{ErrorBody, ModeName, UnavailableAnswer};
 
 /// How bytes are written as JSON text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -105,7 +105,7 @@ pub struct Receipt {
     pub timestamp: i64,
     /// The topic's promise.
     pub mode: ModeName,
-    /// The reign of the leader that took it.
+    /// The epoch of the leader that took it.
     pub epoch: u32,
     /// On how many disks it is.
     pub copies: u16,

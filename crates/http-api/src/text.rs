@@ -8,27 +8,27 @@ use serde::Deserializer;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::lists::{ListField, too_many};
+use crate::lists::{ListField, too_many};
 
 /// Whole numbers from here on reach us only as doubles, which have lost digits (2⁶³).
 const EXACT_MAX: f64 = 9_223_372_036_854_775_808.0;
 
 /// A string, other JSON as its text without spaces, or `null`. Borrows a string that holds no escapes.
-pub(super) fn text_or_null<'de, D: Deserializer<'de>>(
+pub(crate) fn text_or_null<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Cow<'de, str>>, D::Error> {
     deserializer.deserialize_any(AnyJson::<Message>(PhantomData))
 }
 
 /// See [`text_or_null`].
-pub(crate) fn owned_text_or_null<'de, D: Deserializer<'de>>(
+pub fn owned_text_or_null<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
     text_or_null(deserializer).map(|text| text.map(Cow::into_owned))
 }
 
 /// The same for a field whose lists have a limit.
-pub(crate) fn list_text_or_null<'de, F: ListField, D: Deserializer<'de>>(
+pub fn list_text_or_null<'de, F: ListField, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
     let text = deserializer.deserialize_any(AnyJson::<F>(PhantomData))?;
