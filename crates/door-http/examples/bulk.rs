@@ -4,16 +4,13 @@
 //! `cargo run --release -p door-http --example bulk -- 2000000000 8`: bytes, partitions. The client
 //! is a thread of the same process that writes one prepared block again and again.
 
+mod node;
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Result;
-use broker::seams::{OsEntropy, SystemClock};
-use broker::{Alone, Broker, BrokerOptions};
-use seglog::{LogOptions, LogStore, RealDisk};
-use tokio::net::TcpListener;
 
 const LINES_PER_BLOCK: usize = 1000;
 
@@ -27,43 +24,7 @@ async fn main() -> Result<()> {
         .parse()?;
     let partitions = arguments.next().as_deref().unwrap_or("8").parse()?;
     let data = tempfile::tempdir_in(".")?;
-    let store = LogStore::open(
-        Arc::new(RealDisk::open(data.path())?),
-        LogOptions::default(),
-        None,
-    )?;
-    let options = BrokerOptions {
-        auto_create_topics: true,
-        default_partitions: partitions,
-        default_copies: 1,
-        default_mode: model::Mode::Leader,
-        home_patience: Duration::from_secs(3600),
-        commit_retention: Duration::from_secs(3600),
-        retention_interval: Duration::from_secs(3600),
-        initial_rebalance_delay: Duration::ZERO,
-        topic_defaults: broker::TopicSettings::default(),
-        memory: memory::Plan::default(),
-    };
-    let clock = Arc::new(SystemClock::new());
-    let alone = Alone::open(data.path(), clock.clone(), Arc::new(OsEntropy)).await?;
-    let broker = Broker::open(
-        data.path(),
-        Arc::new(store),
-        alone,
-        options,
-        clock,
-        Arc::new(OsEntropy),
-    );
-    let broker = broker.await?;
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let address = listener.local_addr()?;
-    let options = door_http::ServerOptions::default();
-    tokio::spawn(door_http::serve(
-        listener,
-        broker.client(Arc::new(broker::AllowAll)),
-        options,
-        std::future::pending(),
-    ));
+    let (_broker, address) = node::start(data.path(), partitions).await?;
     tokio::task::spawn_blocking(move || send(address, bytes)).await?
 }
 

@@ -3,18 +3,17 @@
 //! `cargo run --release -p door-http --example idle_polls -- 10000`. The clients live in a second
 //! process, so that only the node is measured. Both need as many file descriptors.
 
+mod node;
+
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use broker::seams::{OsEntropy, SystemClock};
-use broker::{Acks, Alone, Broker, BrokerOptions, NewTopic, Publish, TopicSettings};
-use model::{Mode, Record};
-use seglog::{LogOptions, LogStore, RealDisk};
+use broker::{Acks, NewTopic, Publish};
+use model::Record;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -28,20 +27,12 @@ async fn main() -> Result<()> {
 
 async fn node(count: usize) -> Result<()> {
     let data = tempfile::tempdir()?;
-    let broker = open(data.path()).await?;
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let address = listener.local_addr()?.to_string();
-    let options = door_http::ServerOptions::default();
-    tokio::spawn(door_http::serve(
-        listener,
-        broker.client(Arc::new(broker::AllowAll)),
-        options,
-        std::future::pending(),
-    ));
+    let (broker, address) = node::start(data.path(), 1).await?;
+    broker.create_topic(NewTopic::named("t".parse()?)).await?;
 
     let before = resident_bytes()?;
     let mut child = Command::new(std::env::current_exe()?)
-        .args([count.to_string(), address])
+        .args([count.to_string(), address.to_string()])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
@@ -82,32 +73,6 @@ async fn node(count: usize) -> Result<()> {
     }
     child.wait()?;
     Ok(())
-}
-
-async fn open(data: &std::path::Path) -> Result<Broker> {
-    let store = LogStore::open(Arc::new(RealDisk::open(data)?), LogOptions::default(), None)?;
-    let options = BrokerOptions {
-        auto_create_topics: true,
-        default_partitions: 1,
-        default_copies: 1,
-        default_mode: Mode::Leader,
-        home_patience: Duration::from_secs(3600),
-        commit_retention: Duration::from_secs(3600),
-        retention_interval: Duration::from_secs(3600),
-        initial_rebalance_delay: Duration::ZERO,
-        topic_defaults: TopicSettings::default(),
-        memory: memory::Plan::default(),
-    };
-    let clock = Arc::new(SystemClock::new());
-    let (store, entropy) = (Arc::new(store), Arc::new(OsEntropy));
-    let alone = Alone::open(data, clock.clone(), entropy.clone()).await?;
-    let broker = Broker::open(data, store, alone, options, clock, entropy).await?;
-    let topic = NewTopic {
-        partitions: Some(1),
-        ..NewTopic::named("t".parse()?)
-    };
-    broker.create_topic(topic).await?;
-    Ok(broker)
 }
 
 /// Opens all polls, waits for the word, and times the answers from then on.

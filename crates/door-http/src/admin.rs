@@ -17,14 +17,13 @@ use crate::convert::{
 };
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::input::{Json, OfFirstRelease, Query, Topic, refuse_body};
+use crate::input::{Json, NoQuery, OfFirstRelease, Query, Topic, refuse_body};
 use crate::origins::ByLink;
 use crate::paced;
 use crate::reply::{self, Reply};
-use crate::route::NoQuery;
 use crate::subscriptions::read_by_link;
 
-/// A topic to make, given in the query.
+/// A topic to create, given in the query.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CreateQuery {
@@ -73,7 +72,7 @@ pub(crate) async fn create(
 }
 
 /// `GET /admin/topics`, `GET /topics`
-pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let topics = door.client().topics_detailed().await;
     reply::ok(&TopicsAnswer {
         topics: topics.iter().map(topic_summary).collect(),
@@ -84,7 +83,7 @@ pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply
 pub(crate) async fn describe(
     door: Door,
     Topic(topic): Topic,
-    Query(NoQuery {}): Query<NoQuery>,
+    _: NoQuery,
     client: OfFirstRelease,
 ) -> Reply {
     let topic = door.client().topic_detailed(&topic).await?;
@@ -97,7 +96,7 @@ pub(crate) async fn describe(
 pub(crate) async fn configure(
     door: Door,
     Topic(topic): Topic,
-    Query(NoQuery {}): Query<NoQuery>,
+    _: NoQuery,
     client: OfFirstRelease,
     Json(request, _memory): Json<ConfigRequest>,
 ) -> Reply {
@@ -122,7 +121,7 @@ pub(crate) async fn configure(
 pub(crate) async fn switch_mode(
     door: Door,
     Topic(topic): Topic,
-    Query(NoQuery {}): Query<NoQuery>,
+    _: NoQuery,
     Json(request, _memory): Json<ModeRequest>,
 ) -> Reply {
     let mode = mode_of(request.mode);
@@ -132,11 +131,7 @@ pub(crate) async fn switch_mode(
 }
 
 /// `DELETE /admin/topics/{topic}`
-pub(crate) async fn delete(
-    door: Door,
-    Topic(topic): Topic,
-    Query(NoQuery {}): Query<NoQuery>,
-) -> Reply {
+pub(crate) async fn delete(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply {
     door.client().delete_topic(&topic).await?;
     reply::ok(&DeletedAnswer {
         deleted: topic.to_string(),
@@ -147,7 +142,7 @@ pub(crate) async fn delete(
 pub(crate) async fn delete_records(
     door: Door,
     Topic(topic): Topic,
-    Query(NoQuery {}): Query<NoQuery>,
+    _: NoQuery,
     Json(request, _memory): Json<DeleteRecordsRequest>,
 ) -> Reply {
     let before = Offset::new(request.before)
@@ -205,11 +200,7 @@ pub(crate) async fn last(
 }
 
 /// `GET /replicas/{topic}`
-pub(crate) async fn replicas(
-    door: Door,
-    Topic(topic): Topic,
-    Query(NoQuery {}): Query<NoQuery>,
-) -> Reply {
+pub(crate) async fn replicas(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply {
     let topic = door.client().topic_detailed(&topic).await?;
     let addresses = door.client().addresses();
     let partitions = topic.partitions.iter().map(|partition| ReplicaAnswer {

@@ -29,8 +29,8 @@ pub(crate) struct ProducerQuery {
     topic: Option<String>,
 }
 
-/// `POST /producers`: an identity that nobody ever had. With `topic` also what a publisher to that
-/// topic must know; the topic is made as by a first publish.
+/// `POST /producers`: a new identity. With `topic` also what a publisher to that
+/// topic must know; the topic is created as by a first publish.
 pub(crate) async fn producers(door: Door, Query(query): Query<ProducerQuery>) -> Reply {
     let (grant, topic) = match query.topic {
         Some(name) => {

@@ -7,11 +7,10 @@ use broker::{Operation, Resource};
 use http_api::{BrokerMap, HealthAnswer};
 
 use crate::door::Door;
-use crate::input::{Json, Query};
+use crate::input::{Json, NoQuery};
 use crate::reply::{self, Reply};
-use crate::route::NoQuery;
 
-/// Who wants to know of a new map. It only says where nodes may be: who answers there has to prove
+/// Gets each new map. A map only says where nodes may be: a node that answers there has to prove
 /// who it is.
 #[derive(Clone)]
 pub struct BrokerMapListener(Arc<dyn Fn(BrokerMap) + Send + Sync>);
@@ -30,11 +29,7 @@ impl fmt::Debug for BrokerMapListener {
 }
 
 /// `POST /internal/brokers`
-pub(crate) async fn receive(
-    door: Door,
-    Query(NoQuery {}): Query<NoQuery>,
-    Json(map, _memory): Json<BrokerMap>,
-) -> Reply {
+pub(crate) async fn receive(door: Door, _: NoQuery, Json(map, _memory): Json<BrokerMap>) -> Reply {
     door.client().check(Operation::Alter, Resource::Cluster)?;
     if let Some(BrokerMapListener(listener)) = &door.options().on_broker_map {
         listener(map);

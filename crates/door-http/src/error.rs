@@ -27,7 +27,7 @@ struct Parts {
 
 /// What a refusal says, kept beside its response for clients that need it in another form.
 #[derive(Debug, Clone)]
-pub(crate) struct Told(pub(crate) Arc<ErrorBody>);
+pub(crate) struct ErrorDetail(pub(crate) Arc<ErrorBody>);
 
 /// The codes that this door adds to those of the broker, each with its status.
 macro_rules! door_codes {
@@ -190,8 +190,8 @@ impl IntoResponse for Refusal {
         let answer = ErrorAnswer { error };
         let text = serde_json::to_vec(&answer).unwrap_or_default();
         let mut response = crate::reply::plain(status, "application/json", text);
-        let told = Told(Arc::new(answer.error));
-        response.extensions_mut().insert(told);
+        let detail = ErrorDetail(Arc::new(answer.error));
+        response.extensions_mut().insert(detail);
         let headers = response.headers_mut();
         headers.extend(extra);
         if needs_connection {

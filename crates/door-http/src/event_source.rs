@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 
-use crate::error::Told;
+use crate::error::ErrorDetail;
 
 /// The type of event streams.
 pub(crate) const EVENTS: &str = "text/event-stream";
@@ -27,11 +27,11 @@ pub(crate) fn takes_only_events(headers: &HeaderMap) -> bool {
 }
 
 /// A refusal that may not hold for long, as an event. Any other response stays as it is.
-pub(crate) fn come_back(mut response: Response) -> Response {
+pub(crate) fn as_retry_event(mut response: Response) -> Response {
     if !response.status().is_server_error() {
         return response;
     }
-    let Some(Told(error)) = response.extensions_mut().remove::<Told>() else {
+    let Some(ErrorDetail(error)) = response.extensions_mut().remove::<ErrorDetail>() else {
         return response;
     };
     let data = serde_json::to_string(&*error).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Following a topic record by record, each with the cursor that goes on after it: what SSE and
+//! Following a topic record by record, each with the cursor that continues after it: what SSE and
 //! WebSocket share.
 
 use std::collections::VecDeque;
@@ -168,7 +168,7 @@ impl Follower {
         self.news.is_some() || self.ahead.with(|ahead| !ahead.is_empty()) == Some(true)
     }
 
-    /// The next item and, when there is one, the cursor text that goes on after it.
+    /// The next item and, when there is one, the cursor text that continues after it.
     pub(crate) fn pop(&mut self) -> Option<(Item, Option<String>)> {
         if let Some(news) = self.news.take() {
             return Some((news, self.cheap_cursor()));

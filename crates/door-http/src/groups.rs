@@ -13,16 +13,15 @@ use serde::Deserialize;
 use crate::convert::{assignment, cursor, group_answer, groups_answer};
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::input::{Json, Param, Query, parse_from, topic_name};
+use crate::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
 use crate::poll::session_timeout;
 use crate::reply::{self, Reply};
-use crate::route::NoQuery;
 use crate::subscriptions;
 
 /// `POST /subscribe`
 pub(crate) async fn subscribe(
     door: Door,
-    Query(NoQuery {}): Query<NoQuery>,
+    _: NoQuery,
     Json(request, _memory): Json<SubscribeRequest>,
 ) -> Reply {
     let topics = topics_named(request.topic.as_ref(), &request.topics)?;
@@ -49,7 +48,7 @@ pub(crate) async fn subscribe(
 /// `POST /unsubscribe`
 pub(crate) async fn unsubscribe(
     door: Door,
-    Query(NoQuery {}): Query<NoQuery>,
+    _: NoQuery,
     Json(request, _memory): Json<UnsubscribeRequest>,
 ) -> Reply {
     let member = member(request.group, request.consumer, request.node)?;
@@ -68,7 +67,7 @@ pub(crate) async fn unsubscribe(
     })
 }
 
-/// Whom a request is about: a consumer of a group, or nobody but a node.
+/// The group and the consumer of a request; `None` if it is about a node.
 fn member(
     group: Option<String>,
     consumer: Option<String>,
@@ -99,7 +98,7 @@ fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicNa
 /// `POST /commit`
 pub(crate) async fn commit(
     door: Door,
-    Query(NoQuery {}): Query<NoQuery>,
+    _: NoQuery,
     Json(request, _memory): Json<CommitRequest>,
 ) -> Reply {
     let commit = Commit {
@@ -142,7 +141,7 @@ impl FromRequestParts<()> for Group {
 }
 
 /// `GET /admin/groups`
-pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     reply::ok(&groups_answer(door.client().groups().await))
 }
 

@@ -13,5 +13,7 @@ pub(crate) use json::{json_refusal, json_text, refuse_list};
 pub(crate) use params::Params;
 #[cfg(feature = "testing")]
 pub(crate) use query::read_query;
-pub(crate) use query::{Param, Query, Topic, check_path, check_query, parse_from, topic_name};
+pub(crate) use query::{
+    NoQuery, Param, Query, Topic, check_path, check_query, parse_from, topic_name,
+};
 pub(crate) use released::OfFirstRelease;

@@ -14,9 +14,8 @@ use parking_lot::Mutex;
 
 use self::page::Page;
 use crate::door::Door;
-use crate::input::Query;
+use crate::input::NoQuery;
 use crate::reply::{self, Reply};
-use crate::route::NoQuery;
 
 /// What the door counts.
 #[derive(Debug, Default)]
@@ -35,11 +34,7 @@ impl Metrics {
 }
 
 /// `GET /metrics`
-pub(crate) async fn metrics(
-    door: Door,
-    headers: HeaderMap,
-    Query(NoQuery {}): Query<NoQuery>,
-) -> Reply {
+pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
     door.metrics().lags.refresh(&monitor).await;
     let (counters, memory) = (monitor.counters(), door.budget().memory());
@@ -90,7 +85,7 @@ fn store_waits(page: &mut Page, waits: &Waits) {
 fn memory_use(page: &mut Page, counters: &Counters, memory: &Memory) {
     let pool = |name, pool: &Pool| (name, pool.bytes() as u64, pool.bytes_max());
     let plan = &memory.plan;
-    let appends_max = plan.appends + plan.appends_afar;
+    let appends_max = plan.appends + plan.peer_appends;
     let purposes = [
         pool("requests", &memory.requests),
         pool("answers", &memory.answers),
@@ -150,7 +145,7 @@ fn gauges(page: &mut Page, c: &Counters, memory: &Memory, status: &NodeStatus) {
     let help = "Bytes of answers that clients have not taken yet";
     page.gauge("http_answer_bytes", help)
         .value(memory.answers.bytes());
-    page.gauge("topics", "Topics that users made, in the cluster")
+    page.gauge("topics", "Topics that users created, in the cluster")
         .value(status.topics);
     page.gauge("partitions", "Partitions of users' topics, in the cluster")
         .value(status.partitions);

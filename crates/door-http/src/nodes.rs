@@ -7,9 +7,8 @@ use serde::Deserialize;
 use crate::convert::cluster_answer;
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::input::{Param, Query};
+use crate::input::{NoQuery, Param, Query};
 use crate::reply::{self, Reply};
-use crate::route::NoQuery;
 
 /// Whether records that nobody else holds may go with a node.
 #[derive(Debug, Deserialize)]
@@ -20,25 +19,17 @@ pub(crate) struct LossQuery {
 }
 
 /// `GET /admin/nodes`
-pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     reply::ok(&cluster_answer(&door.client().describe_cluster()?))
 }
 
 /// `POST /admin/nodes/{node}/drain`
-pub(crate) async fn drain(
-    door: Door,
-    Param(id): Param,
-    Query(NoQuery {}): Query<NoQuery>,
-) -> Reply {
+pub(crate) async fn drain(door: Door, Param(id): Param, _: NoQuery) -> Reply {
     change(&door, &id, NodeChange::State(NodeState::Draining)).await
 }
 
 /// `POST /admin/nodes/{node}/activate`
-pub(crate) async fn activate(
-    door: Door,
-    Param(id): Param,
-    Query(NoQuery {}): Query<NoQuery>,
-) -> Reply {
+pub(crate) async fn activate(door: Door, Param(id): Param, _: NoQuery) -> Reply {
     change(&door, &id, NodeChange::State(NodeState::Active)).await
 }
 

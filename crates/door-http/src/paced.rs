@@ -75,7 +75,7 @@ pub(crate) struct Paced {
     /// Of all items that the client has not taken whole.
     entries: VecDeque<Entry>,
     /// How much of the first it has taken.
-    taken: record_text::Place,
+    taken: record_text::TextPosition,
     items: Kept<Items>,
     /// Bytes given since others were served.
     given: usize,
@@ -110,7 +110,7 @@ impl Paced {
             id,
             begin,
             entries: items.iter().map(|item| item.entry(Bytes::new())).collect(),
-            taken: record_text::Place::default(),
+            taken: record_text::TextPosition::default(),
             items: door.budget().keep(Items::new(items), bytes),
             given: 0,
             end: Vec::new(),
@@ -178,7 +178,7 @@ impl Paced {
                     items.text = Some(text);
                     break;
                 }
-                *taken = record_text::Place::default();
+                *taken = record_text::TextPosition::default();
                 entries.pop_front();
                 items.queue.pop_front();
             }

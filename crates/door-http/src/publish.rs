@@ -26,7 +26,7 @@ use crate::input::{Json, Query, Topic, coding, media_type, topic_name, unpacked,
 use crate::reply::{self, Reply};
 
 /// The types of a body of many messages: none is registered, and these are all in use. A body that
-/// is not recognised as NDJSON would be one message, which nobody means who names any of them.
+/// is not recognised as NDJSON would be one message, which is never what these types mean.
 const NDJSON: [&str; 4] = [
     "application/x-ndjson",
     "application/ndjson",

@@ -33,9 +33,9 @@ pub(crate) struct Kinds {
     message: Encoding,
 }
 
-/// Where to go on. The same record has the same places each time that it is read.
+/// Where to continue. The same record has the same places each time that it is read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct TextPosition {
     part: usize,
     at: usize,
 }
@@ -87,14 +87,19 @@ impl RecordText {
 
     /// Writes from a place on until the piece has `max` bytes or a little more. Gives the place to go on, or `None` when all is
     /// written.
-    pub(crate) fn write(&self, mut from: Place, piece: &mut Vec<u8>, max: usize) -> Option<Place> {
+    pub(crate) fn write(
+        &self,
+        mut from: TextPosition,
+        piece: &mut Vec<u8>,
+        max: usize,
+    ) -> Option<TextPosition> {
         while let Some(part) = self.0.get(from.part) {
             if piece.len() >= max {
                 return Some(from);
             }
             from = match part.write(from.at, piece, max) {
-                Some(at) => Place { at, ..from },
-                None => Place {
+                Some(at) => TextPosition { at, ..from },
+                None => TextPosition {
                     part: from.part + 1,
                     at: 0,
                 },
@@ -260,7 +265,7 @@ mod tests {
                 record: Record { key, value, headers, timestamp: Timestamp::from_millis(5) },
             };
             let text = RecordText::new(&Bytes::from_static(b"before "), &delivered, &mut None);
-            let (mut written, mut next) = (Vec::new(), Some(Place::default()));
+            let (mut written, mut next) = (Vec::new(), Some(TextPosition::default()));
             while let Some(from) = next {
                 let mut piece = Vec::new();
                 next = text.write(from, &mut piece, max);

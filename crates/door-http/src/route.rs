@@ -4,7 +4,6 @@ use axum::Router;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Uri, header};
 use axum::routing::{MethodRouter, delete, get, patch, post};
-use serde::Deserialize;
 
 use crate::error::{Code, Refusal};
 use crate::hosts::Hosts;
@@ -90,11 +89,6 @@ const fn route(method: &'static str, path: &'static str, router: fn() -> MethodR
         router,
     }
 }
-
-/// The query of a route that takes no parameters.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct NoQuery {}
 
 /// The router of the whole table.
 pub(crate) fn router(origins: &[Origin]) -> Router {

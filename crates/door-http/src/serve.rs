@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::event_source::{come_back, takes_only_events};
+use crate::event_source::{as_retry_event, takes_only_events};
 use crate::hosts::Hosts;
 use crate::origins::{self, ByLink};
 use crate::{BrokerMapListener, HostName, Origin, quiet, route};
@@ -131,7 +131,7 @@ impl Handler for Routes {
             }
             door.metrics().answered(label, response.status());
             match takes_only_events {
-                true => come_back(response),
+                true => as_retry_event(response),
                 false => response,
             }
         })
@@ -147,7 +147,7 @@ pub(crate) fn refused(refusal: Refusal, asked: &HeaderMap, origins: &[Origin]) -
     let mut response = refusal.into_response();
     origins::allow(&mut response, asked, origins);
     match takes_only_events(asked) {
-        true => come_back(response),
+        true => as_retry_event(response),
         false => response,
     }
 }

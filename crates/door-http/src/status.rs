@@ -10,16 +10,16 @@ use model::NodeId;
 use crate::convert::{cluster_answer, condition};
 use crate::door::Door;
 use crate::error::Refusal;
-use crate::input::Query;
+use crate::input::NoQuery;
 use crate::reply::{self, Reply};
-use crate::route::{NoQuery, ROUTES};
+use crate::route::ROUTES;
 use crate::subscriptions::names;
 
 /// The committed description of this door.
 const OPENAPI: &str = include_str!("../openapi.json");
 
 /// `GET /status`
-pub(crate) async fn status(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
     let status = monitor.status();
     let (health, reason) = health(&status.health);
@@ -49,7 +49,7 @@ pub(crate) async fn status(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Rep
 }
 
 /// `GET /healthz`: the process answers.
-pub(crate) async fn healthz(Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn healthz(_: NoQuery) -> Reply {
     reply::ok(&HealthAnswer {
         status: Cow::Borrowed("ok"),
     })
@@ -58,7 +58,7 @@ pub(crate) async fn healthz(Query(NoQuery {}): Query<NoQuery>) -> Reply {
 /// `GET /readyz`: the node serves. A full disk still serves readers, so it is ready and says so. One that
 /// its cluster has not registered since its start, or that no majority answers, serves readers too, but others serve them
 /// better: they may know more.
-pub(crate) async fn readyz(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn readyz(door: Door, _: NoQuery) -> Reply {
     let status = door.client().readiness();
     match (status.health, status.waits_for) {
         (Health::Failed(why), _) => Err(Refusal::not_ready(why)),
@@ -71,12 +71,12 @@ pub(crate) async fn readyz(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Rep
 }
 
 /// `GET /openapi.json`
-pub(crate) async fn openapi(Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn openapi(_: NoQuery) -> Reply {
     Ok(reply::plain(StatusCode::OK, "application/json", OPENAPI))
 }
 
 /// `GET /`: what there is, for a person.
-pub(crate) async fn index(Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn index(_: NoQuery) -> Reply {
     let mut text = String::from(
         "This is Hark. Try it:\n\n\x20 curl -d '{\"topic\":\"hello\",\"message\":\"world\"}' \
          HOST/publish\n\x20 curl -N 'HOST/topics/hello/stream?from=earliest'\n\x20 curl \

@@ -7,12 +7,12 @@ use model::{NodeId, TopicName};
 use crate::convert::numbers;
 use crate::door::Door;
 use crate::error::Refusal;
-use crate::input::Query;
+use crate::input::NoQuery;
 use crate::reply::{self, Reply};
-use crate::route::{NoQuery, not_allowed};
+use crate::route::not_allowed;
 
 /// `GET /subscribers`
-pub(crate) async fn list(door: Door, Query(NoQuery {}): Query<NoQuery>) -> Reply {
+pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let topics = door.client().subscribers().into_iter();
     let topics = topics.map(|found| TopicSubscribersAnswer {
         topic: found.topic.to_string(),

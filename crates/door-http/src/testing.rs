@@ -9,7 +9,9 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Refusal;
 use crate::hosts::Hosts;
-use crate::input::{OfFirstRelease, coding, media_type, parse_json, read_query, topic_name};
+use crate::input::{
+    NoQuery, OfFirstRelease, coding, media_type, parse_json, read_query, topic_name,
+};
 use crate::publish::{Chunk, LineBuffer, PublishQuery, RecordsQuery};
 use crate::ws::Decoder;
 use crate::{admin, batches, convert, fetch, follow, nodes, poll, route};
@@ -120,7 +122,7 @@ fn parameters(uri: &Uri) -> Vec<String> {
         shown(read_query::<admin::CreateQuery>(uri)),
         shown(read_query::<admin::LastQuery>(uri)),
         shown(read_query::<nodes::LossQuery>(uri)),
-        shown(read_query::<route::NoQuery>(uri)),
+        shown(read_query::<NoQuery>(uri)),
     ];
     let read = read.into_iter().flatten();
     read.chain(polls(|| read_query(uri))).collect()

@@ -183,7 +183,7 @@ pub struct ConfigRequest {
     pub replication_factor: Option<Option<u16>>,
 }
 
-/// `POST /admin/topics/{topic}/mode`: the topic goes on in another mode, while it is written and read.
+/// `POST /admin/topics/{topic}/mode`: the topic continues in another mode, while it is written and read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ModeRequest {

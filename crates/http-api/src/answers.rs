@@ -41,7 +41,7 @@ pub struct ErrorBody {
     /// One past the last there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<u64>,
-    /// Where reading can go on.
+    /// Where reading can continue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resume_at: Option<u64>,
 }
@@ -67,7 +67,7 @@ pub struct TopicSummary {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Away, _, _>")]
     pub unavailable: Vec<UnavailableAnswer>,
-    /// When it was made.
+    /// When it was created.
     pub created: i64,
 }
 
@@ -90,7 +90,7 @@ pub struct TopicAnswer {
     pub mode: ModeName,
     /// How many copies.
     pub replication_factor: u16,
-    /// When it was made.
+    /// When it was created.
     pub created: i64,
     /// Its settings as given.
     #[serde(deserialize_with = "known_settings")]
@@ -111,7 +111,7 @@ pub struct TopicAnswer {
     pub publishers: Vec<PublisherAnswer>,
 }
 
-/// Somebody who has published to a topic.
+/// A client that has published to a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublisherAnswer {
     /// The address that the client has.
@@ -323,7 +323,7 @@ pub struct StatusAnswer {
     pub started: i64,
     /// For how long, in milliseconds.
     pub uptime_ms: u64,
-    /// Topics that users made, in the whole cluster.
+    /// Topics that users created, in the whole cluster.
     pub topics: u64,
     /// Their partitions.
     pub partitions: u64,

@@ -33,7 +33,7 @@ impl Encoding {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
-    /// Where to; made on first use unless the node was told otherwise.
+    /// Where to; created on first use unless the node was told otherwise.
     pub topic: String,
     /// The message: a string, or other JSON, which is kept as its text without spaces; `null` marks the key as
     /// deleted. The field may not be left out.
@@ -141,7 +141,7 @@ pub struct ProducerTopic {
     /// Its promise. Nodes of earlier releases do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<ModeName>,
-    /// Whether this request has made it.
+    /// Whether this request created it.
     #[serde(default)]
     pub is_new: bool,
 }
@@ -212,7 +212,7 @@ pub struct GapAnswer {
     pub partition: u32,
     /// First missing offset.
     pub from: u64,
-    /// Where reading goes on.
+    /// Where reading continues.
     pub to: u64,
     /// `deleted` (by retention or on request) or `damaged`.
     pub reason: Cow<'static, str>,
@@ -290,7 +290,7 @@ pub enum SocketFrame<'a> {
     Record {
         /// The message.
         record: RecordAnswer<'a>,
-        /// Where to go on after it; left out inside a large topic's burst.
+        /// Where to continue after it; left out inside a large topic's burst.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cursor: Option<String>,
     },
@@ -298,7 +298,7 @@ pub enum SocketFrame<'a> {
     Gap {
         /// What.
         gap: GapAnswer,
-        /// Where to go on after it.
+        /// Where to continue after it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cursor: Option<String>,
     },
@@ -324,7 +324,7 @@ pub enum SocketFrame<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SubscribeRequest {
-    /// The group; made when first named.
+    /// The group; created when first named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
     /// The consumer's name, unique in its group.

@@ -1,7 +1,7 @@
 //! Clients that close their sending side once they have asked, and wait for the answer.
 //!
 //! The end of what a client sends looks the same if the client is gone. Only something that is sent to it tells: for a
-//! socket that nobody has any more, its machine answers with a reset. An answer that comes at once is all that is needed.
+//! closed socket, its machine answers with a reset. An answer that comes at once is all that is needed.
 //! While a client waits for longer, it is sent `100 Continue`, which every client of HTTP/1.1 passes over (RFC 9110, section
 //! 15.2). A stream sends a heartbeat. So a long poll whose client is gone holds its slot for a moment only.
 

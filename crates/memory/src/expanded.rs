@@ -1,4 +1,4 @@
-//! Decompressed batches of the whole process. Who holds one holds up to 64 MiB, and may be the answer to a slow client.
+//! Decompressed batches of the whole process. Each takes up to 64 MiB, and may be the answer to a slow client.
 //!
 //! Threads that decompress wait here, and take memory back from answers meanwhile.
 
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::Plan;
 use crate::pool::{Hold, Known, Pool};
 
-/// Pause before it is looked again whether there is room.
+/// Pause between two tries to get memory.
 const PAUSE: Duration = Duration::from_millis(2);
 /// After this time a batch is decompressed all the same: readers must get on.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -11,12 +11,12 @@ use crate::pool::{GiveBack, Hold, Pool};
 #[derive(Debug)]
 pub struct Kept<T> {
     value: Arc<Mutex<Option<(T, Hold)>>>,
-    place: Option<Place>,
+    entry: Option<Entry>,
 }
 
-/// Where the pool knows it, until this is dropped.
+/// Its entry among the pool's holders, until this is dropped.
 #[derive(Debug)]
-struct Place {
+struct Entry {
     pool: Pool,
     number: u64,
 }
@@ -38,17 +38,17 @@ impl Pool {
         let value = Arc::new(Mutex::new(Some((value, memory))));
         let memory = Arc::clone(&value) as Arc<dyn GiveBack>;
         let number = self.enter(memory, tenure);
-        let place = Place {
+        let entry = Entry {
             pool: self.clone(),
             number,
         };
         Kept {
             value,
-            place: Some(place),
+            entry: Some(entry),
         }
     }
 
-    /// The same for a value that takes `bytes`. It is gone at once if there is no room.
+    /// The same for a value that takes `bytes`. It is gone at once if it does not fit.
     pub fn keep_now<T: Send + 'static>(&self, value: T, bytes: usize, tenure: Duration) -> Kept<T> {
         match self.take_now(bytes) {
             Some(memory) => self.keep(value, memory, tenure),
@@ -66,7 +66,7 @@ impl<T> Kept<T> {
     pub fn gone() -> Self {
         Self {
             value: Arc::default(),
-            place: None,
+            entry: None,
         }
     }
 
@@ -74,13 +74,13 @@ impl<T> Kept<T> {
     pub fn small(value: T) -> Self {
         Self {
             value: Arc::new(Mutex::new(Some((value, Hold::default())))),
-            place: None,
+            entry: None,
         }
     }
 
     /// Keeps it for another moment.
     pub fn renew(&self) {
-        if let Some(Place { pool, number }) = &self.place {
+        if let Some(Entry { pool, number }) = &self.entry {
             pool.renew(*number);
         }
     }
@@ -91,7 +91,7 @@ impl<T> Kept<T> {
     }
 }
 
-impl Drop for Place {
+impl Drop for Entry {
     fn drop(&mut self) {
         self.pool.leave(self.number);
     }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everybody_has_his_part_for_a_moment() {
+    async fn every_holder_keeps_its_memory_for_a_moment() {
         let pool = Pool::new(KEPT);
         let hour = Duration::from_secs(3600);
         let first = pool.keep_now(1, KEPT, hour);

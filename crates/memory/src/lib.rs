@@ -1,7 +1,7 @@
 //! How much memory a node may use, and who uses it.
 //!
 //! [`Limit`] finds what the system allows the process. [`Plan`] divides it among the parts of a node. A [`Pool`] counts
-//! what one part holds, and takes it back from those who are slow when others need it.
+//! what one part holds, and takes it back from slow holders when others need it.
 
 mod expanded;
 mod kept;

@@ -29,13 +29,13 @@ pub struct Plan {
     /// For messages on their way to the disk of this node.
     pub appends: usize,
     /// For messages on their way to other nodes.
-    pub appends_afar: usize,
+    pub peer_appends: usize,
     /// For answers to other nodes.
-    pub answers_afar: usize,
+    pub peer_answers: usize,
     /// For requests of other nodes, of each kind.
-    pub requests_afar: usize,
+    pub peer_requests: usize,
     /// For records in the journal that are not in their segments yet.
-    pub unsettled: usize,
+    pub unflushed: usize,
     /// Reads from the disk at once, each of which may take a whole batch.
     pub disk_reads: usize,
     /// Connections of clients. Each may take about 100 KiB that no part counts.
@@ -65,10 +65,10 @@ impl Plan {
             answers: part(limits::HTTP_ANSWER_BYTES_MAX, 48 * MIB),
             expanded: part(limits::EXPANDED_BYTES_MAX, 96 * MIB),
             appends: part(limits::APPEND_BYTES_IN_FLIGHT_MAX, 17 * MIB),
-            appends_afar: part(limits::PEER_APPEND_BYTES_IN_FLIGHT_MAX, 17 * MIB),
-            answers_afar: part(limits::PEER_ANSWER_BYTES_IN_FLIGHT_MAX, 32 * MIB),
-            requests_afar: part(limits::PEER_REQUEST_BYTES_MAX, 64 * MIB),
-            unsettled: part(limits::UNFLUSHED_BYTES_MAX, 17 * MIB),
+            peer_appends: part(limits::PEER_APPEND_BYTES_IN_FLIGHT_MAX, 17 * MIB),
+            peer_answers: part(limits::PEER_ANSWER_BYTES_IN_FLIGHT_MAX, 32 * MIB),
+            peer_requests: part(limits::PEER_REQUEST_BYTES_MAX, 64 * MIB),
+            unflushed: part(limits::UNFLUSHED_BYTES_MAX, 17 * MIB),
             disk_reads: part(limits::DISK_READS_MAX, 2),
             connections: part(limits::HTTP_CONNECTIONS_MAX, 500),
             unsent: part(limits::HTTP_SOCKET_UNSENT_BYTES_MAX, 32 * 1024),
@@ -165,7 +165,7 @@ mod tests {
                 plan.expanded * 3 / 4 >= BATCH_DECOMPRESSED_BYTES_MAX,
                 "{plan:?}"
             );
-            assert!(plan.requests_afar >= PEER_FRAME_BYTES_MAX, "{plan:?}");
+            assert!(plan.peer_requests >= PEER_FRAME_BYTES_MAX, "{plan:?}");
         }
         let [small, large] = [512, 1 << 30].map(|mib| plan(mib, Source::ControlGroup));
         assert!(small.requests + small.answers + small.expanded < (512 << 20) / 2);

@@ -11,13 +11,13 @@ use tokio::sync::Notify;
 
 use crate::pressure;
 
-/// Requests for at most this pass those who wait for much, and find room beyond the limit.
+/// Requests for at most this overtake larger ones, and may exceed the limit.
 pub(crate) const SMALL_BYTES: usize = 64 * 1024;
 /// The part of a pool that is added for them.
 const SMALL_PART: usize = 8;
 /// The part that is left for the others while the process is short of memory.
 const SHORT_PART: usize = 4;
-/// How often the first of those who wait looks whether somebody has had memory for long enough.
+/// How often the first waiter checks whether a holder has had memory for long enough.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Memory for one purpose. Cheap to clone.
@@ -29,24 +29,24 @@ struct Shared {
     bytes_max: usize,
     bytes: AtomicUsize,
     holders: Mutex<Holders>,
-    /// How often somebody had to give memory back.
+    /// How often a holder had to give memory back.
     taken_back: AtomicU64,
-    /// Held by the first of those who wait.
+    /// Held by the first waiter.
     line: tokio::sync::Mutex<()>,
-    /// Told when memory is given back, while somebody waits.
+    /// Notified when memory is given back while there are waiters.
     freed: Notify,
     is_waited_for: AtomicBool,
 }
 
-/// Pools that the whole process knows, for as long as somebody uses them.
+/// Pools that the whole process knows, for as long as they are in use.
 pub(crate) struct Known(Mutex<Vec<Weak<Shared>>>);
 
-/// Those who can give memory back, in the order in which they came.
+/// Holders that can give memory back, in the order in which they came.
 #[derive(Default)]
 struct Holders {
     next: u64,
     all: BTreeMap<u64, Holder>,
-    /// Those who were asked and have yet to give it back.
+    /// Holders that were asked and have yet to give it back.
     asked: BTreeMap<u64, Arc<dyn GiveBack>>,
 }
 
@@ -78,7 +78,7 @@ pub struct Hold {
 }
 
 impl Pool {
-    /// For at most this many bytes. Who asks for more than everything gets everything.
+    /// For at most this many bytes. A larger request gets the whole pool.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
         Self(Arc::new(Shared {
@@ -135,7 +135,7 @@ impl Pool {
         self.take_or_ask(bytes, own)
     }
 
-    /// Counts memory that is taken whether there is room or not.
+    /// Counts memory that is taken even beyond the limit.
     #[must_use]
     pub fn take_anyway(&self, bytes: usize) -> Hold {
         self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -196,7 +196,7 @@ impl Pool {
         }
     }
 
-    /// Counts more bytes if there is room.
+    /// Counts more bytes if they fit.
     fn count(&self, bytes: usize) -> bool {
         let max = match bytes {
             ..=SMALL_BYTES => self.0.bytes_max + self.0.bytes_max / SMALL_PART,
@@ -227,7 +227,7 @@ impl Pool {
         }
     }
 
-    /// Not under the lock: somebody may be at work with it.
+    /// Not under the lock: its owner may be using it.
     fn take_back(&self, number: u64, memory: &dyn GiveBack) {
         self.count_taken_back();
         memory.give_back();
@@ -236,7 +236,7 @@ impl Pool {
         }
     }
 
-    /// Adds somebody who can give memory back; gives the number.
+    /// Adds a holder that can give memory back, and returns its number.
     pub(crate) fn enter(&self, memory: Arc<dyn GiveBack>, tenure: Duration) -> u64 {
         let mut holders = self.0.holders.lock();
         let number = holders.next;
@@ -282,7 +282,7 @@ impl Known {
 }
 
 impl Holders {
-    /// The first whose time is over, unless enough memory is on its way for somebody who wants `bytes`.
+    /// The first whose time is over, unless enough memory is on its way for a request of `bytes`.
     fn ask_oldest(
         &mut self,
         bytes: usize,
@@ -374,7 +374,7 @@ mod tests {
         assert_eq!(refused.unwrap_err(), Full);
         let mut waits = Box::pin(pool.take(5 * SMALL_BYTES));
         assert!(waits.as_mut().now_or_never().is_none());
-        // Nobody passes the one who waits, but those who want little.
+        // Only small requests overtake a waiter.
         assert!(pool.take_now(2 * SMALL_BYTES).is_none());
         assert!(pool.take_now(SMALL_BYTES).is_some());
         drop(first.split(SMALL_BYTES));
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn little_finds_room_in_a_full_pool() {
+    fn a_small_request_fits_in_a_full_pool() {
         let pool = Pool::new(16 * SMALL_BYTES);
         let _all = pool.take_now(usize::MAX).unwrap();
         assert!(pool.take_now(SMALL_BYTES + 1).is_none());

@@ -13,7 +13,7 @@ use crate::pool::{Known, Pool};
 
 /// The part of the limit from which on memory is short, in hundredths.
 const SHORT_FROM: u64 = 60;
-/// How often it is looked, and how often once half of the memory is taken.
+/// The interval between checks, and the interval once half of the memory is taken.
 const CALM: Duration = Duration::from_millis(500);
 const BUSY: Duration = Duration::from_millis(25);
 
@@ -26,7 +26,7 @@ pub(crate) fn is_short() -> bool {
     IS_SHORT.load(Ordering::Relaxed)
 }
 
-/// Tells of a pool.
+/// Registers a pool.
 pub(crate) fn add(pool: &Pool) {
     POOLS.add(pool);
 }

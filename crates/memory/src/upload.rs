@@ -14,12 +14,12 @@ pub struct Upload {
     pool: Pool,
     tenure: Duration,
     memory: Hold,
-    /// Where the pool knows it. Nobody asks for the memory of a small one.
-    place: Option<Place>,
+    /// Its entry among the pool's holders. Nobody asks for the memory of a small one.
+    entry: Option<Entry>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct Entry {
     number: u64,
     asked: Arc<Asked>,
 }
@@ -50,7 +50,7 @@ impl Pool {
             pool: self.clone(),
             tenure,
             memory: Hold::default(),
-            place: None,
+            entry: None,
         }
     }
 }
@@ -67,7 +67,7 @@ impl Upload {
     /// # Errors
     /// When there was none in time, or others needed what it has.
     pub async fn grow(&mut self, bytes: usize, patience: Duration) -> Result<(), Full> {
-        let own = self.place.as_ref().map(|place| place.number);
+        let own = self.entry.as_ref().map(|entry| entry.number);
         let more = match self.pool.take_now_besides(bytes, own) {
             Some(more) => more,
             None => tokio::select! {
@@ -77,12 +77,12 @@ impl Upload {
             },
         };
         self.memory.add(more);
-        if self.place.is_none() && self.bytes() > SMALL_BYTES {
+        if self.entry.is_none() && self.bytes() > SMALL_BYTES {
             let asked = Arc::new(Asked::default());
             let number = self
                 .pool
                 .enter(Arc::clone(&asked) as Arc<dyn GiveBack>, self.tenure);
-            self.place = Some(Place { number, asked });
+            self.entry = Some(Entry { number, asked });
         }
         self.tell_bytes();
         Ok(())
@@ -90,7 +90,7 @@ impl Upload {
 
     /// Returns once others need its memory: then it is to be given up.
     pub async fn is_wanted(&self) {
-        let Some(Place { asked, .. }) = &self.place else {
+        let Some(Entry { asked, .. }) = &self.entry else {
             return std::future::pending().await;
         };
         while !asked.is_asked.load(Ordering::Acquire) {
@@ -102,8 +102,8 @@ impl Upload {
     #[must_use]
     pub fn serve(&mut self, bytes: usize) -> Hold {
         let served = self.memory.split(bytes);
-        if let Some(place) = &self.place {
-            self.pool.renew(place.number);
+        if let Some(entry) = &self.entry {
+            self.pool.renew(entry.number);
             self.tell_bytes();
         }
         served
@@ -116,7 +116,7 @@ impl Upload {
     }
 
     fn tell_bytes(&self) {
-        if let Some(Place { asked, .. }) = &self.place {
+        if let Some(Entry { asked, .. }) = &self.entry {
             asked.bytes.store(self.bytes(), Ordering::Relaxed);
         }
     }
@@ -124,8 +124,8 @@ impl Upload {
 
 impl Drop for Upload {
     fn drop(&mut self) {
-        if let Some(place) = &self.place {
-            self.pool.leave(place.number);
+        if let Some(entry) = &self.entry {
+            self.pool.leave(entry.number);
         }
     }
 }

@@ -185,7 +185,7 @@ fn open(
         Engine::Log => {
             let options = LogOptions {
                 open_files_max: Shares::now().segments,
-                unflushed_bytes_max: Plan::now().unsettled,
+                unflushed_bytes_max: Plan::now().unflushed,
                 ..LogOptions::default()
             };
             let store = LogStore::open(disk, options, sealer);

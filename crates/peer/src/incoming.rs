@@ -49,7 +49,7 @@ impl Door {
         services: Arc<dyn Services>,
         closing: watch::Receiver<bool>,
     ) -> Arc<Self> {
-        let requests = Plan::now().requests_afar;
+        let requests = Plan::now().peer_requests;
         Arc::new(Self {
             shared,
             services,

@@ -59,8 +59,8 @@ impl Budget {
             local: Arc::new(Semaphore::new(plan.appends)),
             local_bytes: plan.appends,
             disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
-            remote: PeerBudget::new(plan.appends_afar, PEER_APPEND_BYTES_PER_NODE_MAX),
-            answers: PeerBudget::new(plan.answers_afar, PEER_ANSWER_BYTES_PER_NODE_MAX),
+            remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
+            answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
         }
     }
 
@@ -195,7 +195,7 @@ mod tests {
         let first = budget.reserve_answer(NodeId(1), usize::MAX).await.unwrap();
         let mut waiting = Box::pin(budget.reserve_answer(NodeId(1), 1));
         assert!(waiting.as_mut().now_or_never().is_none());
-        let all_nodes = Plan::default().answers_afar / PEER_ANSWER_BYTES_PER_NODE_MAX;
+        let all_nodes = Plan::default().peer_answers / PEER_ANSWER_BYTES_PER_NODE_MAX;
         let mut others = Vec::new();
         for node in 2..=all_nodes {
             let node = NodeId(u16::try_from(node).unwrap());

@@ -17,7 +17,7 @@ use super::cluster::{Addresses, numbers};
 use crate::error::Refusal;
 use crate::input::topic_name;
 
-/// The topic to make.
+/// The topic to create.
 pub(crate) fn new_topic(
     request: &CreateTopicRequest,
     default_mode: Mode,

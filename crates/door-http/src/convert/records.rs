@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_text_come_back_as_they_were() {
+    fn bytes_that_are_not_text_as_retry_event_as_they_were() {
         let record = Record {
             key: Some(Bytes::from_static(b"\xff")),
             value: Some(Bytes::from_static(b"\0\xfe")),

@@ -143,7 +143,7 @@ pub(crate) async fn whole(
     if coding == Coding::Plain {
         return Ok((packed, packed_memory));
     }
-    // What comes out may be a thousand times as large, and nobody knows before.
+    // What comes out may be a thousand times as large, and its size is not known in advance.
     let mut memory = door.budget().reserve(limit).await?;
     let unpack = move || {
         let _held = packed_memory;

@@ -125,6 +125,19 @@ fn digit(byte: u8) -> Option<u8> {
         .and_then(|digit| u8::try_from(digit).ok())
 }
 
+/// The query of a route that takes no parameters.
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NoQuery {}
+
+impl FromRequestParts<()> for NoQuery {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
+        read_query(&parts.uri)
+    }
+}
+
 /// Reads the parameter `from`.
 pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, Refusal> {
     let invalid = || Refusal::new(Code::InvalidFrom, format!("'from' is {STARTS}"));

@@ -2,13 +2,13 @@
 
 use axum::http::{HeaderMap, header};
 
-/// What the older format is called by those who ask for it.
+/// The media type of the older format.
 pub(super) const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Scrapers from before the standard ask for this version. It differs in nothing that is written here.
 const OPEN_METRICS_DRAFT: &str = "application/openmetrics-text; version=0.0.1; charset=utf-8";
 
-/// The type of the page that a client prefers. OpenMetrics goes only to those who name it.
+/// The type of the page that a client prefers. OpenMetrics goes only to clients that name it.
 pub(super) fn wanted(headers: &HeaderMap) -> &'static str {
     let accepts = headers.get_all(header::ACCEPT).iter();
     let accepts = accepts.filter_map(|accept| accept.to_str().ok());

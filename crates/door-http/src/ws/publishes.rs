@@ -97,7 +97,7 @@ impl Publishes {
         }
     }
 
-    /// Publishes all that has come. Nobody waits for the receipts any more.
+    /// Publishes all that has come. The client no longer waits for the receipts.
     pub(super) async fn finish(mut self) {
         while self.next().await.is_some() {}
     }

@@ -1,0 +1,42 @@
+//! The node that the examples measure.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use broker::seams::{OsEntropy, SystemClock};
+use broker::{Alone, Broker, BrokerOptions, TopicSettings};
+use model::Mode;
+use seglog::{LogOptions, LogStore, RealDisk};
+use tokio::net::TcpListener;
+
+/// Opens a broker in `data`, and its door on a free port.
+pub(crate) async fn start(data: &Path, default_partitions: u32) -> Result<(Broker, SocketAddr)> {
+    let store = LogStore::open(Arc::new(RealDisk::open(data)?), LogOptions::default(), None)?;
+    let options = BrokerOptions {
+        auto_create_topics: true,
+        default_partitions,
+        default_copies: 1,
+        default_mode: Mode::Leader,
+        home_patience: Duration::from_secs(3600),
+        commit_retention: Duration::from_secs(3600),
+        retention_interval: Duration::from_secs(3600),
+        initial_rebalance_delay: Duration::ZERO,
+        topic_defaults: TopicSettings::default(),
+        memory: memory::Plan::default(),
+    };
+    let clock = Arc::new(SystemClock::new());
+    let (store, entropy) = (Arc::new(store), Arc::new(OsEntropy));
+    let alone = Alone::open(data, clock.clone(), entropy.clone()).await?;
+    let broker = Broker::open(data, store, alone, options, clock, entropy).await?;
+    let port = TcpListener::bind("127.0.0.1:0").await?;
+    let (address, client) = (
+        port.local_addr()?,
+        broker.client(Arc::new(broker::AllowAll)),
+    );
+    let served = door_http::serve(port, client, Default::default(), std::future::pending());
+    tokio::spawn(served);
+    Ok((broker, address))
+}
