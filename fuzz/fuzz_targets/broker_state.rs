@@ -11,7 +11,7 @@ use libfuzzer_sys::fuzz_target;
 begin_with!(|| {
     let subscriptions = [&[1][..], &[7; 16], &[1], &[8; 16], &[2]].concat();
     let producers = [&[1][..], &[0; 13], &[3, 1], &[0; 24]].concat();
-    let twins = [
+    let duplicates = [
         &[1, 0, 0, 0, 0, 0, 0, 0, 1][..],
         &[0; 22],
         &[0, 0, 0, 1],
@@ -19,7 +19,7 @@ begin_with!(|| {
         &[1],
     ]
     .concat();
-    vec![subscriptions, producers, twins]
+    vec![subscriptions, producers, duplicates]
 });
 
 fuzz_target!(|input: &[u8]| {

@@ -40,7 +40,7 @@ pub(crate) struct Replication {
     remote: Remote,
     topics: Arc<Topics>,
     watchdog: Arc<Watchdog>,
-    pub(crate) followers: Followers,
+    followers: Followers,
     /// When a repair of each partition last failed. Held during a repair.
     repairs: tokio::sync::Mutex<BTreeMap<PartitionId, Instant>>,
 }

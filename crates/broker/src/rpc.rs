@@ -33,7 +33,7 @@ type Answer = Result<Answered, Response>;
 impl Services {
     /// The bytes of an answer to the bytes of a request. May be dropped at any point, like every call
     /// of the API.
-    pub(crate) async fn serve_peer(self: &Arc<Self>, from: NodeId, request: Bytes) -> Bytes {
+    pub(crate) async fn serve_peer(&self, from: NodeId, request: Bytes) -> Bytes {
         let answer = match Request::decode(request) {
             Ok(request) => self.answer(from, request).await,
             Err(error) => {
@@ -45,7 +45,7 @@ impl Services {
         answer.encode(from, &self.node.budget).await
     }
 
-    async fn answer(self: &Arc<Self>, from: NodeId, request: Request) -> Answered {
+    async fn answer(&self, from: NodeId, request: Request) -> Answered {
         let Request { revision, ask } = request;
         // Followers are answered to the end: what was taken is acknowledged once they have it.
         if self.node.is_closed() && !matches!(ask, Ask::Follow { .. } | Ask::Producers { .. }) {
@@ -63,7 +63,7 @@ impl Services {
     async fn catch_up(&self, revision: u64, ask: &Ask) -> Result<(), Response> {
         let partitions = ask.partitions();
         if let Some((topic, led)) = &partitions
-            && self.led_topic(*topic, led.iter().copied()).is_ok()
+            && self.led_topic(*topic, led).is_ok()
         {
             return Ok(());
         }
@@ -76,7 +76,7 @@ impl Services {
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each question")]
-    async fn answer_ask(self: &Arc<Self>, from: NodeId, ask: Ask) -> Answer {
+    async fn answer_ask(&self, from: NodeId, ask: Ask) -> Answer {
         Ok(match ask {
             Ask::Fetch {
                 topic,
@@ -112,12 +112,12 @@ impl Services {
                 partitions,
                 start,
             } => {
-                let topic = self.led_topic(topic, partitions.iter().copied())?;
+                let topic = self.led_topic(topic, &partitions)?;
                 let resolved = Box::pin(self.answer_resolve(&topic, &partitions, &start));
                 resolved.await.into()
             }
             Ask::Extents { topic, partitions } => {
-                let topic = self.led_topic(topic, partitions.iter().copied())?;
+                let topic = self.led_topic(topic, &partitions)?;
                 extents(&topic, &partitions).into()
             }
             Ask::Poll(poll) => {
@@ -131,11 +131,11 @@ impl Services {
                     .into()
             }
             Ask::Lags { topic, partitions } => {
-                let topic = self.led_topic(topic, partitions.iter().copied())?;
+                let topic = self.led_topic(topic, &partitions)?;
                 Response::Lags(self.admin.local_lags(&topic, indexes(&partitions))).into()
             }
             Ask::Last { topic, partitions } => {
-                let topic = self.led_topic(topic, partitions.iter().copied())?;
+                let topic = self.led_topic(topic, &partitions)?;
                 let last = Box::pin(self.read.last_local(&topic, indexes(&partitions))).await;
                 last.map_or_else(Response::FetchFailed, Response::Last)
                     .into()
@@ -146,7 +146,7 @@ impl Services {
                 key,
                 before,
             } => {
-                let topic = self.led_topic(topic, [partition].into_iter())?;
+                let topic = self.led_topic(topic, &[partition])?;
                 let sought = self.read.seek_local(&topic, partition.index, &key, before);
                 match Box::pin(sought).await {
                     Ok(Sought {
@@ -175,16 +175,14 @@ impl Services {
                 max_bytes,
                 wait,
             } => {
-                let follower = self.replication.followers.session(from, session, copies);
-                let Some(follower) = follower else {
-                    return Ok(Response::NoSession.into());
-                };
-                let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
-                let answer = self
-                    .replication
-                    .answer_follower(&follower, &moved, max_bytes, wait);
-                let watched = self.replication.watching(from, answer);
-                Box::pin(watched).await
+                let follow = self.replication.answer_follow(
+                    from,
+                    session,
+                    (copies, &moved),
+                    max_bytes,
+                    wait,
+                );
+                Box::pin(follow).await
             }
             Ask::Producers { topic, partition } => {
                 self.replication.answer_producers(topic, partition).into()
@@ -266,7 +264,7 @@ impl Services {
         batches: Vec<Batch>,
         acks: Acks,
     ) -> Answer {
-        let topic = self.led_topic(topic, [partition].into_iter())?;
+        let topic = self.led_topic(topic, &[partition])?;
         let partition = topic.partition(partition.index);
         let partition = partition.ok_or_else(|| not_leader(&self.node, None))?;
         let outcomes = self
@@ -283,7 +281,7 @@ impl Services {
         partition: Led,
         before: Offset,
     ) -> Answer {
-        let topic = self.led_topic(topic, [partition].into_iter())?;
+        let topic = self.led_topic(topic, &[partition])?;
         let led = topic.led(partition.index);
         let led = led.ok_or_else(|| not_leader(&self.node, None))?;
         let deleted = self.admin.delete_local_records(&topic, led, before).await;
@@ -313,7 +311,8 @@ impl Services {
         size: FetchSize,
         wait: Duration,
     ) -> Answer {
-        let led_topic = || self.led_topic(topic, positions.iter().map(|(led, _)| *led));
+        let led: Vec<Led> = positions.iter().map(|(led, _)| *led).collect();
+        let led_topic = || self.led_topic(topic, &led);
         let positions = positions.iter().map(|(led, at)| (led.index, *at)).collect();
         let mut memory = AnswerMemory::to(from);
         let parts = self
@@ -354,17 +353,13 @@ impl Services {
     }
 
     /// A topic, all of whose partitions that are asked for this node leads under these epochs.
-    fn led_topic(
-        &self,
-        id: TopicId,
-        partitions: impl Iterator<Item = Led>,
-    ) -> Result<Arc<Topic>, Response> {
+    fn led_topic(&self, id: TopicId, partitions: &[Led]) -> Result<Arc<Topic>, Response> {
         let topic = self
             .topics
             .by_id(id)
             .ok_or_else(|| not_leader(&self.node, None))?;
         for led in partitions {
-            self.check_led(&topic, led)?;
+            self.check_led(&topic, *led)?;
         }
         Ok(topic)
     }

@@ -113,6 +113,11 @@ impl Topics {
         self.any_by_id(id).filter(|topic| topic.is_gossiped())
     }
 
+    /// A gossiped topic of users.
+    pub(crate) fn gossiped_by_name(&self, name: &TopicName) -> Option<Arc<Topic>> {
+        self.gossiped_by_id(self.by_name(name)?.id)
+    }
+
     /// All gossiped topics, internal and former ones too.
     pub(crate) fn gossiped(&self) -> Vec<Arc<Topic>> {
         let mut topics = self.with_internal();

@@ -1,4 +1,4 @@
-//! How full the disks of the cluster are, and whether the stores on them take records.
+//! Watches the cluster: full disks here, wrong [`clocks`], and [`failures`] of nodes.
 //!
 //! Each node tells the others when its store fills up or has room again, and now and then how much room there is. A node
 //! that is told answers with its own, so one of two nodes has to ask.

@@ -40,11 +40,12 @@ impl Groups {
     }
 
     fn is_about_gossip(&self, ask: &GroupAsk) -> bool {
+        let is_found = |name: &TopicName| self.topics.gossiped_by_name(name).is_some();
         match ask {
-            GroupAsk::Poll(poll) | GroupAsk::PollAfter(poll, _) => self.is_gossiped(&poll.topic),
+            GroupAsk::Poll(poll) | GroupAsk::PollAfter(poll, _) => is_found(&poll.topic),
             GroupAsk::Commit(commit) => self.topics.gossiped_by_id(commit.cursor.topic()).is_some(),
-            GroupAsk::Subscribe(asked) => asked.topics.iter().all(|name| self.is_gossiped(name)),
-            GroupAsk::Unsubscribe { .. } => self.topics.all().iter().any(|it| it.is_gossiped()),
+            GroupAsk::Subscribe(asked) => asked.topics.iter().all(is_found),
+            GroupAsk::Unsubscribe { .. } => self.topics.gossiped().iter().any(|it| it.is_listed()),
             GroupAsk::Describe { .. } | GroupAsk::Reset { .. } | GroupAsk::Delete { .. } => false,
         }
     }
@@ -67,12 +68,6 @@ impl Groups {
         while self.stand_in(ask).is_none() {
             sleep(WATCH_INTERVAL).await;
         }
-    }
-
-    fn is_gossiped(&self, name: &TopicName) -> bool {
-        self.topics
-            .topic(name)
-            .is_ok_and(|topic| topic.is_gossiped())
     }
 
     /// This node as the one that stands in.

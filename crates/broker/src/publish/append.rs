@@ -186,17 +186,11 @@ impl Publishing {
         batch: Batch,
         acks: Acks,
     ) -> Result<Accepted<'static>, PublishError> {
-        match replica.is_gossiped() {
+        let is_origin = replica.is_gossiped();
+        match is_origin {
             true => self.node.registration.check_alone()?,
-            false => self.node.registration.check()?,
+            false => self.check_replicas(replica, acks)?,
         }
-        if let Some((there, needed)) = replica.lacks_copies() {
-            let are = if there == 1 { "copy is" } else { "copies are" };
-            return Err(PublishError::LeaderUnavailable(format!(
-                "only {there} {are} in sync, and {needed} are needed"
-            )));
-        }
-        self.check_can_confirm(replica, acks)?;
         // Before there is memory: a slow `hark.db` holds up this partition and no other.
         if batch.header().producer.is_some() {
             self.topics.note_producer(replica, &batch).await?;
@@ -207,7 +201,7 @@ impl Publishing {
             return Err(PublishError::stopping());
         }
         // Looked at while others of this line wait, so that those who look after the line see all that was taken.
-        if replica.is_gossiped() && self.gossip.passes_on(replica.id.topic) {
+        if is_origin && self.gossip.passes_on(replica.id.topic) {
             return Err(drained());
         }
         match replica.append(&*self.node.store, batch, acks, memory) {

@@ -18,15 +18,22 @@ use crate::replica::{Appended, Replica};
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Publishing {
+    /// Refuses a batch that the leader could not commit.
+    pub(super) fn check_replicas(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
+        self.node.registration.check()?;
+        if let Some((there, needed)) = replica.lacks_copies() {
+            let are = if there == 1 { "copy is" } else { "copies are" };
+            let why = format!("only {there} {are} in sync, and {needed} are needed");
+            return Err(PublishError::LeaderUnavailable(why));
+        }
+        self.check_can_confirm(replica, acks)
+    }
+
     /// Refuses what could not be confirmed before the nodes that are down are back. So publishers hear it at once, and
     /// that nothing was written.
-    pub(super) fn check_can_confirm(
-        &self,
-        replica: &Replica,
-        acks: Acks,
-    ) -> Result<(), PublishError> {
+    fn check_can_confirm(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
         let is_confirmed = matches!(acks, Acks::All | Acks::Usual);
-        if !is_confirmed || replica.is_gossiped() || !replica.is_copied() {
+        if !is_confirmed || !replica.is_copied() {
             return Ok(());
         }
         let (me, catalog) = (self.node.id(), self.node.catalog());

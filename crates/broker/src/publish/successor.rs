@@ -53,11 +53,8 @@ impl Publishing {
         let Some(partition) = topic.partition(index) else {
             return Err(PublishError::stopping());
         };
-        let acks = match topic.is_gossiped() {
-            true => Acks::Leader,
-            false => Acks::All,
-        };
-        let asked = Asked::new(acks);
+        // An origin log has no other copies to wait for.
+        let asked = Asked::new(Acks::All);
         let appended = match self.accept(topic, partition, batch.clone(), asked).await {
             Ok(accepted) => self
                 .outcome(topic, partition, accepted, asked)

@@ -1,7 +1,7 @@
 //! Refusals for what a log lacks, which only its present leader may give.
 //!
 //! A leader that was replaced and has not heard of it lacks what the next one took. To a client that has
-//! moved on, its log looks too short: the next offset is out of range, the next sequence number leaves a gap.
+//! moved on, its log looks too short: the next offset is out of range.
 //! So before somebody is told so, the cluster is asked who leads.
 
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::limits::PEER_FETCH_WAIT_MAX;
+use model::limits::{FETCH_BYTES_MAX, PEER_FETCH_WAIT_MAX};
 use model::{Instant, NodeId, Offset, TopicId};
 use parking_lot::Mutex;
 use seglog::{ReadError, Store};
@@ -32,7 +32,7 @@ pub(crate) struct Followers(Mutex<BTreeMap<(NodeId, Lane), Arc<Follower>>>);
 
 /// A node that copies, in one session.
 #[derive(Debug)]
-pub(crate) struct Follower {
+struct Follower {
     node: NodeId,
     number: u64,
     copies: tokio::sync::Mutex<Copies>,
@@ -40,7 +40,7 @@ pub(crate) struct Follower {
 
 impl Followers {
     /// The session that a request belongs to. One that is not known begins if all copies are named.
-    pub(crate) fn session(
+    fn session(
         &self,
         node: NodeId,
         session: Session,
@@ -99,7 +99,29 @@ struct Found {
 
 impl Replication {
     /// Answers once there is more for any of the copies, at the latest after `wait`.
-    pub(crate) async fn answer_follower(
+    pub(crate) async fn answer_follow(
+        self: &Arc<Self>,
+        from: NodeId,
+        session: Session,
+        (copies, moved): (Vec<Following>, &[Moved]),
+        max_bytes: u32,
+        wait: Duration,
+    ) -> Answered {
+        let Some(follower) = self.followers.session(from, session, copies) else {
+            return Response::NoSession.into();
+        };
+        let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
+        // If the call is cancelled, the follower's process may have ended.
+        let mut watch = Watch {
+            replication: self,
+            follower: Some(from),
+        };
+        let answer = self.until_news(&follower, moved, max_bytes, wait).await;
+        watch.follower = None;
+        answer
+    }
+
+    async fn until_news(
         self: &Arc<Self>,
         follower: &Follower,
         moved: &[Moved],
@@ -205,21 +227,6 @@ impl Replication {
             }
         }
         parts
-    }
-
-    /// The same answer; if it is called off, this node checks whether the process of the follower has ended.
-    pub(crate) async fn watching<T>(
-        self: &Arc<Self>,
-        follower: NodeId,
-        answer: impl Future<Output = T>,
-    ) -> T {
-        let mut watch = Watch {
-            replication: self,
-            follower: Some(follower),
-        };
-        let answer = answer.await;
-        watch.follower = None;
-        answer
     }
 }
 

@@ -30,9 +30,8 @@ impl Topics {
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
         let is_same = topic.mode == mode;
-        let is_resized = mode == Mode::Leader
-            && partitions.is_some_and(|wanted| wanted != topic.partition_count());
-        if is_same && !is_resized && (mode == Mode::Leader || partitions.is_none()) {
+        let count = (mode == Mode::Leader).then(|| topic.partition_count());
+        if is_same && (partitions.is_none() || partitions == count) {
             return Ok(self.described(&topic));
         }
         let version = match is_same {

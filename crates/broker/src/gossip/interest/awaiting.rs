@@ -79,8 +79,7 @@ impl Gossip {
 
     async fn end_await(&self, row: &(TopicName, NodeId)) -> Result<(), TopicError> {
         let (name, node) = row;
-        let topic = self.topics.by_name(name);
-        if topic.is_some_and(|topic| topic.is_gossiped()) {
+        if self.topics.gossiped_by_name(name).is_some() {
             Box::pin(self.subscribe_node(name, *node, true)).await?;
         }
         // Deleted again already, it is awaited as before.

@@ -24,7 +24,7 @@ pub(crate) fn is_quiet() -> bool {
 impl Gossip {
     /// Whether this node has all of a topic that it needs to read it quietly.
     pub(crate) fn can_read_quietly(&self, name: &TopicName) -> bool {
-        let topic = self.topics.by_name(name);
-        topic.is_none_or(|it| !it.is_gossiped() || self.keepers(&it).contains(&self.node.id()))
+        let topic = self.topics.gossiped_by_name(name);
+        topic.is_none_or(|it| self.keepers(&it).contains(&self.node.id()))
     }
 }
