@@ -12,6 +12,7 @@ use seglog::Store;
 use crate::api::BrokerOptions;
 use crate::client::{AllowAll, Client, Monitor, Policy};
 use crate::error::OpenError;
+use crate::metadata::Metadata;
 use crate::node::Seams;
 use crate::seams::{Clock, Cluster, Entropy};
 use crate::services::Services;
@@ -30,27 +31,29 @@ impl Broker {
     /// Opens `hark.db` in `data`, makes this node what the catalog of the cluster says as far as it is
     /// known here, restores groups, and starts the tasks. Before, [`bind`](crate::bind) has noted in it the
     /// start that the cluster has registered.
-    pub async fn open(
+    pub fn open(
         data: &Path,
         store: Arc<dyn Store>,
         cluster: Arc<dyn Cluster>,
         options: BrokerOptions,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
-    ) -> Result<Self, OpenError> {
+    ) -> BoxFuture<'_, Result<Self, OpenError>> {
         let seams = Seams {
             store,
             cluster,
             clock,
             entropy,
         };
-        let (services, tasks) = Services::start(data, seams, options).await?;
-        let tasks = Arc::new(tasks);
-        let owner = Client::new(Arc::clone(&services), Arc::new(AllowAll));
-        Ok(Self {
-            services,
-            owner,
-            tasks,
+        Box::pin(async {
+            let (services, tasks) = Services::start(data, seams, options).await?;
+            let tasks = Arc::new(tasks);
+            let owner = Client::new(Arc::clone(&services), Arc::new(AllowAll));
+            Ok(Self {
+                services,
+                owner,
+                tasks,
+            })
         })
     }
 
@@ -60,9 +63,40 @@ impl Broker {
         self.services.replication.leave().await;
     }
 
-    /// Stops the tasks, finishes what was accepted, closes the store.
+    /// Ends all waits, lets other nodes copy what was accepted, closes the store, and saves what a quick start needs.
     pub async fn close(&self) {
-        self.services.close(&self.tasks).await;
+        let Services {
+            node,
+            topics,
+            groups,
+            replication,
+            gossip,
+            retention,
+            ..
+        } = &*self.services;
+        node.begin_close();
+        topics.applied.stop();
+        groups.coordinators.stop();
+        let all = topics.with_internal();
+        all.iter().for_each(|topic| topic.waiters.notify_all());
+        topics.expected.notify_all();
+
+        replication.until_copied().await;
+        gossip.until_handed_on().await;
+        self.tasks.stop().await;
+
+        let _no_change = topics.applied.inventory.lock().await;
+        if !node.close_store().await {
+            return;
+        }
+        for topic in topics.all() {
+            topic.replicas().for_each(|replica| replica.abandon());
+        }
+        topics.save_producers().await;
+        retention.save_all_ages().await;
+        if let Err(error) = node.metadata.run(Metadata::close).await {
+            tracing::warn!(?error, "hark.db was not merged at the end");
+        }
     }
 
     /// Answers a request of another node's broker. The caller has verified that it comes from `from`. Dropping the future

@@ -8,7 +8,7 @@ use crate::api::BrokerOptions;
 use crate::error::OpenError;
 use crate::gossip::Gossip;
 use crate::groups::Groups;
-use crate::metadata::Metadata;
+
 use crate::node::{Node, Seams};
 use crate::open::restore;
 use crate::publish::Publishing;
@@ -147,33 +147,6 @@ impl Services {
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);
         tasks
-    }
-
-    /// Ends all waits, lets other nodes copy what was accepted, closes the store, and saves what a quick start needs.
-    pub(crate) async fn close(&self, tasks: &Tasks) {
-        self.node.begin_close();
-        self.topics.applied.stop();
-        self.groups.coordinators.stop();
-        let topics = self.topics.with_internal();
-        topics.iter().for_each(|topic| topic.waiters.notify_all());
-        self.topics.expected.notify_all();
-
-        self.replication.until_copied().await;
-        self.gossip.until_handed_on().await;
-        tasks.stop().await;
-
-        let _no_change = self.topics.applied.inventory.lock().await;
-        if !self.node.close_store().await {
-            return;
-        }
-        for topic in self.topics.all() {
-            topic.replicas().for_each(|replica| replica.abandon());
-        }
-        self.topics.save_producers().await;
-        self.retention.save_all_ages().await;
-        if let Err(error) = self.node.metadata.run(Metadata::close).await {
-            tracing::warn!(?error, "hark.db was not merged at the end");
-        }
     }
 
     async fn expire_regularly(self: Arc<Self>, mut stopped: News) {

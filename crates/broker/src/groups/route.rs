@@ -207,7 +207,7 @@ impl Groups {
         }
     }
 
-    /// Makes `__groups`, if there is none. A node that holds groups from a time before there was such a
+    /// Creates `__groups`, if there is none. A node that holds groups from a time before there was such a
     /// topic coordinates all of them.
     pub(crate) async fn create_groups_topic(&self) -> Result<(), ProposeError> {
         let cluster = &self.node.cluster;

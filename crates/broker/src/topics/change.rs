@@ -217,7 +217,7 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
-    /// Makes a gossiped topic whose batches are signed.
+    /// Creates a gossiped topic whose batches are signed.
     pub(crate) async fn create_signed(
         &self,
         new: NewTopic,

@@ -9,7 +9,6 @@ use crate::api::{BrokerOptions, TopicSettings};
 use crate::error::{NO_MAJORITY, TopicError};
 use crate::seams::ProposeError;
 
-const SUBSCRIPTIONS_TOPIC: &str = "__subscriptions";
 pub(crate) const SUBSCRIPTIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__subscribe");
 /// Only the last record of each log counts.
 const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
@@ -20,7 +19,6 @@ const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
 };
 
 pub(crate) const PROGRESS_ID: TopicId = TopicId::from_bytes(*b"hark-__progress-");
-
 pub(crate) const GROUPS_ID: TopicId = TopicId::from_bytes(*b"hark-__groups-at");
 
 impl Topics {
@@ -54,14 +52,10 @@ impl Topics {
         }
     }
 
-    /// Makes `__subscriptions`, if there is none.
+    /// Creates `__subscriptions`, if there is none.
     pub(crate) async fn create_subscriptions_topic(&self) -> Result<(), TopicError> {
-        self.create_internal_topic(
-            SUBSCRIPTIONS_ID,
-            SUBSCRIPTIONS_TOPIC,
-            SUBSCRIPTIONS_SETTINGS,
-        )
-        .await
+        self.create_internal_topic(SUBSCRIPTIONS_ID, "__subscriptions", SUBSCRIPTIONS_SETTINGS)
+            .await
     }
 }
 
