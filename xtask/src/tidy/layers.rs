@@ -10,117 +10,97 @@ use crate::cargo_command;
 
 /// Our crates from the bottom up, with the ones of ours that each may depend on. `test-support`
 /// may serve the tests of all of them.
-const LAW: &[(&str, &[&str])] = &[
-    ("model", &[]),
-    ("wire", &["model"]),
-    ("system", &["model"]),
-    ("simdisk", &["model", "system"]),
-    ("memory", &["model"]),
-    ("compress", &["model", "wire", "memory"]),
-    ("overlay", &["model"]),
-    ("catalog", &["model", "wire", "overlay"]),
-    ("replica", &["model", "catalog"]),
-    ("groups", &["model", "wire"]),
-    ("textfile", &[]),
-    ("durable", &[]),
-    ("statedb", &["durable"]),
-    (
-        "seglog",
-        &["model", "wire", "system", "textfile", "durable", "statedb"],
-    ),
-    ("control", &["model", "wire", "catalog", "statedb"]),
-    (
-        "peer",
-        &["model", "wire", "memory", "catalog", "textfile", "durable"],
-    ),
+const LAW: &[(&str, &str)] = &[
+    ("model", ""),
+    ("wire", "model"),
+    ("system", "model"),
+    ("simdisk", "model system"),
+    ("memory", "model"),
+    ("compress", "model wire memory"),
+    ("overlay", "model"),
+    ("catalog", "model wire overlay"),
+    ("replica", "model catalog"),
+    ("groups", "model wire"),
+    ("textfile", ""),
+    ("durable", ""),
+    ("statedb", "durable"),
+    ("seglog", "model wire system textfile durable statedb"),
+    ("control", "model wire catalog statedb"),
+    ("peer", "model wire memory catalog textfile durable"),
     (
         "broker",
-        &[
-            "model", "wire", "memory", "compress", "overlay", "catalog", "replica", "groups",
-            "durable", "statedb", "seglog", "system",
-        ],
+        "model wire system memory compress overlay catalog replica groups durable statedb seglog",
     ),
+    ("listener", "model memory"),
+    ("http-api", "model"),
     (
         "door-http",
-        &["model", "wire", "memory", "compress", "textfile", "broker"],
+        "model wire memory compress textfile broker listener http-api",
+    ),
+    ("client", "model wire http-api"),
+    ("terminal", "model http-api client"),
+    (
+        "node",
+        "model wire system memory overlay catalog textfile durable seglog control peer broker http-api door-http client terminal",
+    ),
+    ("harness", "model http-api terminal"),
+    (
+        "pubsub",
+        "model wire compress textfile seglog broker http-api client terminal node",
+    ),
+    (
+        "measure",
+        "model wire overlay durable broker http-api client terminal node harness",
     ),
     (
         "hark",
-        &[
-            "model",
-            "wire",
-            "memory",
-            "compress",
-            "overlay",
-            "catalog",
-            "textfile",
-            "durable",
-            "seglog",
-            "control",
-            "peer",
-            "broker",
-            "door-http",
-        ],
+        "model catalog control peer broker http-api door-http client terminal node pubsub measure",
     ),
     (
         "sim",
-        &[
-            "model", "wire", "memory", "overlay", "catalog", "seglog", "control", "peer", "broker",
-            "simdisk",
-        ],
+        "model wire simdisk memory catalog seglog control peer broker",
     ),
-    ("test-support", &[]),
-    ("e2e", &[]),
-    ("xtask", &[]),
+    ("test-support", ""),
+    ("e2e", "harness"),
+    ("xtask", ""),
 ];
 
 /// Libraries that only these crates may name outside their tests.
-const HOMES: &[(&str, &[&str])] = &[
+const HOMES: &[(&str, &str)] = &[
     (
         "tokio",
-        &[
-            "memory",
-            "control",
-            "peer",
-            "broker",
-            "door-http",
-            "hark",
-            "sim",
-            "e2e",
-        ],
+        "memory control peer broker listener door-http client terminal node harness pubsub measure hark sim e2e",
     ),
-    ("openraft", &["control"]),
-    ("foca", &["peer"]),
-    ("rustls", &["peer"]),
-    ("tokio-rustls", &["peer"]),
-    ("rcgen", &["peer"]),
-    ("chacha20poly1305", &["peer"]),
-    ("axum", &["door-http"]),
-    ("hyper", &["door-http"]),
-    ("hyper-util", &["door-http"]),
-    ("rusqlite", &["seglog", "statedb", "broker", "control"]),
+    ("openraft", "control"),
+    ("foca", "peer"),
+    ("rustls", "peer"),
+    ("tokio-rustls", "peer"),
+    ("rcgen", "peer"),
+    ("chacha20poly1305", "peer"),
+    ("axum", "door-http"),
+    ("hyper", "listener door-http"),
+    ("hyper-util", "listener door-http"),
+    ("rusqlite", "statedb seglog control broker"),
     (
         "rustix",
-        &[
-            "textfile",
-            "durable",
-            "memory",
-            "seglog",
-            "hark",
-            "test-support",
-            "e2e",
-        ],
+        "memory textfile durable seglog node harness pubsub measure test-support",
     ),
-    ("aes-gcm", &["seglog"]),
-    ("serde", &["door-http", "hark"]),
-    ("serde_json", &["door-http", "hark", "xtask", "e2e"]),
-    ("clap", &["hark"]),
-    ("reqwest", &["hark", "e2e"]),
-    ("anyhow", &["hark", "xtask", "e2e"]),
-    ("zstd", &["compress"]),
-    ("snap", &["compress"]),
-    ("lz4_flex", &["compress"]),
-    ("flate2", &["compress"]),
+    ("aes-gcm", "seglog"),
+    (
+        "serde",
+        "http-api door-http client terminal node harness pubsub measure hark",
+    ),
+    (
+        "serde_json",
+        "http-api door-http client terminal node harness pubsub measure hark e2e xtask",
+    ),
+    ("clap", "terminal node pubsub measure hark"),
+    ("reqwest", "client node harness pubsub measure e2e"),
+    ("anyhow", "e2e xtask"),
+    ("zstd", "compress"),
+    ("snap", "compress"),
+    ("lz4_flex", "compress"),
+    ("flate2", "compress"),
 ];
 
 /// Crates whose purity the compiler holds: no file, socket, clock, task or thread can be named.
@@ -162,14 +142,18 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
 }
 
 /// What is wrong with one dependency, if anything.
-fn broken(name: &str, allowed: &[&str], dependency: &str, in_tests_only: bool) -> Option<String> {
+fn broken(name: &str, allowed: &str, dependency: &str, in_tests_only: bool) -> Option<String> {
     let ours = LAW.iter().any(|(known, _)| *known == dependency);
-    let unlawful = ours && !allowed.contains(&dependency) && !in_tests_only;
+    let unlawful = ours && !lists(allowed, dependency) && !in_tests_only;
     let homeless = HOMES
         .iter()
         .find(|(library, _)| *library == dependency)
-        .is_some_and(|(_, homes)| !homes.contains(&name) && !in_tests_only);
+        .is_some_and(|(_, homes)| !lists(homes, name) && !in_tests_only);
     (unlawful || homeless).then(|| format!("{name}: must not depend on {dependency}"))
+}
+
+fn lists(names: &str, name: &str) -> bool {
+    names.split_whitespace().any(|listed| listed == name)
 }
 
 fn metadata(root: &Path) -> Result<Value> {
@@ -190,7 +174,7 @@ fn text(value: &Value) -> &str {
 mod tests {
     use super::{LAW, broken};
 
-    fn allowed(name: &str) -> &'static [&'static str] {
+    fn allowed(name: &str) -> &'static str {
         LAW.iter().find(|(known, _)| *known == name).unwrap().1
     }
 
@@ -214,8 +198,8 @@ mod tests {
     #[test]
     fn arrows_point_down() {
         for (place, (name, allowed)) in LAW.iter().enumerate() {
-            for dependency in *allowed {
-                let below = LAW[..place].iter().any(|(known, _)| known == dependency);
+            for dependency in allowed.split_whitespace() {
+                let below = LAW[..place].iter().any(|(known, _)| *known == dependency);
                 assert!(below, "{name} -> {dependency} does not point down");
             }
         }
