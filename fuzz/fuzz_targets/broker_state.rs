@@ -3,7 +3,7 @@
 
 #![no_main]
 
-use broker::testing::{reread_producers, reread_subscriptions, reread_duplicates};
+use broker::testing::{reread_duplicates, reread_producers, reread_subscriptions};
 use bytes::Bytes;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;

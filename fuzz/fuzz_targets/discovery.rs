@@ -18,9 +18,9 @@ mod join {
 }
 
 use book::Book;
-use http_api::{BrokerEntry, BrokerMap};
-use http_api::read_json;
 use hark_fuzz::{begin_with, in_proportion};
+use http_api::read_json;
+use http_api::{BrokerEntry, BrokerMap};
 use libfuzzer_sys::fuzz_target;
 
 begin_with!(|| {

@@ -17,7 +17,9 @@ use catalog::{Addresses, Outcome, Registration};
 use control::NotJoined;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
-use messages::{Answer, Candidate, Question, Stage, decode_join, decode_joined, encode_join, encode_joined};
+use messages::{
+    Answer, Candidate, Question, Stage, decode_join, decode_joined, encode_join, encode_joined,
+};
 use model::{BootId, ClusterId, NodeId, Site, StorageId, Timestamp};
 
 begin_with!(|| {

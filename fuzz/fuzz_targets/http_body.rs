@@ -3,12 +3,12 @@
 
 #![no_main]
 
+use door_http::testing::{read_body, read_poll};
+use hark_fuzz::{begin_with, in_proportion};
 use http_api::{
     BrokerMap, CommitRequest, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, ModeRequest,
     ResetRequest, SubscribeRequest, UnsubscribeRequest,
 };
-use door_http::testing::{read_body, read_poll};
-use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

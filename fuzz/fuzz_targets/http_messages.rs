@@ -5,10 +5,10 @@
 #![no_main]
 
 use broker::{Delivered, Publish};
-use http_api::{PublishLine, RecordAnswer};
-use http_api::record_answer;
 use door_http::testing::{read_message, read_messages};
 use hark_fuzz::{begin_with, in_proportion};
+use http_api::record_answer;
+use http_api::{PublishLine, RecordAnswer};
 use libfuzzer_sys::fuzz_target;
 use model::{Offset, PartitionIndex, Record, TopicName};
 

@@ -7,9 +7,9 @@
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
 use peer::ClusterKeys;
-use simdisk::SimDisk;
 use seglog::seal::{KEY_CHECK_FILE, check_keys};
 use seglog::{Disk, Sealer};
+use simdisk::SimDisk;
 
 const ENTRY_BYTES: usize = 64;
 const KEYS: &str = "1:00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
