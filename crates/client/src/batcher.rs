@@ -55,7 +55,7 @@ pub enum Unfit {
     Invalid(#[from] BatchError),
 }
 
-/// All lanes.
+/// Collects records into numbered batches, in one lane for each partition.
 #[derive(Debug)]
 pub struct Batcher {
     terms: BatchSettings,

@@ -1,7 +1,6 @@
-//! One binary: the node, its command line and its benchmark.
+//! The program: [`cli`] names the commands, and [`commands`] runs them.
 //!
-//! Where to start: [`cli`] names the commands, [`commands`] holds one file for each, and
-//! [`node`] puts a node together from its parts.
+//! This crate is built without optimisation. Code that must be fast is in [`node`], [`pubsub`] and [`measure`].
 
 mod cli;
 mod commands;

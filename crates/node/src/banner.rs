@@ -8,7 +8,7 @@ use model::NodeId;
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Exit, Outcome};
 use terminal::output::{self, Format, Out};
-use terminal::text::CORNER_DIGITS_MIN;
+use terminal::text::ID_DIGITS_MIN;
 
 use crate::plan::{NODE_NAME_DEFAULT, NodePlan};
 use crate::ports::Own;
@@ -136,7 +136,7 @@ Try it from another terminal:
             data = self.data.display(),
             store = self.store,
             id = self.id,
-            binary = NodeId(self.id).binary(CORNER_DIGITS_MIN),
+            binary = NodeId(self.id).binary(ID_DIGITS_MIN),
             cluster = self.cluster.get(..CLUSTER_DIGITS).unwrap_or(&self.cluster),
             entry = self.entry_text(),
             peer = self.peer,

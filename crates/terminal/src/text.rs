@@ -3,7 +3,7 @@
 pub use client::escape::{escaped, escaped_json, harmless};
 
 /// A node id is shown with at least this many binary digits.
-pub const CORNER_DIGITS_MIN: usize = 3;
+pub const ID_DIGITS_MIN: usize = 3;
 
 /// So many things of this name, as in `1 line` and `2 lines`.
 pub fn counted(count: u64, name: &str) -> String {

@@ -14,7 +14,7 @@ use model::NodeId;
 use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::prompt::prompt;
-use terminal::text::CORNER_DIGITS_MIN;
+use terminal::text::ID_DIGITS_MIN;
 
 use self::add::AddArgs;
 use self::recover::RecoverArgs;
@@ -149,7 +149,7 @@ impl Forever {
     }
 
     fn told(self, args: &ForeverArgs) -> String {
-        let node = format!("node {} ({})", args.id, args.id.binary(CORNER_DIGITS_MIN));
+        let node = format!("node {} ({})", args.id, args.id.binary(ID_DIGITS_MIN));
         let loss = match args.lose_partitions {
             true => " Records and commits that only this node has will be lost.",
             false => "",

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use catalog::RaftId;
 use model::NodeId;
 use parking_lot::Mutex;
-use terminal::text::CORNER_DIGITS_MIN;
+use terminal::text::ID_DIGITS_MIN;
 use tokio::sync::watch;
 
 use crate::join::PeerAddress;
@@ -98,7 +98,7 @@ impl Progress {
         if let Some(reason) = &heard.missed_recovery {
             return Some(format!("an operator: {reason}"));
         }
-        let binary = |id: NodeId| id.binary(CORNER_DIGITS_MIN).to_string();
+        let binary = |id: NodeId| id.binary(ID_DIGITS_MIN).to_string();
         let silent: Vec<String> = silent.into_iter().map(binary).collect();
         Some(format!("a majority of the voters: {}", silent.join(", ")))
     }

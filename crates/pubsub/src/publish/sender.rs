@@ -165,7 +165,7 @@ struct Sender<'a> {
     batcher: Batcher,
     under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
-    /// Lines that went into batcher.
+    /// Lines that went into the batcher.
     read: u64,
     ended: bool,
     /// What ended the input, to be told once everything before it is safe.

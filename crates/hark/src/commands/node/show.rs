@@ -5,7 +5,7 @@ use std::time::Duration;
 use http_api::{ClusterAnswer, NodeAnswer};
 use model::NodeId;
 use terminal::output::Table;
-use terminal::text::CORNER_DIGITS_MIN;
+use terminal::text::ID_DIGITS_MIN;
 use terminal::time::{now, rough};
 use terminal::units::Size;
 
@@ -32,7 +32,7 @@ pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static s
 fn corner(cluster: &ClusterAnswer) -> String {
     let own = cluster.nodes.iter().find(|node| node.id == cluster.id);
     own.map_or_else(
-        || NodeId(cluster.id).binary(CORNER_DIGITS_MIN).to_string(),
+        || NodeId(cluster.id).binary(ID_DIGITS_MIN).to_string(),
         |node| node.corner.clone(),
     )
 }

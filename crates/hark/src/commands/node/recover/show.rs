@@ -7,7 +7,7 @@ use control::Survivor;
 use model::{ClusterId, NodeId};
 use serde::Serialize;
 use terminal::output::Table;
-use terminal::text::{CORNER_DIGITS_MIN, counted};
+use terminal::text::{ID_DIGITS_MIN, counted};
 
 /// What is to be done with a survivor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl RecoverAnswer {
 
     fn group_request(&self) -> Table {
         let id = NodeId(self.id);
-        let name = format!("{id} ({})", id.binary(CORNER_DIGITS_MIN));
+        let name = format!("{id} ({})", id.binary(ID_DIGITS_MIN));
         let last = self.last_entry.as_ref().map_or_else(
             || "none".to_owned(),
             |last| {
