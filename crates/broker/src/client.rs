@@ -54,7 +54,7 @@ pub enum Operation {
     Read,
     /// Publish to a topic, which creates it if the node creates topics automatically. On the cluster: get a producer id.
     Write,
-    /// See that it exists, its settings and its state.
+    /// See that it exists, its settings and its state. A policy should grant this with every other right, as Kafka does.
     Describe,
     /// Create it.
     Create,
