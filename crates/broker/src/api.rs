@@ -195,6 +195,24 @@ pub struct Publish {
     pub records: Vec<Record>,
 }
 
+impl Publish {
+    /// Records whose partitions the broker chooses.
+    pub fn new(topic: &TopicName, records: Vec<Record>) -> Self {
+        Self {
+            topic: topic.clone(),
+            partition: None,
+            records,
+        }
+    }
+
+    /// Sends all of them to one partition.
+    #[must_use]
+    pub const fn to(mut self, partition: PartitionIndex) -> Self {
+        self.partition = Some(partition);
+        self
+    }
+}
+
 /// When a publish is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acks {

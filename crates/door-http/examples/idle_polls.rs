@@ -61,11 +61,7 @@ async fn node(count: usize) -> Result<()> {
         value: Some("news".into()),
         ..Record::default()
     };
-    let publish = Publish {
-        topic: "t".parse()?,
-        partition: None,
-        records: vec![record],
-    };
+    let publish = Publish::new(&"t".parse()?, vec![record]);
     broker.publish(publish, Acks::Usual).await?;
     let pipe = child.stdout.take().context("no pipe from the clients")?;
     for line in BufReader::new(pipe).lines() {

@@ -19,7 +19,7 @@ impl Client {
     pub fn group_subscribe(&self, subscribe: GroupSubscribe) -> GroupCall<'_, Assignment> {
         let mut topics = subscribe.topics.iter();
         let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
-        let granted = readable.and(self.authorize(Read, Group(&subscribe.group)));
+        let granted = readable.and_then(|()| self.authorize(Read, Group(&subscribe.group)));
         let ask = GroupAsk::Subscribe(subscribe);
         call(granted, |services| async {
             services.groups.ask_group(ask).await?.assigned()
@@ -45,7 +45,7 @@ impl Client {
     ) -> GroupCall<'_, GroupPolled> {
         poll.wait = self.caller().limit(poll.wait);
         let readable = self.check(Read, Topic(&poll.topic));
-        let granted = readable.and(self.authorize(Read, Group(&poll.group)));
+        let granted = readable.and_then(|()| self.authorize(Read, Group(&poll.group)));
         let address = self.caller().address;
         call(granted, |services| {
             services.groups.group_poll_of(address, poll, after)
@@ -73,7 +73,7 @@ impl Client {
         start: &Start,
     ) -> GroupCall<'_, GroupDescription> {
         let visible = self.check(Describe, Topic(topic));
-        let granted = visible.and(self.authorize(Alter, Group(name)));
+        let granted = visible.and_then(|()| self.authorize(Alter, Group(name)));
         let ask = GroupAsk::Reset {
             group: name.to_owned(),
             topic: topic.clone(),

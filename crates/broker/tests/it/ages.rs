@@ -49,14 +49,13 @@ async fn the_clocks_of_publishers_delete_nothing(engine: Engine) {
     node.clock.set(100 * HOUR_MS);
     let name = kept_for(&node, "t", Some(Duration::from_millis(HOUR_MS))).await;
     for hours in [0, 76, 100, 124, 10_000] {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![Record {
+        let publish = Publish::new(
+            &name,
+            vec![Record {
                 timestamp: Timestamp::from_millis(hours * 3_600_000),
                 ..record(&hours.to_string())
             }],
-        };
+        );
         node.broker.publish(publish, Acks::Usual).await.unwrap();
     }
     until_looked(&node).await;

@@ -47,11 +47,7 @@ pub(crate) fn led_by(broker: &Broker, name: &TopicName, node: NodeId) -> Vec<u32
 }
 
 pub(crate) async fn say(broker: &Broker, name: &TopicName, partition: u32, text: &str) -> Receipt {
-    let publish = Publish {
-        topic: name.clone(),
-        partition: Some(PartitionIndex(partition)),
-        records: vec![record(text)],
-    };
+    let publish = Publish::new(name, vec![record(text)]).to(PartitionIndex(partition));
     broker.publish(publish, Acks::Usual).await.unwrap()[0]
 }
 
@@ -131,11 +127,7 @@ async fn records_of_a_key_keep_their_order_through_all_nodes() {
             key: Some(format!("key {}", number % 5).into()),
             ..record(&number.to_string())
         };
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![record],
-        };
+        let publish = Publish::new(&name, vec![record]);
         nodes[number % 3]
             .broker
             .publish(publish, Acks::Usual)

@@ -32,11 +32,7 @@ async fn an_answer_comes_after_what_it_answers_though_the_clocks_differ() {
     let mut ahead = record("0");
     // As if the clock of its node were ahead.
     ahead.timestamp = Timestamp::from_millis(now.as_millis() as i64 + 700);
-    let first = Publish {
-        topic: name.clone(),
-        partition: None,
-        records: vec![ahead],
-    };
+    let first = Publish::new(&name, vec![ahead]);
     nodes[2].broker.publish(first, Acks::Usual).await.unwrap();
     let mut expected = vec!["0".to_owned()];
     for number in 1..10 {
@@ -64,11 +60,7 @@ async fn partitions_of_several_leaders_are_merged() {
     for number in 0..40_i64 {
         let mut record = record(&number.to_string());
         record.timestamp = Timestamp::from_millis(1_000 + number);
-        let publish = Publish {
-            topic: name.clone(),
-            partition: Some(PartitionIndex(number as u32 * 7 % 5)),
-            records: vec![record],
-        };
+        let publish = Publish::new(&name, vec![record]).to(PartitionIndex(number as u32 * 7 % 5));
         nodes[0].broker.publish(publish, Acks::Usual).await.unwrap();
     }
     let expected: Vec<_> = (0..40).map(|number| number.to_string()).collect();

@@ -105,11 +105,7 @@ async fn publishers_are_known_to_all_nodes() {
             agent: Some("test/1".into()),
             ..Caller::default()
         });
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![record("x"); records],
-        };
+        let publish = Publish::new(&name, vec![record("x"); records]);
         client.publish(publish, Acks::Usual).await.unwrap();
     }
     for node in &nodes {

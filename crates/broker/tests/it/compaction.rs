@@ -52,11 +52,7 @@ fn numbered(topic: &TopicName, numbers: impl Iterator<Item = u32>) -> Publish {
         key: Some(format!("key {}", number % KEYS).into()),
         ..record(&format!("{number:>1000}"))
     });
-    Publish {
-        topic: topic.clone(),
-        partition: None,
-        records: records.collect(),
-    }
+    Publish::new(topic, records.collect())
 }
 
 /// Writes numbers, each with one of the keys, in batches of different sizes.
@@ -144,15 +140,14 @@ async fn the_newest_record_of_each_key_stays(engine: Engine) {
 async fn what_was_deleted_goes_in_the_end(engine: Engine) {
     let (node, name) = compacted(engine).await;
     let say = async |key: Option<&'static str>, value: Option<&'static str>| {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![Record {
+        let publish = Publish::new(
+            &name,
+            vec![Record {
                 key: key.map(|text| Bytes::from_static(text.as_bytes())),
                 value: value.map(|text| Bytes::from_static(text.as_bytes())),
                 ..Record::default()
             }],
-        };
+        );
         node.broker.publish(publish, Acks::Usual).await.unwrap();
     };
     say(Some("gone"), Some("once")).await;
@@ -231,14 +226,13 @@ async fn what_is_too_old_goes_also_from_among_newer_records(engine: Engine) {
     };
     node.broker.configure_topic(&name, changes).await.unwrap();
     let say = async |key: &'static str| {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![Record {
+        let publish = Publish::new(
+            &name,
+            vec![Record {
                 key: Some(key.into()),
                 ..record("0")
             }],
-        };
+        );
         node.broker.publish(publish, Acks::Usual).await.unwrap();
     };
     say("old").await;

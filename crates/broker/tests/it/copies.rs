@@ -83,11 +83,7 @@ impl Copies {
     }
 
     async fn say(&self, through: NodeId, text: &str) -> Result<Receipt, PublishError> {
-        let publish = Publish {
-            topic: self.name.clone(),
-            partition: None,
-            records: vec![record(text)],
-        };
+        let publish = Publish::new(&self.name, vec![record(text)]);
         let node = &self.nodes[usize::from(through.0)];
         Ok(node.broker.publish(publish, Acks::Usual).await?[0])
     }
@@ -292,11 +288,7 @@ async fn a_topic_gets_the_copies_that_it_lacks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_begins_where_records_are_left() {
     let copies = Copies::new(1, None, options()).await;
-    let together = Publish {
-        topic: copies.name.clone(),
-        partition: None,
-        records: ["a", "b", "c"].map(record).to_vec(),
-    };
+    let together = Publish::new(&copies.name, ["a", "b", "c"].map(record).to_vec());
     copies.nodes[0]
         .broker
         .publish(together, Acks::Usual)

@@ -39,11 +39,7 @@ async fn publish(
 ) -> Result<(), PublishError> {
     match client {
         Client::Records => {
-            let publish = Publish {
-                topic: topic.clone(),
-                partition: None,
-                records: vec![record(text)],
-            };
+            let publish = Publish::new(topic, vec![record(text)]);
             broker.publish(publish, Acks::Usual).await.map(drop)
         }
         Client::Batches => {
@@ -164,11 +160,7 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
     // What it takes from now on is in the log of another node.
     let acks = [Acks::Usual, Acks::All, Acks::Copies(2)];
     for (number, acks) in acks.into_iter().enumerate() {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![record(&format!("0:{number}"))],
-        };
+        let publish = Publish::new(&name, vec![record(&format!("0:{number}"))]);
         let started = Instant::now();
         let receipt = loop {
             let receipts = nodes[0].broker.publish(publish.clone(), acks).await;

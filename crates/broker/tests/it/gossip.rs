@@ -39,11 +39,7 @@ pub(crate) async fn cluster_with(
 }
 
 pub(crate) async fn say(broker: &Broker, topic: &TopicName, texts: &[String]) -> Vec<Receipt> {
-    let publish = Publish {
-        topic: topic.clone(),
-        partition: None,
-        records: texts.iter().map(|text| record(text)).collect(),
-    };
+    let publish = Publish::new(topic, texts.iter().map(|text| record(text)).collect());
     broker.publish(publish, Acks::Usual).await.unwrap()
 }
 
@@ -116,11 +112,7 @@ async fn a_log_that_could_not_begin_on_a_full_disk_reaches_all_once_there_is_roo
     let (_hub, nodes, name) = cluster(2).await;
     nodes[1].store.fail_with(Some(AppendError::Full));
     for _ in 0..3 {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![record("refused")],
-        };
+        let publish = Publish::new(&name, vec![record("refused")]);
         let refused = nodes[1]
             .broker
             .publish(publish, Acks::Usual)
@@ -196,11 +188,7 @@ async fn both_halves_go_on_and_have_everything_afterwards() {
 async fn a_publisher_chooses_on_how_many_disks_its_records_are() {
     let (_hub, nodes, name) = cluster(4).await;
     let say = async |acks| {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![record("m"), record("n")],
-        };
+        let publish = Publish::new(&name, vec![record("m"), record("n")]);
         nodes[1].broker.publish(publish, acks).await
     };
     let cases = [

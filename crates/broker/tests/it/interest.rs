@@ -93,11 +93,10 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
 async fn the_first_read_on_a_node_finds_everything() {
     let (_hub, nodes, name) = cluster_with(6, 3).await;
     for (id, node) in nodes.iter().enumerate() {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: said(id, 0..10).iter().map(|text| record(text)).collect(),
-        };
+        let publish = Publish::new(
+            &name,
+            said(id, 0..10).iter().map(|text| record(text)).collect(),
+        );
         node.broker.publish(publish, Acks::All).await.unwrap();
     }
     let homes = of(&nodes[0].broker, &name).homes;

@@ -208,11 +208,8 @@ impl Node {
         partition: u32,
         texts: &[&str],
     ) -> Result<Vec<Receipt>, PublishError> {
-        let publish = Publish {
-            topic: topic.clone(),
-            partition: Some(PartitionIndex(partition)),
-            records: texts.iter().map(|text| record(text)).collect(),
-        };
+        let publish = Publish::new(topic, texts.iter().map(|text| record(text)).collect())
+            .to(PartitionIndex(partition));
         self.broker.publish(publish, Acks::Usual).await
     }
 

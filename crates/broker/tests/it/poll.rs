@@ -89,11 +89,7 @@ async fn starts(engine: Engine) {
     // The first three share a batch.
     for part in [&records[..3], &records[3..]] {
         let (topic, records) = (name.clone(), part.to_vec());
-        let publish = broker::Publish {
-            topic,
-            partition: None,
-            records,
-        };
+        let publish = broker::Publish::new(&topic, records);
         node.broker.publish(publish, Acks::Usual).await.unwrap();
     }
     let rows: &[(Start, &[&str])] = &[
@@ -241,11 +237,7 @@ async fn the_last_record(engine: Engine) {
             timestamp: Some(time(at)),
             ..record(&at.to_string())
         };
-        let publish = broker::Publish {
-            topic: name.clone(),
-            partition: Some(PartitionIndex(partition)),
-            records: vec![older, last],
-        };
+        let publish = broker::Publish::new(&name, vec![older, last]).to(PartitionIndex(partition));
         node.broker.publish(publish, Acks::Usual).await.unwrap();
     }
     let last = node.broker.last(&name).await.unwrap().unwrap();

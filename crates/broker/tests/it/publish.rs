@@ -35,11 +35,7 @@ async fn receipts_come_in_the_order_of_records(engine: Engine) {
         ..record(&format!("{number}"))
     });
     let records: Vec<_> = records.collect();
-    let publish = Publish {
-        topic: name.clone(),
-        partition: None,
-        records,
-    };
+    let publish = Publish::new(&name, records);
     let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
 
     let read = node.read_all(&name).await;
@@ -69,11 +65,7 @@ async fn keys_choose_partitions(engine: Engine) {
             key: Some(Bytes::from(key)),
             ..record("x")
         };
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![keyed],
-        };
+        let publish = Publish::new(&name, vec![keyed]);
         let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
         let expected = wire::partition_for_key(key.as_bytes(), 8);
         assert_eq!(receipts[0].partition, expected, "key {key:?}");
@@ -85,11 +77,7 @@ async fn records_without_a_key_are_spread(engine: Engine) {
     let name = node.topic("t", 3).await;
     let mut partitions = Vec::new();
     for count in [1, 1, 1, 1, 5] {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![record("job"); count],
-        };
+        let publish = Publish::new(&name, vec![record("job"); count]);
         let receipts = node.broker.publish(publish, Acks::Usual).await.unwrap();
         partitions.extend(receipts.iter().map(|receipt| receipt.partition.0));
     }
@@ -142,11 +130,7 @@ async fn what_is_refused(engine: Engine) {
     let node = Node::with(engine, off).await;
     let name = node.topic("t", 2).await;
     let code = |topic: &str, partition: u32, records: Vec<Record>| {
-        let publish = Publish {
-            topic: topic.parse().unwrap(),
-            partition: Some(PartitionIndex(partition)),
-            records,
-        };
+        let publish = Publish::new(&topic.parse().unwrap(), records).to(PartitionIndex(partition));
         let broker = node.broker.clone();
         async move {
             broker

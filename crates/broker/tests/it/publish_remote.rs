@@ -55,11 +55,8 @@ impl Pair {
     }
 
     async fn say(&self, texts: &[&str]) -> Result<Vec<Receipt>, PublishError> {
-        let publish = Publish {
-            topic: self.name.clone(),
-            partition: Some(self.theirs),
-            records: texts.iter().map(|text| record(text)).collect(),
-        };
+        let publish = Publish::new(&self.name, texts.iter().map(|text| record(text)).collect())
+            .to(self.theirs);
         self.local().publish(publish, Acks::Usual).await
     }
 
@@ -292,11 +289,7 @@ async fn a_mute_leader_leaves_room_for_what_this_node_leads() {
     let mut waiting = Vec::new();
     // More than there is room for.
     for _ in 0..(APPEND_BYTES_IN_FLIGHT_MAX / 1_000_000 + 2) {
-        let publish = Publish {
-            topic: pair.name.clone(),
-            partition: Some(pair.theirs),
-            records: vec![large.clone()],
-        };
+        let publish = Publish::new(&pair.name, vec![large.clone()]).to(pair.theirs);
         let broker = pair.local().clone();
         let mut publish = Box::pin(async move { broker.publish(publish, Acks::Usual).await });
         let first = poll_fn(|cx| Poll::Ready(publish.as_mut().poll(cx).is_pending()));
@@ -307,11 +300,7 @@ async fn a_mute_leader_leaves_room_for_what_this_node_leads() {
     assert!(in_flight > 0 && in_flight <= PEER_APPEND_BYTES_PER_NODE_MAX as u64);
     let mine = pair.local().topic(&pair.name).unwrap();
     let mine = mine.partitions.iter().find(|p| p.leader == Some(NodeId(0)));
-    let publish = Publish {
-        topic: pair.name.clone(),
-        partition: Some(mine.unwrap().index),
-        records: vec![record("mine")],
-    };
+    let publish = Publish::new(&pair.name, vec![record("mine")]).to(mine.unwrap().index);
     let published = timeout(
         Duration::from_secs(5),
         pair.local().publish(publish, Acks::Usual),
@@ -328,11 +317,7 @@ async fn a_publish_that_is_partly_written_says_how_much() {
         key: Some(bytes::Bytes::copy_from_slice(&number.to_be_bytes())),
         ..record("x")
     });
-    let publish = Publish {
-        topic: pair.name.clone(),
-        partition: None,
-        records: keyed.collect(),
-    };
+    let publish = Publish::new(&pair.name, keyed.collect());
     let receipts = pair
         .local()
         .publish(publish.clone(), Acks::Usual)

@@ -261,11 +261,7 @@ pub(crate) async fn say(
     partition: PartitionIndex,
     text: &str,
 ) -> Result<Vec<broker::Receipt>, broker::PublishError> {
-    let publish = broker::Publish {
-        topic: topic(name),
-        partition: Some(partition),
-        records: vec![record(text)],
-    };
+    let publish = broker::Publish::new(&topic(name), vec![record(text)]).to(partition);
     broker.publish(publish, Acks::Usual).await
 }
 

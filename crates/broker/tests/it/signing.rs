@@ -79,14 +79,9 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
             value: Some(vec![b'x'; bytes].into()),
             ..Record::default()
         };
-        nodes[0].broker.publish(
-            Publish {
-                topic: made.name.clone(),
-                partition: None,
-                records: vec![record],
-            },
-            Acks::Usual,
-        )
+        nodes[0]
+            .broker
+            .publish(Publish::new(&made.name, vec![record]), Acks::Usual)
     };
     // The batch fits and its signature does not.
     let refused = publish(BATCH_BYTES_MAX - 100).await;

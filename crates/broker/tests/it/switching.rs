@@ -42,11 +42,7 @@ async fn publish(broker: Broker, name: TopicName, key: usize, is_over: Arc<Atomi
             value: Some(Bytes::from(format!("{key}:{count}"))),
             ..Record::default()
         };
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![record],
-        };
+        let publish = Publish::new(&name, vec![record]);
         broker.publish(publish, Acks::Usual).await.unwrap();
         count += 1;
     }
@@ -163,11 +159,7 @@ async fn chosen_partitions_are_read_on_when_there_are_more() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let broker = &nodes[0].broker;
     let say = async |partition: u32, text: &str| {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: Some(PartitionIndex(partition)),
-            records: vec![record(text)],
-        };
+        let publish = Publish::new(&name, vec![record(text)]).to(PartitionIndex(partition));
         broker.publish(publish, Acks::Usual).await.unwrap();
     };
     say(1, "one").await;
@@ -199,11 +191,7 @@ async fn chosen_partitions_are_read_on_when_there_are_more() {
 }
 
 async fn say(broker: &Broker, name: &TopicName, texts: &[&str]) {
-    let publish = Publish {
-        topic: name.clone(),
-        partition: None,
-        records: texts.iter().map(|text| record(text)).collect(),
-    };
+    let publish = Publish::new(name, texts.iter().map(|text| record(text)).collect());
     broker.publish(publish, Acks::Usual).await.unwrap();
 }
 
@@ -238,15 +226,14 @@ async fn the_newest_of_a_key_is_found_on_every_node() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let key = Bytes::from_static(b"key");
     let say = async |node: usize, text: &str, at: u64| {
-        let publish = Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![Record {
+        let publish = Publish::new(
+            &name,
+            vec![Record {
                 key: Some(key.clone()),
                 timestamp: Some(time(at)),
                 ..record(text)
             }],
-        };
+        );
         nodes[node]
             .broker
             .publish(publish, Acks::Usual)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use http_api::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -160,81 +161,61 @@ fn round_trip<T: Serialize + DeserializeOwned>(example: &Value) -> Value {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one line for each shape")]
 fn examples_are_what_the_code_reads_and_writes() {
     type RoundTrip = fn(&Value) -> Value;
     let checks: &[(&str, RoundTrip)] = &[
-        ("AssignmentAnswer", round_trip::<http_api::AssignmentAnswer>),
-        ("BatchReceipt", round_trip::<http_api::BatchReceipt>),
-        ("BatchesAnswer", round_trip::<http_api::BatchesAnswer>),
-        ("BatchesPart", round_trip::<http_api::BatchesPart>),
-        ("BrokerEntry", round_trip::<http_api::BrokerEntry>),
-        ("BrokerMap", round_trip::<http_api::BrokerMap>),
-        ("BulkReceipt", round_trip::<http_api::BulkReceipt>),
-        ("ClusterAnswer", round_trip::<http_api::ClusterAnswer>),
-        ("CommitAnswer", round_trip::<http_api::CommitAnswer>),
-        ("CommitRequest", round_trip::<http_api::CommitRequest>),
-        ("ConfigRequest", round_trip::<http_api::ConfigRequest>),
-        (
-            "CreateTopicRequest",
-            round_trip::<http_api::CreateTopicRequest>,
-        ),
-        (
-            "DeleteRecordsRequest",
-            round_trip::<http_api::DeleteRecordsRequest>,
-        ),
-        ("DeletedAnswer", round_trip::<http_api::DeletedAnswer>),
-        ("DiskAnswer", round_trip::<http_api::DiskAnswer>),
-        ("ErrorAnswer", round_trip::<http_api::ErrorAnswer>),
-        ("ErrorBody", round_trip::<http_api::ErrorBody>),
-        ("Follower", round_trip::<http_api::FollowerAnswer>),
-        ("Gap", round_trip::<http_api::GapAnswer>),
-        ("Group", round_trip::<http_api::GroupAnswer>),
-        ("GroupsAnswer", round_trip::<http_api::GroupsAnswer>),
-        ("Headers", round_trip::<http_api::Headers>),
-        ("HealthAnswer", round_trip::<http_api::HealthAnswer>),
-        ("LastAnswer", round_trip::<http_api::LastAnswer<'static>>),
-        ("Node", round_trip::<http_api::NodeAnswer>),
-        ("Partition", round_trip::<http_api::PartitionAnswer>),
-        ("ModeRequest", round_trip::<http_api::ModeRequest>),
-        ("PartitionReceipt", round_trip::<http_api::PartitionReceipt>),
-        ("PollAnswer", round_trip::<http_api::PollAnswer<'static>>),
-        ("ProducerAnswer", round_trip::<http_api::ProducerAnswer>),
-        ("ProducerTopic", round_trip::<http_api::ProducerTopic>),
+        ("AssignmentAnswer", round_trip::<AssignmentAnswer>),
+        ("BatchReceipt", round_trip::<BatchReceipt>),
+        ("BatchesAnswer", round_trip::<BatchesAnswer>),
+        ("BatchesPart", round_trip::<BatchesPart>),
+        ("BrokerEntry", round_trip::<BrokerEntry>),
+        ("BrokerMap", round_trip::<BrokerMap>),
+        ("BulkReceipt", round_trip::<BulkReceipt>),
+        ("ClusterAnswer", round_trip::<ClusterAnswer>),
+        ("CommitAnswer", round_trip::<CommitAnswer>),
+        ("CommitRequest", round_trip::<CommitRequest>),
+        ("ConfigRequest", round_trip::<ConfigRequest>),
+        ("CreateTopicRequest", round_trip::<CreateTopicRequest>),
+        ("DeleteRecordsRequest", round_trip::<DeleteRecordsRequest>),
+        ("DeletedAnswer", round_trip::<DeletedAnswer>),
+        ("DiskAnswer", round_trip::<DiskAnswer>),
+        ("ErrorAnswer", round_trip::<ErrorAnswer>),
+        ("ErrorBody", round_trip::<ErrorBody>),
+        ("Follower", round_trip::<FollowerAnswer>),
+        ("Gap", round_trip::<GapAnswer>),
+        ("Group", round_trip::<GroupAnswer>),
+        ("GroupsAnswer", round_trip::<GroupsAnswer>),
+        ("Headers", round_trip::<Headers>),
+        ("HealthAnswer", round_trip::<HealthAnswer>),
+        ("LastAnswer", round_trip::<LastAnswer<'static>>),
+        ("Node", round_trip::<NodeAnswer>),
+        ("Partition", round_trip::<PartitionAnswer>),
+        ("ModeRequest", round_trip::<ModeRequest>),
+        ("PartitionReceipt", round_trip::<PartitionReceipt>),
+        ("PollAnswer", round_trip::<PollAnswer<'static>>),
+        ("ProducerAnswer", round_trip::<ProducerAnswer>),
+        ("ProducerTopic", round_trip::<ProducerTopic>),
         ("PublishLine", |example| {
             let text = example.to_string();
-            serde_json::to_value(serde_json::from_str::<http_api::PublishLine<'_>>(&text).unwrap())
-                .unwrap()
+            serde_json::to_value(serde_json::from_str::<PublishLine<'_>>(&text).unwrap()).unwrap()
         }),
-        ("PublishRequest", round_trip::<http_api::PublishRequest>),
-        ("Receipt", round_trip::<http_api::Receipt>),
-        ("Record", round_trip::<http_api::RecordAnswer<'static>>),
-        ("ReplicasAnswer", round_trip::<http_api::ReplicasAnswer>),
-        ("ResetRequest", round_trip::<http_api::ResetRequest>),
-        ("SocketFrame", round_trip::<http_api::SocketFrame<'static>>),
-        ("StatusAnswer", round_trip::<http_api::StatusAnswer>),
-        ("SubscribeRequest", round_trip::<http_api::SubscribeRequest>),
-        (
-            "SubscribersAnswer",
-            round_trip::<http_api::SubscribersAnswer>,
-        ),
-        (
-            "SubscriptionAnswer",
-            round_trip::<http_api::SubscriptionAnswer>,
-        ),
-        ("TopicAnswer", round_trip::<http_api::TopicAnswer>),
-        ("TopicConfig", round_trip::<http_api::TopicConfig>),
-        (
-            "TopicSubscribers",
-            round_trip::<http_api::TopicSubscribersAnswer>,
-        ),
-        ("TopicSummary", round_trip::<http_api::TopicSummary>),
-        ("TopicsAnswer", round_trip::<http_api::TopicsAnswer>),
-        ("Unavailable", round_trip::<http_api::UnavailableAnswer>),
-        (
-            "UnsubscribeRequest",
-            round_trip::<http_api::UnsubscribeRequest>,
-        ),
+        ("PublishRequest", round_trip::<PublishRequest>),
+        ("Receipt", round_trip::<Receipt>),
+        ("Record", round_trip::<RecordAnswer<'static>>),
+        ("ReplicasAnswer", round_trip::<ReplicasAnswer>),
+        ("ResetRequest", round_trip::<ResetRequest>),
+        ("SocketFrame", round_trip::<SocketFrame<'static>>),
+        ("StatusAnswer", round_trip::<StatusAnswer>),
+        ("SubscribeRequest", round_trip::<SubscribeRequest>),
+        ("SubscribersAnswer", round_trip::<SubscribersAnswer>),
+        ("SubscriptionAnswer", round_trip::<SubscriptionAnswer>),
+        ("TopicAnswer", round_trip::<TopicAnswer>),
+        ("TopicConfig", round_trip::<TopicConfig>),
+        ("TopicSubscribers", round_trip::<TopicSubscribersAnswer>),
+        ("TopicSummary", round_trip::<TopicSummary>),
+        ("TopicsAnswer", round_trip::<TopicsAnswer>),
+        ("Unavailable", round_trip::<UnavailableAnswer>),
+        ("UnsubscribeRequest", round_trip::<UnsubscribeRequest>),
     ];
     let description = description();
     let schemas = description["components"]["schemas"].as_object().unwrap();
@@ -258,23 +239,17 @@ fn schemas_have_the_fields_of_the_code() {
         let described: BTreeSet<String> = properties.keys().cloned().collect();
         assert_eq!(described, known.into_iter().collect(), "{schema}");
     };
-    check("PublishRequest", known::<http_api::PublishRequest>());
-    check("PublishLine", known::<http_api::PublishRequest>());
-    check("SubscribeRequest", known::<http_api::SubscribeRequest>());
-    check(
-        "UnsubscribeRequest",
-        known::<http_api::UnsubscribeRequest>(),
-    );
-    check("CommitRequest", known::<http_api::CommitRequest>());
-    let mut of_config = known::<http_api::ConfigRequest>();
+    check("PublishRequest", known::<PublishRequest>());
+    check("PublishLine", known::<PublishRequest>());
+    check("SubscribeRequest", known::<SubscribeRequest>());
+    check("UnsubscribeRequest", known::<UnsubscribeRequest>());
+    check("CommitRequest", known::<CommitRequest>());
+    let mut of_config = known::<ConfigRequest>();
     of_config.retain(|name| name != "rf");
     check("ConfigRequest", of_config);
-    check(
-        "DeleteRecordsRequest",
-        known::<http_api::DeleteRecordsRequest>(),
-    );
-    check("ResetRequest", known::<http_api::ResetRequest>());
-    let mut of_create = known::<http_api::CreateTopicRequest>();
+    check("DeleteRecordsRequest", known::<DeleteRecordsRequest>());
+    check("ResetRequest", known::<ResetRequest>());
+    let mut of_create = known::<CreateTopicRequest>();
     of_create.retain(|name| name != "rf");
     check("CreateTopicRequest", of_create);
 }

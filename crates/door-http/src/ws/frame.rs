@@ -345,7 +345,7 @@ mod tests {
 
         #[test]
         fn messages_are_the_same_however_they_come(
-            texts in prop::collection::vec(("[a-zé]{0,9}", 0..20_000_usize, 1..5_usize), 1..5),
+            texts in prop::collection::vec(("[a-zé]{0,9}", 0..MAX / 18, 1..5_usize), 1..5),
             mask in any::<[u8; 4]>(),
             sizes in prop::collection::vec(1..9_000_usize, 1..5),
         ) {

@@ -59,18 +59,14 @@ async fn a_topic_is_made_changed_and_deleted() {
 async fn a_topic_is_made_by_query() {
     let node = node().await;
     let made = node
-        .ok(
-            Method::POST,
-            "/admin/topics?name=a&partitions=2&rf=1",
-            Value::Null,
-        )
+        .post_ok("/admin/topics?name=a&partitions=2&rf=1", Value::Null)
         .await;
     assert_eq!(
         (&made["name"], made["partitions"].as_array().unwrap().len()),
         (&json!("a"), 2)
     );
     let more = "/admin/topics?name=b&replication_factor=1&mode=leader";
-    node.ok(Method::POST, more, Value::Null).await;
+    node.post_ok(more, Value::Null).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -57,7 +57,7 @@ async fn code(node: &Node, target: &str, batch: impl Into<Bytes>) -> (u16, Strin
 
 async fn producer(node: &Node, query: &str) -> Value {
     let path = format!("/producers{query}");
-    node.ok(Method::POST, &path, Value::Null).await
+    node.post_ok(&path, Value::Null).await
 }
 
 async fn all(node: &Node, topic: &str) -> Value {
@@ -74,7 +74,7 @@ async fn a_producer_learns_who_it_is_and_what_the_topic_takes() {
     let first = producer(&node, "").await;
     assert_eq!(first.get("topic"), None);
     let settings = json!({"name": "t", "partitions": 3, "config": {"max_message_bytes": 5000}});
-    let topic = node.ok(Method::POST, "/admin/topics", settings).await;
+    let topic = node.create(settings).await;
     let second = producer(&node, "?topic=t").await;
     assert_ne!(first["producer_id"], second["producer_id"]);
     let expected = json!({"name": "t", "id": topic["id"], "partitions": 3,

@@ -1,6 +1,6 @@
 //! Requests that take much memory, and requests that find none.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use door_http::Limits;
 use memory::Plan;
@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, PATIENCE, answer, node_with, until};
+use crate::node::{Node, answer, node_with, until};
 use crate::store::Mood;
 
 const LARGE: usize = 700_000;
@@ -51,11 +51,7 @@ async fn body_bytes(node: &Node) -> usize {
 
 /// Waits until so much of requests is in memory.
 async fn until_held(node: &Node, bytes: usize) {
-    let started = Instant::now();
-    while body_bytes(node).await < bytes {
-        assert!(started.elapsed() < PATIENCE);
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    crate::slow::until(node, "hark_http_body_bytes", |held| held >= bytes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

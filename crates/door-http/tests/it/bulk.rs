@@ -66,12 +66,8 @@ async fn no_lines_are_no_fault() {
 async fn a_stream_of_many_lines_keeps_order_per_key() {
     const LINES: usize = 20_000;
     let node = node().await;
-    node.ok(
-        Method::POST,
-        "/admin/topics?name=t&partitions=8",
-        json!(null),
-    )
-    .await;
+    node.post_ok("/admin/topics?name=t&partitions=8", json!(null))
+        .await;
     let filler = "x".repeat(200);
     let text: String = (0..LINES)
         .map(|n| {

@@ -5,19 +5,14 @@ use crate::node::{Node, cursor, messages, node};
 
 async fn poll(node: &Node, consumer: &str, more: &str) -> Value {
     let path = format!("/poll?topic=t&group=g&consumer={consumer}&timeout_ms=200{more}");
-    node.ok(Method::GET, &path, json!(null)).await
+    node.get_ok(&path).await
 }
 
 async fn topic(node: &Node, messages: usize) {
-    node.ok(
-        Method::POST,
-        "/admin/topics",
-        json!({"name": "t", "partitions": 2}),
-    )
-    .await;
+    node.create(json!({"name": "t", "partitions": 2})).await;
     for n in 0..messages {
         let body = json!({"topic": "t", "message": n.to_string(), "partition": n % 2});
-        node.ok(Method::POST, "/publish", body).await;
+        node.post_ok("/publish", body).await;
     }
 }
 
@@ -26,8 +21,7 @@ async fn two_consumers_share_a_topic() {
     let node = node().await;
     topic(&node, 10).await;
     let first = node
-        .ok(
-            Method::POST,
+        .post_ok(
             "/subscribe",
             json!({"group": "g", "consumer": "a", "topic": "t"}),
         )
@@ -93,7 +87,7 @@ async fn what_is_not_committed_comes_again() {
     assert_eq!(messages(&first).len(), 4);
     assert_eq!(messages(&poll(&node, "a", "").await).len(), 4);
     let commit = json!({"group": "g", "consumer": "a", "cursor": cursor(&first)});
-    let answer = node.ok(Method::POST, "/commit", commit).await;
+    let answer = node.post_ok("/commit", commit).await;
     assert_eq!(answer, json!({"group": "g", "consumer": "a"}));
     assert_eq!(messages(&poll(&node, "a", "").await).len(), 0);
     let (_, group) = node.get("/admin/groups/g").await;
@@ -145,24 +139,16 @@ async fn a_group_is_looked_after() {
         (status, &busy["error"]["code"]),
         (409, &json!("group_not_empty"))
     );
-    node.ok(
-        Method::POST,
-        "/unsubscribe",
-        json!({"group": "g", "consumer": "a"}),
-    )
-    .await;
-    let group = node.ok(Method::POST, "/admin/groups/g/reset", reset).await;
+    node.post_ok("/unsubscribe", json!({"group": "g", "consumer": "a"}))
+        .await;
+    let group = node.post_ok("/admin/groups/g/reset", reset).await;
     assert_eq!(group["commits"][0]["lag"], 0, "{group}");
     assert_eq!(messages(&poll(&node, "a", "").await).len(), 0);
-    node.ok(
-        Method::POST,
-        "/unsubscribe",
-        json!({"group": "g", "consumer": "a"}),
-    )
-    .await;
+    node.post_ok("/unsubscribe", json!({"group": "g", "consumer": "a"}))
+        .await;
     // An empty group takes commits from outside.
     let commit = json!({"group": "g", "cursor": cursor(&polled)});
-    node.ok(Method::POST, "/commit", commit).await;
+    node.post_ok("/commit", commit).await;
     assert_eq!(
         node.ok(Method::DELETE, "/admin/groups/g", json!(null))
             .await,

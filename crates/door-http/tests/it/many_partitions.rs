@@ -11,10 +11,10 @@ use crate::node::{Node, answer, cursor, messages, node};
 async fn node_with_topic() -> Node {
     let node = node().await;
     let topic = json!({"name": "t", "partitions": PARTITIONS_PER_TOPIC_MAX});
-    node.ok(Method::POST, "/admin/topics", topic).await;
+    node.create(topic).await;
     for partition in [0, PARTITIONS_PER_TOPIC_MAX - 1] {
         let message = json!({"topic": "t", "message": "m", "partition": partition});
-        node.ok(Method::POST, "/publish", message).await;
+        node.post_ok("/publish", message).await;
     }
     node
 }

@@ -126,10 +126,23 @@ impl Node {
         answer
     }
 
+    pub(crate) async fn get_ok(&self, path: &str) -> Value {
+        self.ok(Method::GET, path, Value::Null).await
+    }
+
+    pub(crate) async fn post_ok(&self, path: &str, body: Value) -> Value {
+        self.ok(Method::POST, path, body).await
+    }
+
+    /// Creates a topic.
+    pub(crate) async fn create(&self, topic: Value) -> Value {
+        self.post_ok("/admin/topics", topic).await
+    }
+
     /// Publishes a message to partition 0.
     pub(crate) async fn publish(&self, topic: &str, message: &str) -> Value {
         let body = serde_json::json!({"topic": topic, "message": message});
-        self.ok(Method::POST, "/publish", body).await
+        self.post_ok("/publish", body).await
     }
 
     /// Sends bytes as they are and reads until the node closes the connection.

@@ -48,21 +48,16 @@ async fn the_cluster_is_shown_in_the_status_and_alone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drained_node_gets_nothing_new_until_it_is_active_again() {
     let node = node().await;
-    let drained = node
-        .ok(Method::POST, "/admin/nodes/0/drain", Value::Null)
-        .await;
+    let drained = node.post_ok("/admin/nodes/0/drain", Value::Null).await;
     assert_eq!(drained["nodes"][0]["state"], "draining");
     let (status, refused) = node.post("/admin/topics", json!({"name": "t"})).await;
     assert_eq!(
         (status, &refused["error"]["code"]),
         (503, &json!("no_place"))
     );
-    let active = node
-        .ok(Method::POST, "/admin/nodes/0b0/activate", Value::Null)
-        .await;
+    let active = node.post_ok("/admin/nodes/0b0/activate", Value::Null).await;
     assert_eq!(active["nodes"][0]["state"], "active");
-    node.ok(Method::POST, "/admin/topics", json!({"name": "t"}))
-        .await;
+    node.create(json!({"name": "t"})).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -61,7 +61,7 @@ async fn a_link_changes_no_group() {
         .header("user-agent", "Mozilla/5.0");
     let (status, first) = crate::node::answer(request).await;
     assert_eq!((status, messages(&first)), (200, vec!["unread"]), "{first}");
-    let released = node.ok(Method::GET, poll, json!(null)).await;
+    let released = node.get_ok(poll).await;
     assert_eq!(messages(&released), ["unread"]);
 }
 
@@ -70,7 +70,7 @@ async fn a_link_changes_no_group() {
 async fn a_link_subscribes_no_node() {
     let node = node().await;
     let gossiped = json!({"name": "t", "mode": "gossip"});
-    node.ok(Method::POST, "/admin/topics", gossiped).await;
+    node.create(gossiped).await;
     node.publish("t", "hello").await;
     let subscribers = async || node.get("/subscribers").await.1["topics"][0]["nodes"].clone();
     for path in [
@@ -98,20 +98,20 @@ async fn a_link_subscribes_no_node() {
 async fn parameters_of_a_poll_may_come_in_a_body() {
     let node = node().await;
     let topic = json!({"name": "t", "partitions": 3});
-    node.ok(Method::POST, "/admin/topics", topic).await;
+    node.create(topic).await;
     for partition in 0..3 {
         let message = json!({"topic": "t", "message": partition, "partition": partition});
-        node.ok(Method::POST, "/publish", message).await;
+        node.post_ok("/publish", message).await;
     }
     let poll = json!({"topic": "t", "from": 0, "partition": [0, 2], "max": 10.0});
-    let answer = node.ok(Method::POST, "/poll", poll).await;
+    let answer = node.post_ok("/poll", poll).await;
     let mut came = messages(&answer);
     came.sort_unstable();
     assert_eq!(came, ["0", "2"]);
     let next = json!({"topic": "t", "partition": "0,2", "cursor": cursor(&answer)});
     let message = json!({"topic": "t", "message": "3", "partition": 2});
-    node.ok(Method::POST, "/publish", message).await;
-    let answer = node.ok(Method::POST, "/poll", next.clone()).await;
+    node.post_ok("/publish", message).await;
+    let answer = node.post_ok("/poll", next.clone()).await;
     assert_eq!(messages(&answer), ["3"], "{answer}");
     let (status, refused) = node.post("/poll?max=1", next).await;
     assert_eq!(

@@ -29,12 +29,7 @@ async fn a_cursor_goes_on_where_an_answer_ended() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_poll_wakes_with_the_first_record() {
     let node = node().await;
-    node.ok(
-        Method::POST,
-        "/admin/topics",
-        json!({"name": "t", "partitions": 4}),
-    )
-    .await;
+    node.create(json!({"name": "t", "partitions": 4})).await;
     let poll = node
         .request(Method::GET, "/poll?topic=t&timeout_ms=15000")
         .send();
@@ -75,7 +70,7 @@ async fn reading_begins_at_a_time() {
         ("c", 1_704_067_201_000),
     ] {
         let body = json!({"topic": "t", "message": message, "timestamp": timestamp});
-        node.ok(Method::POST, "/publish", body).await;
+        node.post_ok("/publish", body).await;
     }
     for from in [
         "@1704067200000",
@@ -95,9 +90,7 @@ async fn deleted_records_are_told_as_a_gap_once() {
     }
     let (_, first) = node.get("/poll?topic=t&from=earliest&max=1").await;
     let body = json!({"partition": 0, "before": 3});
-    let left = node
-        .ok(Method::POST, "/admin/topics/t/delete-records", body)
-        .await;
+    let left = node.post_ok("/admin/topics/t/delete-records", body).await;
     assert_eq!((&left["start"], &left["end"]), (&json!(3), &json!(4)));
     let (_, second) = node
         .get(&format!("/poll?topic=t&cursor={}", cursor(&first)))

@@ -9,7 +9,7 @@ async fn a_publish_is_answered_with_a_receipt_and_can_be_read() {
     let node = node().await;
     let body = json!({"topic": "t", "message": "hello", "key": "k", "timestamp": 5,
         "headers": {"a": "1", "b": ["x", null, {"base64": "/w=="}]}});
-    let receipt = node.ok(Method::POST, "/publish", body).await;
+    let receipt = node.post_ok("/publish", body).await;
     let expected = json!({"topic": "t", "partition": 0, "offset": 0, "timestamp": 5,
         "mode": "leader", "epoch": 0, "copies": 1});
     assert_eq!(receipt, expected);
@@ -24,13 +24,12 @@ async fn bytes_travel_as_base64_and_say_so() {
     let node = node().await;
     let body = json!({"topic": "t", "message": "AP8=", "message_encoding": "base64",
         "key": "aw==", "key_encoding": "base64"});
-    node.ok(Method::POST, "/publish", body).await;
+    node.post_ok("/publish", body).await;
     let raw = node
         .request(Method::POST, "/topics/t/records?key=%6b")
         .body(&b"\xfe\0"[..]);
     assert_eq!(answer(raw).await.1["offset"], 1);
-    node.ok(
-        Method::POST,
+    node.post_ok(
         "/publish",
         json!({"topic": "t", "message": null, "key": "k"}),
     )
@@ -54,12 +53,8 @@ async fn bytes_travel_as_base64_and_say_so() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_raw_body_is_one_message_whatever_its_type() {
     let node = node().await;
-    node.ok(
-        Method::POST,
-        "/admin/topics?name=t&partitions=3",
-        json!(null),
-    )
-    .await;
+    node.post_ok("/admin/topics?name=t&partitions=3", json!(null))
+        .await;
     for (media, body) in [
         ("text/plain", "a\nb"),
         ("application/json", "{\"a\":1}"),
@@ -80,8 +75,7 @@ async fn a_raw_body_is_one_message_whatever_its_type() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_message_of_a_topic() {
     let node = node().await;
-    node.ok(Method::POST, "/admin/topics", json!({"name": "t"}))
-        .await;
+    node.create(json!({"name": "t"})).await;
     assert_eq!(
         node.get("/topics/t/last").await.1,
         json!({"topic": "t", "record": null})

@@ -32,7 +32,7 @@ pub(crate) async fn metric(node: &Node, name: &str) -> usize {
 }
 
 /// Waits until a figure of the node is so.
-async fn until(node: &Node, name: &str, is_so: impl Fn(usize) -> bool) {
+pub(crate) async fn until(node: &Node, name: &str, is_so: impl Fn(usize) -> bool) {
     let started = Instant::now();
     loop {
         let value = metric(node, name).await;
@@ -150,7 +150,7 @@ async fn an_answer_whose_records_are_gone_ends_early() {
     let other = ask(&node, path).await.bytes().await.unwrap();
     assert!(other.len() > MESSAGE_BYTES);
     let request = json!({"partition": 0, "before": MESSAGES});
-    node.ok(Method::POST, "/admin/topics/t/delete-records", request)
+    node.post_ok("/admin/topics/t/delete-records", request)
         .await;
     assert!(slow.bytes().await.is_err(), "it got deleted records");
 }
@@ -167,7 +167,7 @@ async fn a_slow_image_subscribes_no_node() {
     })
     .await;
     let gossiped = json!({"name": "t", "mode": "gossip"});
-    node.ok(Method::POST, "/admin/topics", gossiped).await;
+    node.create(gossiped).await;
     publish_large_messages(&node).await;
     let image = async |path: &str| {
         let request = node.request(Method::GET, path);
@@ -206,7 +206,7 @@ async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
     })
     .await;
     let wide = json!({"name": "wide", "partitions": 10_000});
-    node.ok(Method::POST, "/admin/topics", wide).await;
+    node.create(wide).await;
     let whole = ask(&node, PATH).await;
     let length = whole.content_length().unwrap();
     let expected = whole.bytes().await.unwrap();

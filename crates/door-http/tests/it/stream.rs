@@ -69,10 +69,10 @@ fn texts(events: &[Event]) -> Vec<String> {
 async fn node_with_messages(count: u32) -> Node {
     let node = node().await;
     let topic = json!({"name": "t", "partitions": 3});
-    node.ok(Method::POST, "/admin/topics", topic).await;
+    node.create(topic).await;
     for n in 0..count {
         let body = json!({"topic": "t", "message": n.to_string(), "partition": n % 3});
-        node.ok(Method::POST, "/publish", body).await;
+        node.post_ok("/publish", body).await;
     }
     node
 }
@@ -137,8 +137,7 @@ async fn a_gap_is_an_event() {
     })
     .await;
     let body = json!({"partition": 0, "before": 2});
-    node.ok(Method::POST, "/admin/topics/t/delete-records", body)
-        .await;
+    node.post_ok("/admin/topics/t/delete-records", body).await;
     let id = start[0].id.as_deref();
     let seen = events(&node, "/topics/t/stream", id, |seen| texts(seen).len() == 3).await;
     let gap = seen
@@ -169,15 +168,10 @@ async fn one_partition_can_be_followed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_of_a_very_wide_topic_ends_with_an_id() {
     let node = node().await;
-    node.ok(
-        Method::POST,
-        "/admin/topics",
-        json!({"name": "t", "partitions": 70}),
-    )
-    .await;
+    node.create(json!({"name": "t", "partitions": 70})).await;
     for n in 0..3 {
         let body = json!({"topic": "t", "message": n.to_string(), "partition": n * 30});
-        node.ok(Method::POST, "/publish", body).await;
+        node.post_ok("/publish", body).await;
     }
     let path = "/topics/t/stream?from=earliest";
     let seen = events(&node, path, None, |seen| texts(seen).len() == 3).await;

@@ -77,8 +77,7 @@ async fn all_who_follow_a_name_see_each_topic_of_it() {
     let (mut streamed, mut received) = (String::new(), String::new());
     for message in ["first", "second"] {
         // One that is made and deleted without a message is as good as none.
-        node.ok(Method::POST, "/admin/topics", json!({"name": "t"}))
-            .await;
+        node.create(json!({"name": "t"})).await;
         node.ok(Method::DELETE, "/admin/topics/t", json!(null))
             .await;
         node.publish("t", message).await;
@@ -145,11 +144,11 @@ async fn names_that_no_publish_makes_are_refused() {
 async fn a_node_subscribes_before_the_topic_is_there() {
     let node = node().await;
     let subscribe = json!({"topic": "t"});
-    let answer = node.ok(Method::POST, "/subscribe", subscribe).await;
+    let answer = node.post_ok("/subscribe", subscribe).await;
     assert_eq!(answer["subscribed"], true, "{answer}");
     assert_eq!(topics(&node).await, json!([]));
     let gossiped = json!({"name": "t", "mode": "gossip"});
-    node.ok(Method::POST, "/admin/topics", gossiped).await;
+    node.create(gossiped).await;
     let started = std::time::Instant::now();
     loop {
         let found = node.get("/subscribers").await.1;

@@ -236,18 +236,10 @@ async fn browsers_come_back_after_a_refused_stream() {
 async fn head_changes_nothing_and_waits_for_nothing() {
     let node = node().await;
     node.publish("t", "unread").await;
-    node.ok(
-        Method::POST,
-        "/poll?topic=t&group=g&consumer=c&timeout_ms=0",
-        json!(null),
-    )
-    .await;
-    node.ok(
-        Method::POST,
-        "/unsubscribe",
-        json!({"group": "g", "consumer": "c"}),
-    )
-    .await;
+    node.post_ok("/poll?topic=t&group=g&consumer=c&timeout_ms=0", json!(null))
+        .await;
+    node.post_ok("/unsubscribe", json!({"group": "g", "consumer": "c"}))
+        .await;
     let state = async || {
         (
             node.get("/admin/groups/g").await,
@@ -344,18 +336,14 @@ async fn groups_called_by_dots_can_be_described_reset_and_deleted() {
     node.publish("t", "m").await;
     for name in [".", "..", "a/b"] {
         let poll = json!({"topic": "t", "group": name, "consumer": "c", "timeout_ms": 0});
-        node.ok(Method::POST, "/poll", poll).await;
-        node.ok(
-            Method::POST,
-            "/unsubscribe",
-            json!({"group": name, "consumer": "c"}),
-        )
-        .await;
+        node.post_ok("/poll", poll).await;
+        node.post_ok("/unsubscribe", json!({"group": name, "consumer": "c"}))
+            .await;
         let path = format!("/admin/groups/-?group={name}");
         assert_eq!(node.get(&path).await.1["name"], name);
         let reset = json!({"topic": "t", "from": "latest"});
         let path_of_reset = format!("/admin/groups/-/reset?group={name}");
-        node.ok(Method::POST, &path_of_reset, reset).await;
+        node.post_ok(&path_of_reset, reset).await;
         node.ok(Method::DELETE, &path, json!(null)).await;
         assert_eq!(node.get(&path).await.0, 404);
     }

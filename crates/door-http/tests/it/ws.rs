@@ -3,7 +3,6 @@ use std::time::Duration;
 use door_http::{Limits, ServerOptions};
 use futures_util::{SinkExt, StreamExt};
 use memory::Plan;
-use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -67,8 +66,7 @@ async fn records_come_and_go_on_from_a_cursor() {
 async fn receipts_and_refusals_come_in_order() {
     let node = node().await;
     node.publish("other", "m").await;
-    node.ok(Method::POST, "/admin/topics", json!({"name": "t"}))
-        .await;
+    node.create(json!({"name": "t"})).await;
     let mut socket = open(&node, "/topics/t/ws").await;
     send(&mut socket, json!({"message": "a", "key": "k"})).await;
     send(&mut socket, json!({"message": "b", "topic": "other"})).await;

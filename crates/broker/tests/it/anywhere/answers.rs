@@ -12,11 +12,11 @@ use crate::node::{after, eventually, record, texts};
 /// Publishes this many records of this size in one batch.
 async fn say_much(node: &ClusterNode, name: &TopicName, partition: u32, count: usize, size: usize) {
     let text = |number: usize| format!("{number:04}{}", "x".repeat(size));
-    let publish = Publish {
-        topic: name.clone(),
-        partition: Some(PartitionIndex(partition)),
-        records: (0..count).map(|number| record(&text(number))).collect(),
-    };
+    let publish = Publish::new(
+        name,
+        (0..count).map(|number| record(&text(number))).collect(),
+    )
+    .to(PartitionIndex(partition));
     node.broker.publish(publish, Acks::Usual).await.unwrap();
 }
 

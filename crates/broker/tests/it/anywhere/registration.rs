@@ -16,11 +16,7 @@ use crate::node::{eventually, offset, options, record, texts, topic};
 use crate::reconcile::new_topic;
 
 fn publish(name: &TopicName, partition: u32) -> Publish {
-    Publish {
-        topic: name.clone(),
-        partition: Some(PartitionIndex(partition)),
-        records: vec![record("b")],
-    }
+    Publish::new(name, vec![record("b")]).to(PartitionIndex(partition))
 }
 
 /// The codes of everything that would be acknowledged, asked of this node or through it.

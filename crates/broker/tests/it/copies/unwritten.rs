@@ -14,11 +14,7 @@ async fn a_write_that_comes_late_is_given_up() {
     copies.hub.cut(first, true);
     let node = &copies.nodes[usize::from(first.0)];
     node.store.hold();
-    let lost = Publish {
-        topic: copies.name.clone(),
-        partition: None,
-        records: vec![record("lost")],
-    };
+    let lost = Publish::new(&copies.name, vec![record("lost")]);
     let broker = node.broker.clone();
     let alone = tokio::spawn(async move { broker.publish(lost, Acks::Usual).await });
     eventually("it waits for the disk", || node.store.queued() == 1).await;

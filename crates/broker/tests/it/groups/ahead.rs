@@ -48,11 +48,7 @@ async fn the_lag_goes_over_a_change_of_the_mode() {
     let broker = &nodes[1].broker;
     let name = topic("t");
     let say = async |text: &str| {
-        let publish = broker::Publish {
-            topic: name.clone(),
-            partition: None,
-            records: vec![crate::node::record(text)],
-        };
+        let publish = broker::Publish::new(&name, vec![crate::node::record(text)]);
         broker.publish(publish, Acks::Usual).await.unwrap();
     };
     let lag = async || {
