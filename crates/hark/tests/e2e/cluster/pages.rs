@@ -94,7 +94,12 @@ const FORM: Headers = &[
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn foreign_pages_change_nothing() {
-    let cluster = Cluster::form(NODES).await.unwrap();
+    // The highest id founds. Otherwise it would become the controller after half a minute, which is a change.
+    let mut cluster = Cluster::new(NODES).unwrap();
+    cluster.introduce();
+    cluster.node(NODES - 1).options(["--bootstrap"]);
+    cluster.node(NODES - 1).up().await.unwrap();
+    cluster.up().await.unwrap();
     let cursor = prepare(&cluster).await;
     let member = cluster.any().unwrap();
     let client = Client::new();
