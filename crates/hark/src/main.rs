@@ -10,10 +10,6 @@ use std::process::ExitCode;
 
 use terminal::exit::{Exit, Outcome};
 
-/// Publishing a small message takes dozens of small allocations, on whatever thread.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     let cli = cli::parse();
     match run(cli) {

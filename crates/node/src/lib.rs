@@ -30,3 +30,8 @@ pub use serve::serve;
 pub use storage::{
     Engine, is_data_directory, lock as lock_directory, open_stopped, standalone_broker,
 };
+
+/// Publishing a small message takes dozens of small allocations, on whatever thread. Declared here because the
+/// program's own crate is not optimised.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
