@@ -40,6 +40,7 @@ pub(crate) struct Services {
 
 impl Services {
     /// Restores what is on the disk, applies the catalog, and starts the tasks.
+    #[expect(clippy::too_many_lines, reason = "one line for each handle")]
     pub(crate) async fn start(
         data: &Path,
         seams: Seams,

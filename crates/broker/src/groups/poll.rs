@@ -93,19 +93,12 @@ impl Groups {
                 return Ok(nothing_yet(&topic));
             };
             let positions = self.member_positions(coordinator, &slot, &membership, &topic, &poll);
-            let mut read = member_read(
-                &topic,
-                Box::pin(positions).await?,
-                &poll,
-                after.as_ref(),
-                deadline,
-            );
+            let positions = Box::pin(positions).await?;
+            let mut read = member_read(&topic, positions, &poll, after.as_ref(), deadline);
             if has_rebalanced {
                 read.first_answer_wait = FIRST_ANSWER_WAIT_MAX;
-                break (
-                    self.read.wait(read, memory, pin!(ready(()))).await?,
-                    membership,
-                );
+                let read = self.read.wait(read, memory, pin!(ready(()))).await?;
+                break (read, membership);
             }
             match self
                 .wait_as_member(coordinator, &slot, &membership, read, memory, deadline)
