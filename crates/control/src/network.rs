@@ -190,7 +190,7 @@ impl Way {
     }
 }
 
-/// How many times the wait for any other answer so many bytes may take: the last part is answered when all of
+/// How many times the wait for any other answer this many bytes may take: the last part is answered when all of
 /// it is read and on the disk. Not more, for nothing else is sent there while an answer that is lost is waited for.
 fn install_patience(length: usize) -> u32 {
     let share = limits::SNAPSHOT_BYTES_MAX / INSTALL_PATIENCE as usize;

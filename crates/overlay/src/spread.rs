@@ -40,7 +40,7 @@ pub type Heads = Vec<(PartitionIndex, Offset)>;
 pub struct Timings {
     /// A node that has not acknowledged for this long is passed over.
     pub patience: Duration,
-    /// For so long.
+    /// For this long.
     pub suspicion: Duration,
     /// How often neighbours are told of a log that grows.
     pub tell_interval: Duration,

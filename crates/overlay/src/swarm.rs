@@ -107,7 +107,7 @@ impl Swarm {
         swarm
     }
 
-    /// So many nodes, as a share, end at once and without a word. `spared` does not.
+    /// This many nodes, as a share, end at once and without a word. `spared` does not.
     pub fn kill(&mut self, share: f64, spared: Peer) {
         for id in 0..self.options.nodes {
             if Peer(id) != spared && self.chance(share) {

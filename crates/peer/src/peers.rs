@@ -54,9 +54,9 @@ pub struct PeerTimings {
     pub handshake: Duration,
     /// Between two pings on an open connection.
     pub ping: Duration,
-    /// A connection on which the other side gave no sign of life for so long is taken to be dead.
+    /// A connection on which the other side gave no sign of life for this long is taken to be dead.
     pub silence: Duration,
-    /// A connection that nobody has used for so long is closed.
+    /// A connection that nobody has used for this long is closed.
     pub idle: Duration,
     /// Wait after the first failed attempt; doubles with each that follows.
     pub backoff_min: Duration,

@@ -16,7 +16,7 @@ use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader};
 const READ_BYTES: usize = 64 * 1024;
 /// With less room than this, a read is not worth its call to the system.
 const SPARE_BYTES_MIN: usize = 16 * 1024;
-/// So much of a length that was only announced is believed. Beyond it there is memory for as much again
+/// This much of a length that was only announced is believed. Beyond it there is memory for as much again
 /// as has come.
 const BELIEVED_BYTES: usize = 1024 * 1024;
 /// Frames up to here take nothing from the budget: pings and cancels pass when it is used up. Bodies up
@@ -113,7 +113,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Received { frame, held })
     }
 
-    /// Waits until a frame of so many bytes may be read.
+    /// Waits until a frame of this many bytes may be read.
     async fn place(&mut self, bytes: usize) -> Result<Option<Held>, FrameError> {
         let Some(intake) = &self.intake else {
             return Ok(None);

@@ -250,7 +250,7 @@ impl Replica {
         tip.end >= start && term.followers.has(follower) && is_same
     }
 
-    /// The others in the ISR that this leader has not heard for so long.
+    /// The others in the ISR that this leader has not heard for this long.
     #[must_use]
     pub fn silent(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         let Some(term) = &self.term else {

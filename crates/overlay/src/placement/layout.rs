@@ -69,7 +69,7 @@ struct Rack {
 }
 
 impl Layout {
-    /// No copies yet of so many partitions. What the candidates hold is of others.
+    /// No copies yet of this many partitions. What the candidates hold is of others.
     pub(super) fn new(candidates: &[Candidate<'_>], partitions: usize, copies: usize) -> Self {
         let mut nodes: Vec<_> = candidates.iter().map(Spot::from).collect();
         let racks = form_racks(&mut nodes, candidates);

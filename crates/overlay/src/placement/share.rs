@@ -10,7 +10,7 @@ pub(super) struct Shares {
 }
 
 impl Shares {
-    /// The shares of nodes that have these loads, when so many more are given out.
+    /// The shares of nodes that have these loads, when this many more are given out.
     pub(super) fn new(loads: impl Iterator<Item = usize> + Clone, more: usize) -> Self {
         let total = loads.clone().fold(more, usize::saturating_add);
         let nodes = loads.clone().count().max(1);

@@ -9,7 +9,7 @@ pub(super) struct Span {
     pub(super) most: usize,
 }
 
-/// The shares of the nodes of each rack, given how many nodes each has, when so many copies of so many
+/// The shares of the nodes of each rack, given how many nodes each has, when this many copies of this many
 /// partitions are spread over as many racks as can be.
 ///
 /// All nodes get the same, the *level*, except where racks forbid it: a rack keeps no more copies of a
@@ -45,7 +45,7 @@ struct Limits {
 }
 
 impl Limits {
-    /// What the rack has when its nodes have so many each, as far as they may.
+    /// What the rack has when its nodes have this many each, as far as they may.
     fn at(self, level: usize) -> usize {
         let wanted = self.nodes.saturating_mul(level);
         wanted.max(self.lowest).min(self.highest)

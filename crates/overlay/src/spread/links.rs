@@ -7,7 +7,7 @@ use model::{Instant, Offset, PartitionId};
 
 use super::Timings;
 
-/// A suspect is asked ever more rarely, up to so many times doubled.
+/// A suspect is asked ever more rarely, up to this many times doubled.
 const DOUBLINGS_MAX: u32 = 5;
 
 /// A part of the cube to which this node owes something of a log.

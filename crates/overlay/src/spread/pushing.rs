@@ -12,7 +12,7 @@ use super::{Answer, Came, Output, Part, Spread};
 use crate::Peer;
 use crate::members::level_between;
 
-/// After a loss so many of the next nodes are asked at once whether they live.
+/// After a loss this many of the next nodes are asked at once whether they live.
 const PROBED_AT_ONCE: usize = 4;
 /// Most logs in one push.
 const PARTS_MAX: usize = 1024;

@@ -77,7 +77,7 @@ impl Swarm {
         has_now
     }
 
-    /// A log is on a node's disk up to here, from another one and over so many hops.
+    /// A log is on a node's disk up to here, from another one and over this many hops.
     pub(super) fn store(
         &mut self,
         peer: Peer,

@@ -1,7 +1,7 @@
 //! Those who have connected and not shown yet who they are.
 //!
-//! They cost a place and some memory each, and anyone who reaches the port can be one. So there are only so many,
-//! and so many from one address; and when there are too many, it is not the newcomer that goes, but the one that
+//! They cost a place and some memory each, and anyone who reaches the port can be one. So their number is limited,
+//! in all and for each address; and when there are too many, it is not the newcomer that goes, but the one that
 //! has waited longest at the address that the most come from, addresses of known nodes last. A handshake takes
 //! milliseconds: the one that waits longest has the least to say.
 

@@ -111,7 +111,7 @@ proptest! {
     }
 }
 
-/// The header of the longest frame, and so much of its body.
+/// The header of the longest frame, and this much of its body.
 async fn longest_with(sent: usize) -> usize {
     let (mut far, near) = tokio::io::duplex(8 << 20);
     let mut header = u32::try_from(limits::PEER_FRAME_BYTES_MAX - 4)

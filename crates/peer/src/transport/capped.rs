@@ -1,4 +1,4 @@
-//! A stream from which only so much is read until the other side is known.
+//! A stream from which only a limited amount is read until the other side is known.
 
 use std::io;
 use std::pin::Pin;

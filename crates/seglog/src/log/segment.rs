@@ -220,7 +220,7 @@ impl Segment {
         Ok(())
     }
 
-    /// What was appended and is not on its way to the disk, if that is so much. From then on it is.
+    /// What was appended and is not on its way to the disk, if that is this much. From then on it is.
     pub(super) fn take_unsent(&self, from_bytes: u64) -> Option<Range<u64>> {
         let state = &mut *self.state.lock();
         let unsent = state.sent..state.extent.bytes;

@@ -38,7 +38,7 @@ type Entry = [u8; ENTRY_BYTES];
 /// Is shown stored batches; false when it has seen enough.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(PartitionId, Frame) -> bool;
 
-/// So many stored batches tell whether a directory without `KEY_CHECK` is in clear.
+/// This many stored batches tell whether a directory without `KEY_CHECK` is in clear.
 const SAMPLES_MAX: usize = 64;
 
 /// Compares the keys with those that the directory was sealed with, before anything is served or
