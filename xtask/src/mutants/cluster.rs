@@ -81,7 +81,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "a voter that has nothing yet, and one too many: of two that vote, nobody can do without it",
     },
     Mutant {
-        name: "handed-over-to-whoever-is-highest",
+        name: "handed-over-to-the-highest-id",
         file: LOOK,
         find: "let is_preferred = heir.node() > me.node() && self.is_steady(heir);",
         replace: "let is_preferred = heir.node() > me.node();",

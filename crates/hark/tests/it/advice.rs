@@ -123,8 +123,7 @@ fn http_as(host: &str, url: &str, method: &str, target: &str, body: &[u8]) -> St
     connection
         .write_all(&[head.as_bytes(), body].concat())
         .unwrap();
-    let answer = read_to_string(&mut connection).unwrap();
-    answer
+    read_to_string(&mut connection).unwrap()
 }
 
 fn stop(node: Node) {
