@@ -5,7 +5,7 @@ pub use client::escape::{escaped, escaped_json, harmless};
 /// A node id is shown with at least this many binary digits.
 pub const ID_DIGITS_MIN: usize = 3;
 
-/// So many things of this name, as in `1 line` and `2 lines`.
+/// A count with its noun, as in `1 line` and `2 lines`.
 pub fn counted(count: u64, name: &str) -> String {
     let ending = if count == 1 { "" } else { "s" };
     format!("{count} {name}{ending}")

@@ -25,7 +25,7 @@ impl Numbers {
         (self.0 >> 33) % end
     }
 
-    /// So many ids of a cube of 64, or of 1,024 when the seed is odd; the rest are holes.
+    /// This number of ids of a cube of 64, or of 1,024 when the seed is odd; the rest are holes.
     pub(crate) fn ids(&mut self, count: usize) -> Vec<NodeId> {
         let cube = if self.below(2) == 0 { 64 } else { 1_024 };
         let mut ids = Vec::new();

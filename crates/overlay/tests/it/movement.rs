@@ -89,7 +89,7 @@ impl Worst {
     }
 }
 
-/// From so many nodes to so many and back, one at a time. The node that leaves is drawn.
+/// From one number of nodes to another and back, one at a time. The node that leaves is drawn.
 fn up_and_down(from: usize, to: usize, partitions: u32, copies: usize, racks: Racks) -> Worst {
     let mut numbers = Numbers::new(copies as u64);
     let all = members(&numbers.ids(to), racks);
