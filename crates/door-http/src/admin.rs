@@ -1,7 +1,7 @@
 //! Topics: making, listing, changing, deleting; their last record, and where they are kept.
 
 use axum::extract::{FromRequest, Request};
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::StatusCode;
 use broker::{CopyChanges, TopicSettings, check_settings};
 use http_api::{
     CleanupName, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer,
@@ -17,11 +17,9 @@ use crate::convert::{
 };
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::input::{Json, NoQuery, OfFirstRelease, Query, Topic, refuse_body};
-use crate::origins::ByLink;
+use crate::input::{Json, NoQuery, OfFirstRelease, Query, Reader, Topic, refuse_body};
 use crate::paced;
 use crate::reply::{self, Reply};
-use crate::subscriptions::read_by_link;
 
 /// A topic to create, given in the query.
 #[derive(Debug, Deserialize)]
@@ -166,22 +164,17 @@ pub(crate) struct LastQuery {
 pub(crate) async fn last(
     door: Door,
     Topic(topic): Topic,
-    (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
+    reader: Reader,
     Query(query): Query<LastQuery>,
 ) -> Reply {
-    if method == Method::HEAD {
+    if reader.is_head() {
         door.client().topic_detailed(&topic).await?;
         return Ok(reply::head("application/json"));
     }
-    let read = async {
-        Ok(match query.key {
-            Some(key) => door.client().last_of_key(&topic, &key.into()).await?,
-            None => door.client().last(&topic).await?,
-        })
-    };
-    let last = match by_link {
-        true => read_by_link(&door, &topic, (&method, &uri), read).await?,
-        false => read.await?,
+    reader.check_kept(&door, &topic)?;
+    let last = match query.key {
+        Some(key) => door.client().last_of_key(&topic, &key.into()).await?,
+        None => door.client().last(&topic).await?,
     };
     let mut answer = LastAnswer {
         topic: topic.to_string(),

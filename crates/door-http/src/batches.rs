@@ -7,6 +7,7 @@
 use axum::extract::Request;
 use broker::{PublishError, check_records};
 use http_api::ProducerAnswer;
+use listener::BodyReader;
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, TopicId};
 use serde::Deserialize;
@@ -15,7 +16,7 @@ use wire::{Batch, Compression};
 use crate::convert::{batch_receipt, producer_topic};
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::input::{Query, Topic, coding, media_type, topic_name, whole};
+use crate::input::{Query, Topic, coding, media_type, topic_name};
 use crate::publish::{AcksName, taken};
 use crate::reply::{self, Reply};
 
@@ -73,7 +74,7 @@ pub(crate) async fn append(
     drop(parts);
     let id = query.topic_id.as_deref().map(topic_id).transpose()?;
     let limit = door.limits().body_bytes_max.min(BATCH_BYTES_MAX);
-    let (bytes, _memory) = whole(&door, coding, body, limit).await?;
+    let (bytes, _memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
     let batch = Batch::parse_of_client(bytes, door.client().now());
     let batch = checked(&door, batch.map_err(PublishError::from)?).await?;
     let records = batch.header().record_count;

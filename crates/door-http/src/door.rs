@@ -6,7 +6,8 @@ use axum::extract::FromRequestParts;
 use axum::http::Extensions;
 use axum::http::request::Parts;
 use broker::{Caller, Client, Share};
-use listener::{Budget, LimitError, Limits, Listener, Readers};
+use futures_util::future::BoxFuture;
+use listener::{Budget, Connection, LimitError, Limits, Listener, Readers};
 
 use crate::ServerOptions;
 use crate::error::{Code, Refusal};
@@ -90,6 +91,16 @@ impl Door {
 
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.shared.metrics
+    }
+
+    /// Waits for a read in one of the slots for readers, unless the door closes first.
+    pub(crate) async fn wait_for_records<T>(
+        &self,
+        connection: &Connection,
+        read: BoxFuture<'_, T>,
+    ) -> Result<T, Refusal> {
+        let read = self.readers().wait(connection, read);
+        Ok(self.unless_closing(read).await??)
     }
 
     /// The result of `wait`, or a refusal if the door closes first.

@@ -225,8 +225,9 @@ impl From<LimitError> for Refusal {
         let code = match error {
             RequestMemory(_) | AnswerMemory | TooSlow => Code::Busy,
             BodyTimeout => Code::BodyTimeout,
-            BodyBroken => Code::BodyBroken,
-            BodyTooLarge(_) => Code::BodyTooLarge,
+            BodyBroken | InvalidGzip => Code::BodyBroken,
+            BodyTooLarge(_) | ExpandsTooMuch(_) => Code::BodyTooLarge,
+            DecompressionFailed => Code::Internal,
             Connections(_) | Readers(_) | Descriptors => Code::TooManyConnections,
             Closing => Code::ShuttingDown,
         };

@@ -3,7 +3,7 @@
 //!
 //! The answer is one line of JSON, [`BatchesAnswer`], and after it the batches as they are stored.
 
-use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use broker::{Batches, Part, Poll};
 use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
@@ -12,12 +12,10 @@ use serde::Deserialize;
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::input::{Params, Topic};
-use crate::origins::ByLink;
+use crate::input::{Params, Reader, Topic};
 use crate::paced::{Item, Paced};
 use crate::poll::{ReadOptions, partitions, start, wait_time};
 use crate::reply::{self, Reply};
-use crate::subscriptions::read_by_link;
 
 const OCTETS: &str = "application/octet-stream";
 
@@ -37,7 +35,7 @@ pub(crate) struct FetchQuery {
 pub(crate) async fn batches(
     door: Door,
     Topic(topic): Topic,
-    (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
+    reader: Reader,
     Params(query): Params<FetchQuery>,
 ) -> Reply {
     let poll = Poll {
@@ -53,23 +51,15 @@ pub(crate) async fn batches(
     };
     drop(query);
     let name = poll.topic.clone();
-    if method == Method::HEAD {
+    if reader.is_head() {
         door.client().check_readable(&name).await?;
         return Ok(reply::head(OCTETS));
     }
-    let read = Box::pin(wait(&door, poll));
-    let polled = match by_link {
-        true => Box::pin(read_by_link(&door, &name, (&method, &uri), read)).await?,
-        false => read.await?,
-    };
-    answer(&door, name, polled)
-}
-
-async fn wait(door: &Door, poll: Poll) -> Result<Batches, Refusal> {
-    let request = ReadOptions::default().request(door, poll);
-    let polled = door.client().read(vec![request]);
-    let polled = door.readers().wait(polled);
-    Ok(door.unless_closing(polled).await??.remove(0)?)
+    reader.check_kept(&door, &name)?;
+    let request = ReadOptions::default().request(&door, poll);
+    let read = door.client().read(vec![request]);
+    let mut read = door.wait_for_records(&reader.connection, read).await?;
+    answer(&door, name, read.remove(0)?)
 }
 
 fn answer(door: &Door, topic: TopicName, polled: Batches) -> Reply {

@@ -1,19 +1,21 @@
 //! Requests, checked: paths, query parameters, JSON bodies.
 
-mod body;
+mod content;
 mod json;
 mod params;
 mod query;
+mod reader;
 mod released;
 
-pub(crate) use body::{Json, check_transfer, coding, media_type, refuse_body, unpacked, whole};
+pub(crate) use content::{check_transfer, coding, media_type};
 #[cfg(feature = "testing")]
 pub(crate) use json::parse_json;
-pub(crate) use json::{json_refusal, json_text, refuse_list};
-pub(crate) use params::Params;
+pub(crate) use json::{Json, json_refusal, json_text, refuse_list};
+pub(crate) use params::{Params, refuse_body};
 #[cfg(feature = "testing")]
 pub(crate) use query::read_query;
 pub(crate) use query::{
     NoQuery, Param, Query, Topic, check_path, check_query, parse_from, topic_name,
 };
+pub(crate) use reader::Reader;
 pub(crate) use released::OfFirstRelease;

@@ -3,11 +3,8 @@
 //! Any page can make a browser send requests to a node that the browser's machine happens to reach. Browsers say which
 //! page it was.
 
-use std::convert::Infallible;
 use std::str::FromStr;
 
-use axum::extract::FromRequestParts;
-use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use axum::response::Response;
 use serde::Deserialize;
@@ -117,26 +114,13 @@ fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
 
 /// Whether a GET or HEAD may come from a link, an image or another element of any page, which a browser loads without
 /// asking. Such a request must change nothing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ByLink(pub(crate) bool);
-
-impl ByLink {
-    pub(crate) fn new(method: &Method, headers: &HeaderMap) -> Self {
-        let says = |name: &str, value: &str| headers.get(name).is_some_and(|said| said == value);
-        // `check` has let it pass, so it is a script of a page that may use the node.
-        let is_script = headers.contains_key(header::ORIGIN)
-            || says("sec-fetch-site", "same-origin") && !says("sec-fetch-mode", "navigate");
-        let reads = method == Method::GET || method == Method::HEAD;
-        Self(reads && is_browser(headers) && !is_script)
-    }
-}
-
-impl<S: Send + Sync> FromRequestParts<S> for ByLink {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self::new(&parts.method, &parts.headers))
-    }
+pub(crate) fn is_by_link(method: &Method, headers: &HeaderMap) -> bool {
+    let says = |name: &str, value: &str| headers.get(name).is_some_and(|said| said == value);
+    // `check` has let it pass, so it is a script of a page that may use the node.
+    let is_script = headers.contains_key(header::ORIGIN)
+        || says("sec-fetch-site", "same-origin") && !says("sec-fetch-mode", "navigate");
+    let reads = method == Method::GET || method == Method::HEAD;
+    reads && is_browser(headers) && !is_script
 }
 
 /// How the names of browsers begin, and of the parts of a system that load something for them. No page can change the name
@@ -234,10 +218,10 @@ mod tests {
             for (name, value) in given {
                 headers.insert(*name, value.parse().unwrap());
             }
-            let by_link = ByLink::new(&Method::GET, &headers);
-            assert_eq!(by_link, ByLink(expected), "{given:?}");
-            assert_eq!(ByLink::new(&Method::HEAD, &headers), by_link);
-            assert_eq!(ByLink::new(&Method::POST, &headers), ByLink(false));
+            let by_link = is_by_link(&Method::GET, &headers);
+            assert_eq!(by_link, expected, "{given:?}");
+            assert_eq!(is_by_link(&Method::HEAD, &headers), by_link);
+            assert!(!is_by_link(&Method::POST, &headers));
         }
     }
 }

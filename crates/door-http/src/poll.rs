@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::http::{Method, Uri};
 use axum::response::Response;
 use broker::{GroupPoll, Poll, Polled, ReadRequest, Start};
 use http_api::{
@@ -19,12 +18,9 @@ use wire::cursor::Cursor;
 use crate::convert::{assignment, cursor, gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::input::{Params, parse_from, topic_name};
-use crate::origins::ByLink;
+use crate::input::{Params, Reader, parse_from, topic_name};
 use crate::paced;
 use crate::reply::{self, Reply};
-use crate::route::not_allowed;
-use crate::subscriptions::read_by_link;
 
 /// The parameters of a poll.
 #[derive(Debug, Deserialize)]
@@ -86,39 +82,27 @@ impl ReadOptions {
 
 /// Waits for something to deliver. Without a cursor it begins at `from`, or else at the latest
 /// record; in a group, where the group stands, or else at the earliest.
-pub(crate) async fn poll(
-    door: Door,
-    (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
-    Params(query): Params<PollQuery>,
-) -> Reply {
+pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQuery>) -> Reply {
     // The waiting futures are boxed, and all that is not needed to wait is gone by then.
     if query.group.is_some() {
-        if by_link {
-            // Joining a group takes partitions from its other members, and a cursor commits.
-            let message = "a browser reads for a group with POST /poll";
-            return Err(not_allowed(&method, &uri, message));
-        }
+        // Joining a group takes partitions from its other members, and a cursor commits.
+        reader.refuse_link("a browser reads for a group with POST /poll")?;
         let (poll, after) = group_poll(query, door.client().now())?;
-        if method == Method::HEAD {
+        if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
-        Box::pin(wait_in_group(door, poll, after)).await
+        Box::pin(wait_in_group(&door, &reader, poll, after)).await
     } else {
         let options = ReadOptions::new(query.prefer, query.order)?;
         let poll = plain_poll(query, door.client().now())?;
-        if method == Method::HEAD {
+        if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
-        if by_link {
-            let topic = poll.topic.clone();
-            let read = Box::pin(wait(door.clone(), poll, options));
-            return Box::pin(read_by_link(&door, &topic, (&method, &uri), read)).await;
-        }
-        Box::pin(wait(door, poll, options)).await
+        reader.check_kept(&door, &poll.topic)?;
+        Box::pin(wait(&door, &reader, poll, options)).await
     }
 }
 
-/// The answer to a HEAD, which waits for nothing and commits nothing.
 async fn head(door: &Door, topic: &TopicName) -> Reply {
     door.client().check_readable(topic).await?;
     Ok(reply::head("application/json"))
@@ -183,20 +167,25 @@ pub(crate) fn group_poll(
     Ok((poll, after))
 }
 
-async fn wait(door: Door, poll: Poll, options: ReadOptions) -> Reply {
+async fn wait(door: &Door, reader: &Reader, poll: Poll, options: ReadOptions) -> Reply {
     let topic = poll.topic.clone();
-    let polled = door.client().poll(options.request(&door, poll));
-    let polled = door.readers().wait(polled);
-    let polled = door.unless_closing(polled).await???;
-    answer(&door, topic, polled, None)
+    let polled = door.client().poll(options.request(door, poll));
+    let polled = door.wait_for_records(&reader.connection, polled).await??;
+    answer(door, topic, polled, None)
 }
 
-async fn wait_in_group(door: Door, poll: GroupPoll, after: Option<Cursor>) -> Reply {
+async fn wait_in_group(
+    door: &Door,
+    reader: &Reader,
+    poll: GroupPoll,
+    after: Option<Cursor>,
+) -> Reply {
     let topic = poll.topic.clone();
     let answered = door.client().group_poll(poll, after);
-    let answered = door.readers().wait(answered);
-    let answered = door.unless_closing(answered).await???;
-    answer(&door, topic, answered.polled, Some(&answered.assignment))
+    let answered = door
+        .wait_for_records(&reader.connection, answered)
+        .await??;
+    answer(door, topic, answered.polled, Some(&answered.assignment))
 }
 
 fn answer(

@@ -22,7 +22,7 @@ use serde::Deserialize;
 use crate::convert::{receipt, request_record};
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::input::{Json, Query, Topic, coding, media_type, topic_name, unpacked, whole};
+use crate::input::{Json, Query, Topic, coding, media_type, topic_name};
 use crate::reply::{self, Reply};
 
 /// The types of a body of many messages: none is registered, and these are all in use. A body that
@@ -112,11 +112,11 @@ pub(crate) async fn records(
             let message = "NDJSON lines carry their own keys: leave out 'key'";
             return Err(Refusal::new(Code::InvalidQuery, message));
         }
-        let body = unpacked(&door, coding, body).await?;
-        let reader = BodyReader::new(body, door.budget());
+        let reader = BodyReader::pieces(body, coding, door.budget()).await?;
         return Box::pin(bulk::publish_lines(&door, topic, partition, acks, reader)).await;
     }
-    let (value, memory) = whole(&door, coding, body, door.limits().body_bytes_max).await?;
+    let limit = door.limits().body_bytes_max;
+    let (value, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
     let record = Record {
         key: query.key.map(Into::into),
         value: Some(value),

@@ -104,7 +104,7 @@ pub(crate) fn router(origins: &[Origin]) -> Router {
         })
         .method_not_allowed_fallback(async |method: Method, uri: Uri| {
             let message = "this path does not take this method";
-            not_allowed(&method, &uri, message)
+            not_allowed(&method, label(uri.path()), message)
         });
     // Every layer costs memory for each request that waits.
     let table = match origins {
@@ -115,9 +115,8 @@ pub(crate) fn router(origins: &[Origin]) -> Router {
     table.with_state(())
 }
 
-/// The refusal of a method, which names those that the path takes.
-pub(crate) fn not_allowed(method: &Method, uri: &Uri, message: &str) -> Refusal {
-    let path = label(uri.path());
+/// The refusal of a method, which names those that this path of the table takes.
+pub(crate) fn not_allowed(method: &Method, path: &str, message: &str) -> Refusal {
     let methods = ROUTES.iter().filter(|route| route.path == path);
     let methods = methods.flat_map(|route| match route.method {
         "GET" => &["GET", "HEAD"][..],

@@ -21,7 +21,7 @@ use crate::door::Door;
 use crate::error::{Code, Refusal};
 use crate::event_source::{as_retry_event, takes_only_events};
 use crate::hosts::Hosts;
-use crate::origins::{self, ByLink};
+use crate::origins::{self, is_by_link};
 use crate::{BrokerMapListener, HostName, Origin, quiet, route};
 
 /// The door's settings. The defaults are those of a node.
@@ -109,7 +109,7 @@ impl Handler for Routes {
             return Box::pin(ready(refused(refusal, &parts.headers, origins)));
         }
         let takes_only_events = takes_only_events(&parts.headers);
-        let ByLink(by_link) = ByLink::new(&parts.method, &parts.headers);
+        let by_link = is_by_link(&parts.method, &parts.headers);
         let agent = parts.headers.get(header::USER_AGENT);
         let door = self.door.for_caller(Caller {
             address: Some(from.client),

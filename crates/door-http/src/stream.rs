@@ -7,9 +7,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use axum::Extension;
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use broker::FetchError;
 use bytes::Bytes;
 use futures_util::stream;
@@ -22,11 +21,9 @@ use crate::door::Door;
 use crate::error::{Code, Refusal};
 use crate::event_source::EVENTS;
 use crate::follow::{FollowQuery, Follower, Item};
-use crate::input::{Params, Topic};
-use crate::origins::ByLink;
+use crate::input::{Params, Reader, Topic};
 use crate::paced::{self, Lost, Paced};
 use crate::reply::{self, Reply};
-use crate::subscriptions::read_by_link;
 
 /// How long a browser waits before it connects again.
 const RETRY_MS: u32 = 1000;
@@ -36,8 +33,7 @@ const END_OF_EVENT: &[u8] = b"\n\n";
 pub(crate) async fn stream(
     door: Door,
     Topic(topic): Topic,
-    Extension(connection): Extension<Arc<Connection>>,
-    (method, uri, ByLink(by_link)): (Method, Uri, ByLink),
+    reader: Reader,
     headers: HeaderMap,
     Params(mut query): Params<FollowQuery>,
 ) -> Reply {
@@ -49,15 +45,13 @@ pub(crate) async fn stream(
         };
     }
     drop(headers);
-    let mut response = if method == Method::HEAD {
+    let mut response = if reader.is_head() {
         door.client().check_readable(&topic).await?;
         reply::head(EVENTS)
     } else {
-        let begin = Follower::new(&door, topic.clone(), query);
-        let follower = match by_link {
-            true => read_by_link(&door, &topic, (&method, &uri), begin).await?,
-            false => begin.await?,
-        };
+        reader.check_kept(&door, &topic)?;
+        let follower = Follower::new(&door, topic, query).await?;
+        let connection = reader.connection;
         let begin = Step::Begin(Client { door, connection }, follower);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
         reply::plain(StatusCode::OK, EVENTS, body)

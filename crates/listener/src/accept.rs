@@ -111,6 +111,10 @@ impl Listener {
         let _ = self.0.closing.subscribe().wait_for(|it| *it).await;
     }
 
+    pub(crate) fn is_closing(&self) -> bool {
+        *self.0.closing.borrow()
+    }
+
     /// Its limits.
     pub fn limits(&self) -> &Limits {
         &self.0.limits

@@ -1,15 +1,31 @@
-//! Bodies as they come: only what has come takes memory, and slow ones give way when others need it.
+//! Receives and decompresses bodies. Only what has arrived takes memory, and slow ones give way when others need it.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use axum_core::body::Body;
 use bytes::Bytes;
+use compress::DecompressError;
+use futures_util::stream;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use memory::{Full, Hold, Upload};
 use model::limits::HTTP_BODY_RATE_MIN;
+use wire::Compression;
 
 use crate::{Blocks, Budget, LimitError};
+
+/// A decompressed body is handed on in pieces of this size.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// How a body is compressed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Coding {
+    /// Not at all.
+    Plain,
+    /// With gzip.
+    Gzip,
+}
 
 /// A body's pieces; each must come in time, and find memory.
 #[derive(Debug)]
@@ -23,8 +39,41 @@ pub struct BodyReader<'a> {
 }
 
 impl<'a> BodyReader<'a> {
-    /// Reads `body` within the budget.
-    pub fn new(body: Body, budget: &'a Budget) -> Self {
+    /// The whole body, decompressed, and the memory that it takes. It has at most `limit` bytes before and after
+    /// decompression.
+    pub async fn whole(
+        body: Body,
+        coding: Coding,
+        budget: &'a Budget,
+        limit: usize,
+    ) -> Result<(Bytes, Hold), LimitError> {
+        let received = Self::new(body, budget).all(limit).await?;
+        match coding {
+            Coding::Plain => Ok(received),
+            Coding::Gzip => gunzip(received, budget, limit).await,
+        }
+    }
+
+    /// Reads a body piece by piece. A compressed one is received whole first.
+    pub async fn pieces(
+        body: Body,
+        coding: Coding,
+        budget: &'a Budget,
+    ) -> Result<Self, LimitError> {
+        if coding == Coding::Plain {
+            return Ok(Self::new(body, budget));
+        }
+        let limit = budget.limits().body_bytes_max;
+        let (bytes, memory) = Self::whole(body, coding, budget, limit).await?;
+        let pieces = (0..bytes.len()).step_by(PIECE_BYTES).map(move |at| {
+            // Held until the last piece was taken.
+            let _memory = &memory;
+            Ok::<_, Infallible>(bytes.slice(at..bytes.len().min(at + PIECE_BYTES)))
+        });
+        Ok(Self::new(Body::from_stream(stream::iter(pieces)), budget))
+    }
+
+    fn new(body: Body, budget: &'a Budget) -> Self {
         Self {
             body,
             memory: budget.upload(),
@@ -53,8 +102,7 @@ impl<'a> BodyReader<'a> {
         self.memory.serve(bytes)
     }
 
-    /// The whole body, at most `limit` bytes of it, and the memory that it takes.
-    pub async fn all(mut self, limit: usize) -> Result<(Bytes, Hold), LimitError> {
+    async fn all(mut self, limit: usize) -> Result<(Bytes, Hold), LimitError> {
         let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
         if announced > limit {
             return Err(LimitError::BodyTooLarge(limit));
@@ -117,4 +165,27 @@ impl<'a> BodyReader<'a> {
             }
         }
     }
+}
+
+async fn gunzip(
+    (packed, packed_memory): (Bytes, Hold),
+    budget: &Budget,
+    limit: usize,
+) -> Result<(Bytes, Hold), LimitError> {
+    // The result may be a thousand times as large, and its size is not known in advance.
+    let mut memory = budget.reserve(limit).await?;
+    let unpack = move || {
+        let _held = packed_memory;
+        compress::decompress(Compression::Gzip, &packed, limit)
+    };
+    let unpacked = budget.decompress(unpack).await.map_err(|error| {
+        tracing::error!(%error, "a body could not be decompressed");
+        LimitError::DecompressionFailed
+    })?;
+    let bytes = unpacked.map_err(|error| match error {
+        DecompressError::TooLarge { .. } => LimitError::ExpandsTooMuch(limit),
+        DecompressError::Corrupt { .. } => LimitError::InvalidGzip,
+    })?;
+    memory.shrink_to(bytes.len());
+    Ok((bytes.into(), memory))
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
+use hyper::Version;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::Listener;
@@ -16,6 +17,8 @@ pub struct Connection {
     phase: AtomicU8,
     /// Whether the request is of HTTP/1.0, which knows no interim answers.
     pub(crate) is_old: AtomicBool,
+    /// Whether all that hyper was given has been written to the socket.
+    is_flushed: AtomicBool,
     /// Notified when the client has closed its sending side.
     pub(crate) half_closed: Notify,
     _permit: OwnedSemaphorePermit,
@@ -29,13 +32,15 @@ pub(crate) enum Phase {
     Head,
     /// A request is being served, and nothing of its answer was sent.
     Serving,
+    /// The same for one that waits for records, perhaps for minutes.
+    Waiting,
     /// Its answer is on its way.
     Answering,
     /// Between two requests.
     Idle,
     /// It speaks another protocol now, with its own sign of life.
     Upgraded,
-    /// That protocol has sent its last frame.
+    /// Its last bytes are sent.
     Closing,
 }
 
@@ -50,6 +55,7 @@ impl Connection {
             client,
             phase: AtomicU8::new(Phase::Head as u8),
             is_old: AtomicBool::new(false),
+            is_flushed: AtomicBool::new(true),
             half_closed: Notify::new(),
             _permit: permit,
         }
@@ -59,9 +65,10 @@ impl Connection {
         match self.phase.load(Ordering::Acquire) {
             0 => Phase::Head,
             1 => Phase::Serving,
-            2 => Phase::Answering,
-            3 => Phase::Idle,
-            4 => Phase::Upgraded,
+            2 => Phase::Waiting,
+            3 => Phase::Answering,
+            4 => Phase::Idle,
+            5 => Phase::Upgraded,
             _ => Phase::Closing,
         }
     }
@@ -77,7 +84,23 @@ impl Connection {
         self.enter(Phase::Closing);
     }
 
+    pub(crate) fn begin_request(&self, version: Version) {
+        self.is_old
+            .store(version < Version::HTTP_11, Ordering::Release);
+        self.enter(Phase::Serving);
+    }
+
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.is_flushed.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_flushed(&self, is_flushed: bool) {
+        self.is_flushed.store(is_flushed, Ordering::Release);
+    }
+
     pub(crate) fn enter(&self, phase: Phase) {
         self.phase.store(phase as u8, Ordering::Release);
+        // hyper may have buffered an answer that the socket has not seen yet.
+        self.set_flushed(false);
     }
 }

@@ -67,7 +67,7 @@ impl HalfClosed {
             if let Ok(Some(error)) | Err(error) = stream.take_error() {
                 return Poll::Ready(error);
             }
-            if connection.phase() == Phase::Serving
+            if matches!(connection.phase(), Phase::Serving | Phase::Waiting)
                 && !std::mem::replace(&mut since.is_asked, true)
                 && let Err(error) = ask(stream, connection.is_old.load(Ordering::Acquire))
             {

@@ -1,9 +1,9 @@
 //! HTTP/1 on one connection: hyper parses, a door's handler answers.
 
 use std::convert::Infallible;
-use std::pin::{Pin, pin};
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode, Version};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use model::limits::HTTP_HEAD_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::connection::Phase;
+use crate::parking::Exchange;
 use crate::protocol::starts_with_any;
 use crate::socket::Socket;
 use crate::{Connection, LimitError, Protocol, Reuse};
@@ -65,26 +66,57 @@ pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, re
         let _ = socket.shutdown().await;
         return;
     }
+    let exchange = Arc::new(Exchange::default());
+    // Boxed, so that a parked connection does not keep the memory of hyper's.
+    while let Some(parked) = Box::pin(run_hyper(socket, &exchange, &handler, reuse)).await {
+        socket = parked;
+        if exchange.parked(&mut socket).await.is_none() {
+            return;
+        }
+    }
+}
+
+/// Serves requests until the connection ends. Returns the socket if it is parked instead.
+async fn run_hyper(
+    socket: Box<Socket>,
+    exchange: &Arc<Exchange>,
+    handler: &Arc<dyn Handler>,
+    reuse: Reuse,
+) -> Option<Box<Socket>> {
     let connection = Arc::clone(&socket.connection);
-    let listener = connection.listener.clone();
-    let service = service_fn(move |request: Request<Incoming>| {
-        let served = Served::begin(&connection, request.version());
-        let answer = handler.answer(request.map(Body::new), &connection);
-        answer.map(|response| Ok::<_, Infallible>(served.finish(response)))
+    let service = service_fn(|request: Request<Incoming>| {
+        connection.begin_request(request.version());
+        exchange.begin(request, |request| handler.answer(request, &connection));
+        poll_fn(|cx| exchange.poll_answer(cx))
+            .map(|response| Ok::<_, Infallible>(TrackedBody::of(response, &connection)))
     });
-    let io = TokioIo::new(socket);
-    let mut http = pin!(builder(reuse).serve_connection(io, service).with_upgrades());
-    let served = tokio::select! {
-        served = http.as_mut() => served,
-        () = listener.closing() => {
-            http.as_mut().graceful_shutdown();
-            http.await
+    let keeps_alive = reuse == Reuse::KeepAlive && !connection.listener.is_closing();
+    let http = builder(keeps_alive).serve_connection(TokioIo::new(socket), service);
+    let mut http = http.with_upgrades();
+    let ended = poll_fn(|cx| match http.poll_unpin(cx) {
+        Poll::Pending if exchange.may_park(&connection) => Poll::Ready(None),
+        polled => polled.map(Some),
+    });
+    let ended = tokio::select! {
+        biased;
+        ended = ended => ended,
+        () = connection.listener.closing() => {
+            Pin::new(&mut http).graceful_shutdown();
+            Some((&mut http).await)
         }
     };
-    if let Err(error) = served {
+    match ended {
+        None => {
+            let parts = http.into_parts()?;
+            let mut socket = parts.io.into_inner();
+            socket.unread(&parts.read_buf);
+            return Some(socket);
+        }
+        Some(Ok(())) => {}
         // What a client does to its own connection is not worth a warning.
-        tracing::debug!(%error, "a connection ended");
+        Some(Err(error)) => tracing::debug!(%error, "a connection ended"),
     }
+    None
 }
 
 /// Refuses a connection beyond the limit, but answers its health check: a monitor must not take a busy node for a dead one.
@@ -106,10 +138,10 @@ pub(crate) async fn serve_health_check(
     let _ = socket.write_all(&answer).await;
 }
 
-fn builder(reuse: Reuse) -> Builder {
+fn builder(keeps_alive: bool) -> Builder {
     let mut builder = Builder::new();
     builder
-        .keep_alive(reuse == Reuse::KeepAlive)
+        .keep_alive(keeps_alive)
         .max_buf_size(BUFFER_BYTES_MAX)
         .max_header_size(HTTP_HEAD_BYTES_MAX)
         // A client that only closed its sending side gets its answer. `half_closed` finds those that are gone.
@@ -150,48 +182,34 @@ fn headers_in(head: &[u8]) -> HeaderMap {
     headers
 }
 
-/// Ends the serving of a request when it is dropped.
-struct Served(Arc<Connection>);
+/// An answer's body. The request is over as soon as hyper has taken all of it: hyper drops it only after it has begun to
+/// wait for the next request.
+struct TrackedBody {
+    body: Body,
+    answering: Option<Answering>,
+}
 
-impl Served {
-    fn begin(connection: &Arc<Connection>, version: Version) -> Self {
-        let is_old = version < Version::HTTP_11;
-        connection.is_old.store(is_old, Ordering::Release);
-        connection.enter(Phase::Serving);
-        Self(Arc::clone(connection))
-    }
+/// Ends a request when it is dropped.
+struct Answering(Arc<Connection>);
 
-    /// There is an answer; the request is over once it is sent.
-    fn finish(self, response: Response<Body>) -> Response<TrackedBody> {
-        self.0.enter(match response.status() {
+impl TrackedBody {
+    fn of(response: Response<Body>, connection: &Arc<Connection>) -> Response<Self> {
+        connection.enter(match response.status() {
             StatusCode::SWITCHING_PROTOCOLS => Phase::Upgraded,
             _ => Phase::Answering,
         });
-        response.map(|body| TrackedBody::new(body, self))
-    }
-}
-
-impl Drop for Served {
-    fn drop(&mut self) {
-        if matches!(self.0.phase(), Phase::Serving | Phase::Answering) {
-            self.0.enter(Phase::Idle);
-        }
-    }
-}
-
-/// An answer's body: once all of it was taken or it is given up, the request is over. It must not
-/// end later, by being dropped: hyper has begun to wait for the next request by then.
-struct TrackedBody {
-    body: Body,
-    served: Option<Served>,
-}
-
-impl TrackedBody {
-    fn new(body: Body, served: Served) -> Self {
-        let is_empty = body.is_end_stream();
-        Self {
+        let answering = Answering(Arc::clone(connection));
+        response.map(|body| Self {
+            answering: (!body.is_end_stream()).then_some(answering),
             body,
-            served: (!is_empty).then_some(served),
+        })
+    }
+}
+
+impl Drop for Answering {
+    fn drop(&mut self) {
+        if self.0.phase() == Phase::Answering {
+            self.0.enter(Phase::Idle);
         }
     }
 }
@@ -206,7 +224,7 @@ impl HttpBody for TrackedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, axum_core::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         if matches!(frame, Poll::Ready(None)) || self.body.is_end_stream() {
-            self.served = None;
+            self.answering = None;
         }
         frame
     }

@@ -11,13 +11,14 @@ mod connection;
 mod half_closed;
 mod http1;
 mod limits;
+mod parking;
 mod protocol;
 mod readers;
 mod socket;
 
 pub use accept::{Listener, Reuse};
 pub use blocks::Blocks;
-pub use body::BodyReader;
+pub use body::{BodyReader, Coding};
 pub use budget::{Budget, PIECE_BYTES, UNCOUNTED_BYTES};
 pub use connection::Connection;
 pub use http1::Handler;

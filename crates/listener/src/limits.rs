@@ -58,6 +58,15 @@ pub enum LimitError {
     /// The body exceeds this size.
     #[error("the body is larger than {0} bytes")]
     BodyTooLarge(usize),
+    /// The same after decompression.
+    #[error("the body is larger than {0} bytes after decompression")]
+    ExpandsTooMuch(usize),
+    /// The body is not compressed as its head says.
+    #[error("the body is not valid gzip, as 'content-encoding' says")]
+    InvalidGzip,
+    /// The thread that decompresses has failed.
+    #[error("the body could not be decompressed")]
+    DecompressionFailed,
     /// All connections are in use.
     #[error(
         "the node takes at most {0} client connections, and has as many; use fewer, or another node"

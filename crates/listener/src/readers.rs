@@ -8,7 +8,8 @@ use std::time::Duration;
 use model::limits::http_readers_among;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::LimitError;
+use crate::connection::Phase;
+use crate::{Connection, LimitError};
 
 /// How long a read may take without a slot: enough to answer with records that are there.
 const PROMPT: Duration = Duration::from_millis(100);
@@ -44,8 +45,16 @@ impl Readers {
             .map_err(|_| LimitError::Readers(self.max))
     }
 
-    /// What `read` gives. Without a free slot, it is refused if it has to wait.
-    pub async fn wait<T>(&self, read: impl Future<Output = T>) -> Result<T, LimitError> {
+    /// What `read` gives for the current request of a connection, which is parked meanwhile. Without a free slot, it is
+    /// refused if it has to wait.
+    pub async fn wait<T>(
+        &self,
+        connection: &Connection,
+        read: impl Future<Output = T>,
+    ) -> Result<T, LimitError> {
+        if connection.phase() == Phase::Serving {
+            connection.enter(Phase::Waiting);
+        }
         match self.slot() {
             Ok(_slot) => Ok(read.await),
             Err(full) => tokio::time::timeout(PROMPT, pin!(read))

@@ -87,6 +87,20 @@ impl Socket {
                 _ = poll_fn(|cx| self.read_timer.poll(cx)) => return None,
                 () = self.connection.listener.closing() => return None,
             };
+            self.begin_head();
+        }
+    }
+
+    /// Lets these bytes be read next.
+    pub(crate) fn unread(&mut self, bytes: &[u8]) {
+        self.ahead = [bytes, &self.ahead].concat();
+    }
+
+    /// Bytes have arrived. Between two requests they begin a head.
+    fn begin_head(&mut self) {
+        if self.timed == Phase::Idle {
+            self.connection.enter(Phase::Head);
+            self.follow_phase();
         }
     }
 
@@ -104,9 +118,7 @@ impl Socket {
         match phase {
             Phase::Head => self.read_timer.start(self.limits().header_timeout),
             Phase::Idle => self.read_timer.start(self.limits().idle_timeout),
-            Phase::Serving | Phase::Answering | Phase::Upgraded | Phase::Closing => {
-                self.read_timer.stop();
-            }
+            _ => self.read_timer.stop(),
         }
     }
 
@@ -160,9 +172,8 @@ impl AsyncRead for Socket {
         }
         match Pin::new(&mut this.stream).poll_read(cx, buf) {
             Poll::Ready(result) => {
-                if buf.filled().len() > filled && this.timed == Phase::Idle {
-                    this.connection.enter(Phase::Head);
-                    this.follow_phase();
+                if buf.filled().len() > filled {
+                    this.begin_head();
                 }
                 Poll::Ready(result)
             }
@@ -201,6 +212,7 @@ impl AsyncWrite for Socket {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.follow_phase();
+        this.connection.set_flushed(true);
         if this.timed == Phase::Closing {
             return Pin::new(this).poll_shutdown(cx);
         }
@@ -212,10 +224,12 @@ impl AsyncWrite for Socket {
             };
         }
         ready!(Pin::new(&mut this.stream).poll_flush(cx))?;
-        if matches!(this.timed, Phase::Serving | Phase::Answering)
-            && let Poll::Ready(gone) =
-                this.half_closed
-                    .poll_gone(cx, &this.stream, &this.connection)
+        if matches!(
+            this.timed,
+            Phase::Serving | Phase::Waiting | Phase::Answering
+        ) && let Poll::Ready(gone) =
+            this.half_closed
+                .poll_gone(cx, &this.stream, &this.connection)
         {
             return Poll::Ready(Err(gone));
         }
@@ -225,6 +239,7 @@ impl AsyncWrite for Socket {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.linger.is_none() {
+            this.connection.enter(Phase::Closing);
             ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
         }
         this.poll_linger(cx).map(Ok)
@@ -237,6 +252,7 @@ impl Socket {
         cx: &mut Context<'_>,
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
+        self.connection.set_flushed(false);
         if written.is_ready() {
             self.write_timer.stop();
             return written;

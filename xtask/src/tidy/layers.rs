@@ -31,7 +31,7 @@ const LAW: &[(&str, &str)] = &[
         "broker",
         "model wire system memory compress overlay catalog replica groups durable statedb seglog",
     ),
-    ("listener", "model memory"),
+    ("listener", "model wire memory compress"),
     ("http-api", "model"),
     (
         "door-http",

@@ -1,11 +1,54 @@
 //! JSON of requests: what is refused, and with which code.
 
+use axum::extract::{FromRequest, Request};
 use http_api::{explained, parse_repairing};
+use listener::BodyReader;
+use memory::Hold;
 use model::limits::JSON_DEPTH_MAX;
 use serde::de::DeserializeOwned;
 use textfile::{IsUtf16, utf_8_text};
 
+use super::content::{coding, media_type};
+use crate::door::Door;
 use crate::error::{Code, Refusal};
+
+/// What `curl -d` calls every body that it is not told about.
+const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
+
+/// A JSON body. A body without a type counts as JSON, and so does the type that `curl -d` sends of
+/// itself; any other is refused. A foreign page's form could send that type too, but a browser
+/// names its origin, and the router refuses foreign ones.
+///
+/// Its memory is held for as long as the handler lives, which works with what was in it.
+#[derive(Debug)]
+pub(crate) struct Json<T>(pub(crate) T, pub(crate) Hold);
+
+impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, (): &()) -> Result<Self, Refusal> {
+        let door = &Door::of(request.extensions())?;
+        let (parts, body) = request.into_parts();
+        let coding = coding(&parts.headers)?;
+        if !media_type(&parts.headers).is_none_or(|media| counts_as_json(&media)) {
+            let message = "this route reads JSON: send 'content-type: application/json'";
+            return Err(Refusal::new(Code::UnsupportedType, message));
+        }
+        drop(parts);
+        let limit = door.limits().body_bytes_max;
+        let (bytes, mut memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
+        // Parsing copies its strings.
+        door.budget().grow(&mut memory, 2 * bytes.len()).await?;
+        let value = parse_json(&bytes)?;
+        memory.shrink_to(bytes.len());
+        Ok(Self(value, memory))
+    }
+}
+
+fn counts_as_json(media: &str) -> bool {
+    matches!(media, "application/json" | CURL_DEFAULT)
+        || (media.starts_with("application/") && media.ends_with("+json"))
+}
 
 pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
     let bytes = json_text(bytes)?;

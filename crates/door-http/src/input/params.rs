@@ -2,11 +2,14 @@
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::Method;
+use listener::BodyReader;
 use serde::de::DeserializeOwned;
 
-use super::body::{Json, in_both};
+use super::content::coding;
+use super::json::Json;
 use super::query::Query;
-use crate::error::Refusal;
+use crate::door::Door;
+use crate::error::{Code, Refusal};
 
 /// The parameters of a request: its query, or the JSON object that a POST has for a body.
 #[derive(Debug)]
@@ -29,4 +32,21 @@ impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
         let Json(params, _) = Json::from_request(request, &()).await?;
         Ok(Self(params))
     }
+}
+
+/// Refuses a body that says something, for a request whose parameters are in its query.
+pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), Refusal> {
+    let coding = coding(request.headers())?;
+    let limit = door.limits().body_bytes_max;
+    let (body, _memory) =
+        BodyReader::whole(request.into_body(), coding, door.budget(), limit).await?;
+    match body.trim_ascii() {
+        b"" | b"{}" => Ok(()),
+        _ => Err(in_both()),
+    }
+}
+
+fn in_both() -> Refusal {
+    let message = "give the parameters in the query or in the body, not in both";
+    Refusal::new(Code::InvalidQuery, message)
 }

@@ -1,19 +1,16 @@
 //! The largest bodies: reading one takes little more memory than the body itself, whatever is in it.
 
-use std::process::Command;
-
 use bytes::Bytes;
 use reqwest::{Method, StatusCode};
 
-use crate::MEMORY;
 use crate::node::{Node, node};
+use crate::{MEMORY, alone};
 
 const BODY_BYTES: usize = 30 << 20;
 /// How many times its own size a body may take besides, when it is read.
 const TIMES_MAX: usize = 3;
 /// What the node and the client take for themselves.
 const BYTES_BESIDE: usize = 2 << 20;
-const CHILD: &str = "HARK_TEST_LARGE_BODIES_CHILD";
 
 /// A route, and a body that repeats its middle part.
 type Case = (&'static str, [&'static str; 3]);
@@ -61,18 +58,9 @@ const CASES: [Case; 38] = [
     ("POST /internal/brokers", ["[", "[", "["]),
 ];
 
-/// Other tests would be counted, so this one runs alone in a process of its own.
 #[test]
 fn a_large_body_takes_little_memory_besides() {
-    if std::env::var_os(CHILD).is_some() {
-        return measure();
-    }
-    let name = "large::a_large_body_takes_little_memory_besides";
-    let mut child = Command::new(std::env::current_exe().unwrap());
-    let child = child.args(["--exact", "--nocapture", name]).env(CHILD, "1");
-    let output = child.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
+    alone(measure);
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]

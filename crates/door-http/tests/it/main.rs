@@ -7,6 +7,8 @@
     reason = "a test fails by panicking, and its helpers are part of it"
 )]
 
+use std::process::Command;
+
 use peak_alloc::PeakAlloc;
 
 mod admin;
@@ -21,6 +23,7 @@ mod many_partitions;
 mod node;
 mod nodes;
 mod pages;
+mod parked;
 mod poll;
 mod publish;
 mod rights;
@@ -36,3 +39,18 @@ mod ws;
 /// Counts memory.
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
+
+/// Runs the current test in a process of its own, where [`MEMORY`] counts no other tests.
+fn alone(test: fn()) {
+    const CHILD: &str = "HARK_TEST_ALONE";
+    if std::env::var_os(CHILD).is_some() {
+        return test();
+    }
+    let thread = std::thread::current();
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    let child = child.args(["--exact", "--nocapture", thread.name().unwrap()]);
+    let output = child.env(CHILD, "1").output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{said}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"));
+}

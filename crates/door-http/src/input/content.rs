@@ -1,0 +1,58 @@
+//! What the head of a request says about its body.
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use listener::Coding;
+
+use crate::error::{Code, Refusal};
+
+/// The type of the body in lower case, without parameters; `None` when it is not given.
+pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
+    let value = headers.get(header::CONTENT_TYPE)?;
+    // A type that is not text is no type that is known.
+    let text = value.to_str().unwrap_or("unreadable");
+    Some(
+        text.split(';')
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .to_ascii_lowercase(),
+    )
+}
+
+/// Refuses transfer codings besides `chunked`: the body would be taken as it was coded.
+pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), Refusal> {
+    let mut codings = listed(headers, &header::TRANSFER_ENCODING);
+    match (codings.next().as_deref(), codings.next()) {
+        (None | Some("chunked"), None) => Ok(()),
+        _ => {
+            let message = "the only transfer coding is 'chunked'; compress with 'content-encoding'";
+            Err(Refusal::new(Code::TransferCoding, message))
+        }
+    }
+}
+
+/// How the body is compressed, if it can be read.
+pub(crate) fn coding(headers: &HeaderMap) -> Result<Coding, Refusal> {
+    let codings = listed(headers, &header::CONTENT_ENCODING);
+    let codings: Vec<String> = codings.filter(|coding| coding != "identity").collect();
+    match codings.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [] => Ok(Coding::Plain),
+        ["gzip" | "x-gzip"] => Ok(Coding::Gzip),
+        _ => {
+            let message = "a body is compressed with gzip or not at all: see 'content-encoding'";
+            let refusal = Refusal::new(Code::UnsupportedType, message);
+            let known = HeaderValue::from_static("gzip");
+            Err(refusal.with_header(header::ACCEPT_ENCODING, known))
+        }
+    }
+}
+
+/// The elements of a list, which may be spread over several headers, in lower case.
+fn listed(headers: &HeaderMap, name: &HeaderName) -> impl Iterator<Item = String> {
+    let values = headers.get_all(name).iter();
+    let texts = values.map(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase());
+    texts.flat_map(|text| {
+        let elements = text.split(',').map(|element| element.trim().to_owned());
+        elements.filter(|it| !it.is_empty()).collect::<Vec<_>>()
+    })
+}

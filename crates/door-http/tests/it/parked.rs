@@ -1,0 +1,213 @@
+//! A connection gives up its buffers while its poll waits. Its client must not notice.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::node::{Node, PATIENCE, node, until, waiting_polls};
+use crate::{MEMORY, alone};
+
+const WAITING_BYTES_MAX: usize = 13 * 1024;
+const POLL: &str = "/poll?topic=t&timeout_ms=300000";
+const POLL_BODY: &str = r#"{"topic":"t","timeout_ms":300000}"#;
+const LAST_REQUEST: &str = "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+
+/// A request; `headers` has a CRLF after each.
+fn request(line: &str, headers: &str, body: &str) -> String {
+    let length = match body.is_empty() || headers.contains("chunked") {
+        true => String::new(),
+        false => format!("content-length: {}\r\n", body.len()),
+    };
+    format!("{line}\r\nhost: localhost\r\nuser-agent: test\r\n{headers}{length}\r\n{body}")
+}
+
+async fn send(node: &Node, request: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(node.address).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    stream
+}
+
+/// Reads until the answer has this text, or to its end.
+async fn read(stream: &mut TcpStream, until: Option<&str>) -> String {
+    let mut bytes = Vec::new();
+    let read = async {
+        while stream.read_buf(&mut bytes).await.unwrap() > 0
+            && until.is_none_or(|text| !String::from_utf8_lossy(&bytes).contains(text))
+        {}
+    };
+    let is_in_time = tokio::time::timeout(PATIENCE, read).await.is_ok();
+    let text = String::from_utf8_lossy(&bytes).into_owned();
+    assert!(is_in_time, "no end of {text}");
+    text
+}
+
+#[test]
+fn a_waiting_poll_and_its_connection_afterwards_take_little_memory() {
+    alone(measure);
+}
+
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+async fn measure() {
+    const CLIENTS: usize = 200;
+    let node = node().await;
+    node.create(json!({"name": "t"})).await;
+    let get = |path: &str| request(&format!("GET {path} HTTP/1.1"), "", "");
+    let post = |path: &str, body| request(&format!("POST {path} HTTP/1.1"), "", body);
+    for asked in [
+        get(POLL),
+        get("/topics/t/batches?timeout_ms=300000"),
+        get(&format!("{POLL}&group=gNUMBER&consumer=c&from=latest")),
+        post("/poll", POLL_BODY),
+        post("/topics/t/fetch", r#"{"timeout_ms":300000}"#),
+        request(&format!("GET {POLL} HTTP/1.0"), "", ""),
+        request(&format!("GET {POLL} HTTP/1.1"), "connection: Close\r\n", ""),
+    ] {
+        let before = MEMORY.current_usage();
+        let each = || MEMORY.current_usage().saturating_sub(before) / CLIENTS;
+        let mut clients = Vec::new();
+        for number in 0..CLIENTS {
+            clients.push(send(&node, &asked.replace("NUMBER", &number.to_string())).await);
+        }
+        waiting_polls(&node, CLIENTS as u64).await;
+        let waiting = each();
+        assert!(waiting <= WAITING_BYTES_MAX, "{waiting} bytes for {asked}");
+        node.publish("t", "news").await;
+        for client in &mut clients {
+            read(client, Some("news")).await;
+        }
+        if !asked.contains("HTTP/1.0") && !asked.contains("Close") {
+            let idle = each();
+            assert!(idle <= WAITING_BYTES_MAX, "{idle} bytes after {asked}");
+        }
+        drop(clients);
+        let connections = async || node.get_ok("/status").await["connections"].clone();
+        let closed = async { while connections().await != 1 {} };
+        tokio::time::timeout(PATIENCE, closed).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
+    let node = node().await;
+    node.create(json!({"name": "t"})).await;
+    let chunked = format!("{:x}\r\n{POLL_BODY}\r\n0\r\n\r\n", POLL_BODY.len());
+    // The last column says whether the connection takes another request.
+    let rows = [
+        ("GET", "1.1", "", "", true),
+        ("GET", "1.1", "connection: Keep-Alive\r\n", "", true),
+        ("GET", "1.1", "connection: close\r\n", "", false),
+        ("GET", "1.1", "connection: te, close\r\n", "", false),
+        (
+            "GET",
+            "1.1",
+            "connection: keep-alive\r\nconnection: close\r\n",
+            "",
+            false,
+        ),
+        (
+            "GET",
+            "1.1",
+            "connection: upgrade\r\nupgrade: h2c\r\n",
+            "",
+            true,
+        ),
+        ("GET", "1.0", "", "", false),
+        ("GET", "1.0", "connection: keep-alive\r\n", "", true),
+        ("POST", "1.1", "", POLL_BODY, true),
+        ("POST", "1.0", "", POLL_BODY, false),
+        (
+            "POST",
+            "1.1",
+            "transfer-encoding: chunked\r\n",
+            &chunked,
+            true,
+        ),
+        // A body that the route ignores is no request.
+        ("GET", "1.1", "", "GET /status HTTP/1.1\r\n\r\n", true),
+    ];
+    for (method, version, headers, body, goes_on) in rows {
+        let path = if method == "GET" { POLL } else { "/poll" };
+        let asked = request(&format!("{method} {path} HTTP/{version}"), headers, body);
+        // How much of the next request comes with this one.
+        for early in [0, 10, LAST_REQUEST.len()] {
+            let (early, late) = LAST_REQUEST.split_at(early);
+            let mut stream = send(&node, &format!("{asked}{early}")).await;
+            waiting_polls(&node, 1).await;
+            node.publish("t", "news").await;
+            let mut heard = read(&mut stream, Some("\"cursor\"")).await;
+            if goes_on {
+                stream.write_all(late.as_bytes()).await.unwrap();
+            }
+            heard += &read(&mut stream, None).await;
+            let context = format!("{asked}{early}\n{heard}");
+            assert!(
+                heard.starts_with(&format!("HTTP/{version} 200")),
+                "{context}"
+            );
+            assert_eq!(heard.matches("news").count(), 1, "{context}");
+            let answers = heard.matches("HTTP/1.").count();
+            assert_eq!(answers, 1 + usize::from(goes_on), "{context}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_late_rest_of_an_ignored_body_is_no_request() {
+    let node = node().await;
+    node.create(json!({"name": "t"})).await;
+    let asked = request(&format!("GET {POLL} HTTP/1.1"), "", LAST_REQUEST);
+    let (head, body) = asked.split_at(asked.len() - LAST_REQUEST.len());
+    let mut stream = send(&node, head).await;
+    waiting_polls(&node, 1).await;
+    stream.write_all(body.as_bytes()).await.unwrap();
+    node.publish("t", "news").await;
+    let heard = read(&mut stream, None).await;
+    assert!(heard.contains("news"), "{heard}");
+    assert_eq!(heard.matches("HTTP/1.").count(), 1, "{heard}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn answers_that_a_client_has_not_taken_survive_its_next_poll() {
+    let node = node().await;
+    node.create(json!({"name": "t"})).await;
+    node.publish("old", &"x".repeat(8000)).await;
+    let last = request("GET /topics/old/last HTTP/1.1", "", "");
+    let poll = request(&format!("GET {POLL} HTTP/1.1"), "connection: close\r\n", "");
+    // Somewhere in this range the socket is full just when the poll begins.
+    for count in (1..80).step_by(2) {
+        let mut stream = send(&node, &(last.repeat(count) + &poll)).await;
+        // With a full socket the poll may have to wait for the client.
+        let waits = tokio::time::timeout(Duration::from_millis(50), waiting_polls(&node, 1));
+        let _ = waits.await;
+        let publish = async {
+            waiting_polls(&node, 1).await;
+            node.publish("t", "news").await;
+        };
+        let (heard, ()) = tokio::join!(read(&mut stream, None), publish);
+        assert_eq!(heard.matches(&"x".repeat(8000)).count(), count);
+        assert!(heard.contains("news"));
+        until(&node, |counters| counters.polls_waiting == 0).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_that_has_polled_still_has_its_timeouts() {
+    let limits = |header_timeout, idle_timeout| door_http::Limits {
+        header_timeout,
+        idle_timeout,
+        ..door_http::Limits::default()
+    };
+    let (short, long) = (Duration::from_millis(500), Duration::from_secs(3600));
+    for (limits, afterwards) in [(limits(long, short), ""), (limits(short, long), "GET /")] {
+        let node = crate::node::node_with(limits).await;
+        node.create(json!({"name": "t"})).await;
+        let mut stream = send(&node, &request(&format!("GET {POLL} HTTP/1.1"), "", "")).await;
+        waiting_polls(&node, 1).await;
+        node.publish("t", "news").await;
+        read(&mut stream, Some("\"cursor\"")).await;
+        stream.write_all(afterwards.as_bytes()).await.unwrap();
+        assert_eq!(read(&mut stream, None).await, "");
+    }
+}
