@@ -3,7 +3,7 @@
 //! A partition has copies on other nodes, or is one: `replica` says what of it is committed, and only that
 //! is acknowledged and shown to readers.
 //!
-//! Two locks. `log` decides offsets and is held across [`Store::append`], so that the order of
+//! Two locks. `log` decides offsets and is held across [`Appender::append`], so that the order of
 //! offsets is the order in the store. `outcomes` is what the store's thread takes when a batch is
 //! durable or lost; nothing is called under it. So the store may take a batch while it refuses
 //! others, and neither waits for the other. A failure is noted in `outcomes` and applied by the next

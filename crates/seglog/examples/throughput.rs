@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use model::{Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId};
 use parking_lot::{Condvar, Mutex};
-use seglog::{Disk, LogOptions, LogStore, PartitionSettings, RealDisk, Store};
+use seglog::{Appender, Disk, LogOptions, LogStore, PartitionSettings, Reader, RealDisk, Store};
 use wire::{Batch, BatchBuilder};
 
 const MIB: usize = 1 << 20;

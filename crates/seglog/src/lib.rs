@@ -18,6 +18,6 @@ pub use log::{Log, LogOptions, LogStore, Progress};
 pub use seal::Sealer;
 pub use sqlite::{SqliteOptions, SqliteStore};
 pub use store::{
-    Aged, AppendError, Bounds, Done, Health, Part, PartitionSettings, ReadError, Store, StoreError,
-    Wait, Waits,
+    Aged, AppendError, Appender, Bounds, Done, Health, Part, PartitionSettings, ReadError, Reader,
+    Store, StoreError, Wait, Waits,
 };

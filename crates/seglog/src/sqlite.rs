@@ -53,8 +53,8 @@ use crate::disk::{lock_directory, made_by};
 use crate::log::from_here;
 use crate::seal::{self, Sealer};
 use crate::{
-    Aged, AppendError, Bounds, Disk, DiskFile, DiskSpace, Done, Frame, Health, Part,
-    PartitionSettings, ReadError, Store, StoreError, Waits,
+    Aged, AppendError, Appender, Bounds, Disk, DiskFile, DiskSpace, Done, Frame, Health, Part,
+    PartitionSettings, ReadError, Reader, Store, StoreError, Waits,
 };
 use change::{Change, Move};
 use fault::Fault;
@@ -185,6 +185,26 @@ impl fmt::Debug for SqliteStore {
     }
 }
 
+impl Appender for SqliteStore {
+    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+        let frame = Frame::store(partition, batch, self.sealer.as_deref())
+            .map_err(|error| AppendError::Stopped(error.to_string()))?;
+        self.shared.append(partition, frame, done)
+    }
+}
+
+impl Reader for SqliteStore {
+    fn read(
+        &self,
+        partition: PartitionId,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Vec<Batch>, ReadError> {
+        let batches = self.read_whole(partition, from, max_bytes)?;
+        Ok(from_here(batches, from))
+    }
+}
+
 impl Store for SqliteStore {
     fn create_partitions(
         &self,
@@ -203,22 +223,6 @@ impl Store for SqliteStore {
 
     fn partitions(&self) -> Vec<PartitionId> {
         self.shared.partitions()
-    }
-
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
-        let frame = Frame::store(partition, batch, self.sealer.as_deref())
-            .map_err(|error| AppendError::Stopped(error.to_string()))?;
-        self.shared.append(partition, frame, done)
-    }
-
-    fn read(
-        &self,
-        partition: PartitionId,
-        from: Offset,
-        max_bytes: usize,
-    ) -> Result<Vec<Batch>, ReadError> {
-        let batches = self.read_whole(partition, from, max_bytes)?;
-        Ok(from_here(batches, from))
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError> {

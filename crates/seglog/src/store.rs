@@ -29,7 +29,7 @@ pub type Done = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 /// - A full disk refuses appends with [`AppendError::Full`], keeps reads alive, and recovers by
 ///   itself once there is space. Changes of partitions are taken for as long as there is room for
 ///   them, because some of them make room.
-pub trait Store: fmt::Debug + Send + Sync + 'static {
+pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     /// Makes these partitions, durably and at one go. One that exists already only gets the settings.
     fn create_partitions(
         &self,
@@ -42,20 +42,6 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
 
     /// Every partition that exists.
     fn partitions(&self) -> Vec<PartitionId>;
-
-    /// Queues a batch. Its base offset must be the end of the partition counting what is queued, or a later one
-    /// where an epoch of an origin log [can begin](Offset::begins_epoch): those in between are then never used.
-    /// Returns at once; `done` is called later, in every case in which this returns `Ok`.
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError>;
-
-    /// Whole batches, from the one that holds `from` or else the next one, up to about `max_bytes` but at least one.
-    /// Empty at the end of the partition. Every batch was checked against its checksum.
-    fn read(
-        &self,
-        partition: PartitionId,
-        from: Offset,
-        max_bytes: usize,
-    ) -> Result<Vec<Batch>, ReadError>;
 
     /// The first offset kept and the first not yet durable.
     fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError>;
@@ -143,6 +129,26 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
 
     /// Finishes what is queued, makes a clean end, and refuses everything afterwards.
     fn close(&self);
+}
+
+/// The way of records into a [`Store`].
+pub trait Appender {
+    /// Queues a batch. Its base offset must be the end of the partition counting what is queued, or a later one
+    /// where an epoch of an origin log [can begin](Offset::begins_epoch): those in between are then never used.
+    /// Returns at once; `done` is called later, in every case in which this returns `Ok`.
+    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError>;
+}
+
+/// The way of records out of a [`Store`].
+pub trait Reader {
+    /// Whole batches, from the one that holds `from` or else the next one, up to about `max_bytes` but at least one.
+    /// Empty at the end of the partition. Every batch was checked against its checksum.
+    fn read(
+        &self,
+        partition: PartitionId,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Vec<Batch>, ReadError>;
 }
 
 /// Whether a batch that begins at `base` can come behind those of a partition that ends at `end`.

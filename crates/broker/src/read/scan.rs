@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::{Offset, PartitionIndex, Timestamp};
-use seglog::{ReadError, Store};
+use seglog::{ReadError, Reader};
 use wire::Batch;
 use wire::cursor::Cursor;
 
@@ -106,7 +106,7 @@ impl<O: Output> Scan<O> {
     /// Reads the partitions that have news. Blocks only if it is given the store.
     pub(super) fn run(
         &mut self,
-        store: Option<&dyn Store>,
+        store: Option<&dyn Reader>,
         now: &dyn Fn() -> Timestamp,
     ) -> Result<Scanned, FetchError> {
         let _reading = self.max_bytes.reading();
@@ -227,7 +227,7 @@ impl<O: Output> Scan<O> {
         &mut self,
         slot: usize,
         (partition, next): (PartitionIndex, Offset),
-        store: Option<&dyn Store>,
+        store: Option<&dyn Reader>,
     ) -> Result<(), Stop> {
         let (local, fetched) = (self.local(partition), self.fetched.get(&partition));
         let bounds = local.as_ref().map(|it| (it.start(), it.end()));
@@ -312,7 +312,7 @@ impl Span<'_> {
         &mut self,
         output: &mut O,
         replica: &Replica,
-        store: Option<&dyn Store>,
+        store: Option<&dyn Reader>,
         may_repair: bool,
     ) -> Result<(), Stop> {
         while self.next < self.end

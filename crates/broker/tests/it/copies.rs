@@ -20,7 +20,7 @@ use broker::{Acks, BrokerOptions, NewTopic, Publish, PublishError, Receipt, Star
 use catalog::{Command, PartitionState};
 use futures_util::future::{join, join_all};
 use model::{Incarnation, Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
-use seglog::{Bounds, Store};
+use seglog::{Bounds, Reader as _, Store};
 use tokio::time::timeout;
 use wire::Batch;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::{Condvar, Mutex};
 use seglog::{
-    Aged, AppendError, Bounds, DiskSpace, Done, Health, PartitionSettings, ReadError, Store,
-    StoreError,
+    Aged, AppendError, Appender, Bounds, DiskSpace, Done, Health, PartitionSettings, ReadError,
+    Reader, Store, StoreError,
 };
 use wire::Batch;
 
@@ -209,41 +209,7 @@ fn work(shared: &Shared) {
     }
 }
 
-impl Store for MemoryStore {
-    fn create_partitions(
-        &self,
-        partitions: &[PartitionId],
-        _: PartitionSettings,
-    ) -> Result<(), StoreError> {
-        let mut state = self.shared.state.lock();
-        while state.making_held {
-            self.shared.changed.wait(&mut state);
-        }
-        if state.is_full {
-            return Err(StoreError::Full);
-        }
-        for id in partitions {
-            state.partitions.entry(*id).or_default();
-        }
-        Ok(())
-    }
-
-    fn drop_partitions(&self, partitions: &[PartitionId]) -> Result<(), StoreError> {
-        let mut state = self.shared.state.lock();
-        state.partitions.retain(|id, _| !partitions.contains(id));
-        Ok(())
-    }
-
-    fn partitions(&self) -> Vec<PartitionId> {
-        self.shared
-            .state
-            .lock()
-            .partitions
-            .keys()
-            .copied()
-            .collect()
-    }
-
+impl Appender for MemoryStore {
     fn append(&self, id: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
         let mut state = self.shared.state.lock();
         if state.closed {
@@ -266,7 +232,9 @@ impl Store for MemoryStore {
         self.shared.changed.notify_all();
         Ok(())
     }
+}
 
+impl Reader for MemoryStore {
     fn read(&self, id: PartitionId, from: Offset, max: usize) -> Result<Vec<Batch>, ReadError> {
         let mut state = self.shared.state.lock();
         state.reads += 1;
@@ -308,6 +276,42 @@ impl Store for MemoryStore {
             read.push(batch.clone());
         }
         Ok(read)
+    }
+}
+
+impl Store for MemoryStore {
+    fn create_partitions(
+        &self,
+        partitions: &[PartitionId],
+        _: PartitionSettings,
+    ) -> Result<(), StoreError> {
+        let mut state = self.shared.state.lock();
+        while state.making_held {
+            self.shared.changed.wait(&mut state);
+        }
+        if state.is_full {
+            return Err(StoreError::Full);
+        }
+        for id in partitions {
+            state.partitions.entry(*id).or_default();
+        }
+        Ok(())
+    }
+
+    fn drop_partitions(&self, partitions: &[PartitionId]) -> Result<(), StoreError> {
+        let mut state = self.shared.state.lock();
+        state.partitions.retain(|id, _| !partitions.contains(id));
+        Ok(())
+    }
+
+    fn partitions(&self) -> Vec<PartitionId> {
+        self.shared
+            .state
+            .lock()
+            .partitions
+            .keys()
+            .copied()
+            .collect()
     }
 
     fn bounds(&self, id: PartitionId) -> Result<Bounds, ReadError> {

@@ -3,7 +3,7 @@
 use broker::{Acks, NewTopic, Publish, TopicKind};
 use model::limits::BATCH_BYTES_MAX;
 use model::{Mode, NodeId, PartitionId, PartitionIndex, Record};
-use seglog::Store as _;
+use seglog::{Reader as _, Store as _};
 
 use crate::cluster::Hub;
 use crate::gossip::{Reader, said, say};

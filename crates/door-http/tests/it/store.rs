@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use model::{Offset, PartitionId, Timestamp};
 use seglog::{
-    Aged, AppendError, Bounds, DiskSpace, Done, Health, LogOptions, LogStore, PartitionSettings,
-    ReadError, RealDisk, Store, StoreError,
+    Aged, AppendError, Appender, Bounds, DiskSpace, Done, Health, LogOptions, LogStore,
+    PartitionSettings, ReadError, Reader, RealDisk, Store, StoreError,
 };
 use wire::Batch;
 
@@ -58,7 +58,7 @@ impl FaultyStore {
         self.mood.store(mood as u8, Ordering::SeqCst);
         if matches!(mood, Mood::Well) {
             for (partition, batch, done) in held.drain(..) {
-                Store::append(&self.log, partition, batch, done).unwrap();
+                Appender::append(&self.log, partition, batch, done).unwrap();
             }
         }
     }
@@ -75,6 +75,32 @@ impl FaultyStore {
 
 const WHY: &str = "the test said so";
 
+impl Appender for FaultyStore {
+    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+        let mut held = self.held.lock().unwrap();
+        match self.mood() {
+            Mood::Well => Appender::append(&self.log, partition, batch, done),
+            Mood::Full => Err(AppendError::Full),
+            Mood::Failed => Err(AppendError::Stopped(WHY.to_owned())),
+            Mood::Held => {
+                held.push((partition, batch, done));
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Reader for FaultyStore {
+    fn read(
+        &self,
+        partition: PartitionId,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Vec<Batch>, ReadError> {
+        Reader::read(&self.log, partition, from, max_bytes)
+    }
+}
+
 impl Store for FaultyStore {
     fn create_partitions(
         &self,
@@ -90,28 +116,6 @@ impl Store for FaultyStore {
 
     fn partitions(&self) -> Vec<PartitionId> {
         self.log.partitions()
-    }
-
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
-        let mut held = self.held.lock().unwrap();
-        match self.mood() {
-            Mood::Well => Store::append(&self.log, partition, batch, done),
-            Mood::Full => Err(AppendError::Full),
-            Mood::Failed => Err(AppendError::Stopped(WHY.to_owned())),
-            Mood::Held => {
-                held.push((partition, batch, done));
-                Ok(())
-            }
-        }
-    }
-
-    fn read(
-        &self,
-        partition: PartitionId,
-        from: Offset,
-        max_bytes: usize,
-    ) -> Result<Vec<Batch>, ReadError> {
-        Store::read(&self.log, partition, from, max_bytes)
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError> {

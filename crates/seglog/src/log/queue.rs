@@ -6,15 +6,21 @@ use std::sync::Arc;
 use model::{Offset, PartitionId};
 use wire::Batch;
 
-use crate::{AppendError, Done, Frame, PartitionSettings};
+use crate::{AppendError, Appender, Done, Frame, PartitionSettings};
 
-use super::Log;
 use super::group::{GROUP_ENTRY_BYTES, group_bytes};
 use super::partition::Partition;
 use super::stored::Stored;
+use super::{Log, LogStore};
+
+impl Appender for LogStore {
+    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+        self.log.append(partition, batch, done)
+    }
+}
 
 impl Log {
-    /// Queues a batch; see [`crate::Store::append`]. Sealing happens here, on the caller's thread.
+    /// Queues a batch; see [`crate::Appender::append`]. Sealing happens here, on the caller's thread.
     ///
     /// The queue itself has no bound: the caller counts its bytes in flight.
     pub fn append(

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use model::{Offset, PartitionId};
 use wire::{Batch, Gap};
 
-use crate::{Bounds, ReadError};
+use crate::{Bounds, ReadError, Reader};
 
-use super::Log;
 use super::partition::{Partition, State};
 use super::scan::Scan;
 use super::segment::Segment;
 use super::stored::{STORED_HEADER_BYTES, Stored, StoredHeader, check};
+use super::{Log, LogStore};
 
 /// A first read covers this much more than was asked for, because the index is sparse.
 const INDEX_SLACK_BYTES: usize = 64 * 1024;
@@ -46,8 +46,19 @@ impl From<io::Error> for Fault {
     }
 }
 
+impl Reader for LogStore {
+    fn read(
+        &self,
+        partition: PartitionId,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Vec<Batch>, ReadError> {
+        self.log.read(partition, from, max_bytes)
+    }
+}
+
 impl Log {
-    /// Whole batches from the one that holds `from`; see [`crate::Store::read`].
+    /// Whole batches from the one that holds `from`; see [`crate::Reader::read`].
     pub fn read(
         &self,
         partition: PartitionId,

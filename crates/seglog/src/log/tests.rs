@@ -16,7 +16,7 @@ use wire::{Batch, BatchBuilder, Gap};
 
 use super::partition::TailEntry;
 use super::*;
-use crate::{Aged, Done, PartitionSettings, Store};
+use crate::{Aged, Appender, Done, PartitionSettings, Reader, Store};
 
 type Spoil = fn(&SimDisk, &str);
 type Acks = Arc<Mutex<Vec<Result<(), AppendError>>>>;

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use wire::Batch;
 
 use crate::{
-    Aged, AppendError, Bounds, Disk, DiskSpace, Done, Health, Part, PartitionSettings, ReadError,
-    Sealer, Store, StoreError, Waits,
+    Aged, Bounds, Disk, DiskSpace, Health, Part, PartitionSettings, ReadError, Sealer, Store,
+    StoreError, Waits,
 };
 
 use super::waits::Blocker;
@@ -110,19 +110,6 @@ impl Store for LogStore {
 
     fn partitions(&self) -> Vec<PartitionId> {
         self.log.partitions()
-    }
-
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
-        self.log.append(partition, batch, done)
-    }
-
-    fn read(
-        &self,
-        partition: PartitionId,
-        from: Offset,
-        max_bytes: usize,
-    ) -> Result<Vec<Batch>, ReadError> {
-        self.log.read(partition, from, max_bytes)
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError> {

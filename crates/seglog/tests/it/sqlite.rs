@@ -8,7 +8,7 @@ use model::LeaderEpoch;
 use rusqlite::Connection;
 use seglog::disk::RealDisk;
 use seglog::sqlite::DATABASE_FILE;
-use seglog::{AppendError, Health, SqliteOptions, SqliteStore, Store, StoreError};
+use seglog::{AppendError, Health, Reader, SqliteOptions, SqliteStore, Store, StoreError};
 use test_support::eventually;
 
 use crate::engines::{Engine, Kind, once_unlocked};

@@ -6,7 +6,7 @@ use broker::{BrokerOptions, Commit};
 use catalog::{Command, PartitionChange};
 use groups::StateRecord;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId};
-use seglog::{PartitionSettings, Store};
+use seglog::{Appender as _, PartitionSettings, Store};
 use wire::BatchBuilder;
 use wire::cursor::Cursor;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use catalog::Command;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
-use seglog::Store as _;
+use seglog::{Reader as _, Store as _};
 
 use super::*;
 use crate::cluster::{ClusterNode, Hub};

@@ -9,8 +9,8 @@ use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::log::{Log, LogOptions};
 use seglog::{
-    Aged, AppendError, Bounds, Done, Health, PartitionSettings, Progress, ReadError, Store,
-    StoreError,
+    Aged, AppendError, Appender, Bounds, Done, Health, PartitionSettings, Progress, ReadError,
+    Reader, Store, StoreError,
 };
 use simdisk::SimDisk;
 use tokio::sync::Notify;
@@ -132,6 +132,36 @@ impl SimStore {
 
 const ENDED: &str = "the process has ended";
 
+impl Appender for SimStore {
+    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
+        let log = self
+            .log()
+            .ok_or_else(|| AppendError::Stopped(ENDED.to_owned()))?;
+        let (contents, witness) = (Arc::clone(&self.contents), self.witness.clone());
+        let stored = Stored::of(&batch);
+        let noted = Box::new(move |result: Result<(), AppendError>| {
+            if let (Ok(()), Some(stored)) = (&result, stored) {
+                contents.lock().add(partition, stored, &witness);
+            }
+            done(result);
+        });
+        log.append(partition, batch, noted)?;
+        self.work.notify_one();
+        Ok(())
+    }
+}
+
+impl Reader for SimStore {
+    fn read(
+        &self,
+        partition: PartitionId,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Vec<Batch>, ReadError> {
+        self.reading(|log| log.read(partition, from, max_bytes))
+    }
+}
+
 impl Store for SimStore {
     fn create_partitions(
         &self,
@@ -152,32 +182,6 @@ impl Store for SimStore {
 
     fn partitions(&self) -> Vec<PartitionId> {
         self.log().map(|log| log.partitions()).unwrap_or_default()
-    }
-
-    fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
-        let log = self
-            .log()
-            .ok_or_else(|| AppendError::Stopped(ENDED.to_owned()))?;
-        let (contents, witness) = (Arc::clone(&self.contents), self.witness.clone());
-        let stored = Stored::of(&batch);
-        let noted = Box::new(move |result: Result<(), AppendError>| {
-            if let (Ok(()), Some(stored)) = (&result, stored) {
-                contents.lock().add(partition, stored, &witness);
-            }
-            done(result);
-        });
-        log.append(partition, batch, noted)?;
-        self.work.notify_one();
-        Ok(())
-    }
-
-    fn read(
-        &self,
-        partition: PartitionId,
-        from: Offset,
-        max_bytes: usize,
-    ) -> Result<Vec<Batch>, ReadError> {
-        self.reading(|log| log.read(partition, from, max_bytes))
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError> {
