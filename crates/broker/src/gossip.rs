@@ -40,7 +40,7 @@ use crate::node::Node;
 use crate::remote::Remote;
 use crate::replica::origin::Grown;
 use crate::revision::News;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 use crate::topics::Topics;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
@@ -153,7 +153,7 @@ impl Gossip {
     fn compare_heads(
         &self,
         from: Peer,
-        topic: &Topic,
+        topic: &GossipedTopic,
         heads: &[(PartitionIndex, Offset)],
         is_all: bool,
     ) -> Heads {
@@ -205,14 +205,14 @@ impl Gossip {
     }
 
     /// The nodes that keep a topic and are up.
-    pub(super) fn members(&self, topic: &Topic) -> Members {
+    pub(super) fn members(&self, topic: &GossipedTopic) -> Members {
         let keepers = self.keepers(topic).into_iter();
         let up = keepers.filter(|id| self.node.is_up(*id));
         up.map(Peer::from).collect()
     }
 
     /// Tells the machine of a topic, and the first time of what is here of it.
-    pub(crate) fn enter_topic(&self, topic: &Topic) {
+    pub(crate) fn enter_topic(&self, topic: &GossipedTopic) {
         let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);

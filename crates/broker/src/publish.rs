@@ -70,8 +70,8 @@ impl Publishing {
             return Err(PublishError::Empty);
         }
         let topic = self.topics.topic_to_publish(&publish.topic).await?;
-        let checked = self.check(&topic, acks).await?;
-        let now = topic.time_of_next(self.node.time());
+        let checked = &self.check(&topic, acks).await?;
+        let now = checked.time(self.node.time());
         let (batches, entries) =
             build(checked, &publish, now).inspect_err(|_| self.count_refusal())?;
         // Kept where another node may know that the topic has just changed its mode.
@@ -165,18 +165,20 @@ impl Publishing {
 
     async fn append_in(
         &self,
-        topic: &Topic,
+        topic: &Arc<Topic>,
         index: PartitionIndex,
         batch: Batch,
         acks: Acks,
     ) -> Result<Option<Receipt>, PublishError> {
         check_size(topic, &batch).inspect_err(|_| self.count_refusal())?;
         loop {
-            let checked = self.check(topic, acks).await?;
-            return match checked.route {
+            let checked = &self.check(topic, acks).await?;
+            return match &checked.route {
                 Route::Leaders => self.append_one(checked, index, batch).await,
-                Route::OwnLog(..) => Box::pin(self.append_own(checked, index, batch)).await,
-                Route::OtherNode => {
+                Route::OwnLog { topic, .. } => {
+                    Box::pin(self.append_own(checked, topic, index, batch)).await
+                }
+                Route::OtherNode(topic) => {
                     match Box::pin(self.append_elsewhere(topic, batch.clone(), acks)).await {
                         // All others run an older release, so this node takes it.
                         Err(error) if is_drained(&error) => continue,
@@ -190,11 +192,11 @@ impl Publishing {
     /// Appends a batch after the earlier ones of its producer.
     async fn append_one(
         &self,
-        checked: Checked<'_>,
+        checked: &Checked<'_>,
         index: PartitionIndex,
         batch: Batch,
     ) -> Result<Option<Receipt>, PublishError> {
-        let Checked { topic, asked, .. } = checked;
+        let Checked { topic, asked, .. } = *checked;
         let (partition, header) = (checked.partition(index)?, batch.header());
         partition.sequencer.wait(&header).await;
         let accepted = self.accept(topic, partition, batch, asked).await?;
@@ -209,13 +211,13 @@ impl Publishing {
     }
 
     /// Appends batches in order and waits for all of them. After a refusal, later batches are not tried.
-    async fn append_all(&self, checked: Checked<'_>, batches: Vec<Addressed>) -> Vec<Appended> {
-        let Checked { topic, asked, .. } = checked;
+    async fn append_all(&self, checked: &Checked<'_>, batches: Vec<Addressed>) -> Vec<Appended> {
+        let Checked { topic, asked, .. } = *checked;
         let mut outcomes = Vec::with_capacity(batches.len());
         let mut accepted = Vec::with_capacity(batches.len());
         let accepting = async {
             for (index, batch) in batches {
-                if let Route::OtherNode = checked.route {
+                if let Route::OtherNode(topic) = &checked.route {
                     let taken = Box::pin(self.append_elsewhere(topic, batch, checked.acks));
                     outcomes.push(Ok(taken.await?));
                 } else {
@@ -268,7 +270,7 @@ impl Entry {
 /// Builds the batches of a publish, so that nothing is written unless all records fit. `now` is the time of records
 /// that have none.
 fn build(
-    checked: Checked<'_>,
+    checked: &Checked<'_>,
     publish: &Publish,
     now: Timestamp,
 ) -> Result<(Vec<Addressed>, Vec<Entry>), PublishError> {

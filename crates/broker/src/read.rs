@@ -196,10 +196,10 @@ impl Reading {
         self.topics.look_for(next).await?;
         let gone = || FetchError::UnknownTopic(finished.name.to_string());
         let next = self.topics.by_id(next).ok_or_else(gone)?;
-        match finished.is_gossiped() || next.is_gossiped() {
+        match finished.places_keys() && next.places_keys() {
+            true => request.positions.rewind(),
             // Partition numbers mean something else there.
-            true => request.positions = Start::Earliest.into(),
-            false => request.positions.rewind(),
+            false => request.positions = Start::Earliest.into(),
         }
         Ok(self.with_subscription(next).await)
     }

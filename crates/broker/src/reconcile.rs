@@ -26,9 +26,10 @@ use crate::gossip::Gossip;
 use crate::groups::{Groups, carry_over, old_log};
 use crate::node::Node;
 use crate::revision::News;
-use crate::topic::Topic;
 use crate::topic::duplicates::{Duplicates, duplicates_id};
-use crate::topic::gossiped::Gossiped;
+use crate::topic::gossiped::GossipState;
+use crate::topic::mode::Kind;
+use crate::topic::{GossipedTopic, Topic};
 use crate::topics::Topics;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::{GROUPS_ID, defaults_of};
@@ -266,9 +267,10 @@ impl Reconciler {
         if known.is_some() {
             self.topics.note_copies(&topic);
         }
-        let mine = match topic.is_gossiped() {
-            true => self.known_logs(&topic, inventory),
-            false => missing_replicas(&topic, me),
+        let gossiped = topic.gossiped();
+        let mine = match &gossiped {
+            Some(topic) => self.known_logs(topic, inventory),
+            None => missing_replicas(&topic, me),
         };
         let prefill = (topic.id == GROUPS_ID).then_some(carry_over as Prefill);
         let opened = self
@@ -278,8 +280,8 @@ impl Reconciler {
         if known.is_none() {
             self.topics.insert(&topic);
             self.topics.note_copies(&topic);
-            if topic.is_gossiped() {
-                self.gossip.enter_topic(&topic);
+            if let Some(topic) = &gossiped {
+                self.gossip.enter_topic(topic);
             }
             let partitions = self.topics.partitions_of(agreed);
             if !topic.name.is_internal() {
@@ -311,10 +313,11 @@ impl Reconciler {
         let duplicates = saved.and_then(|saved| Duplicates::decode(&saved.table));
         let name = self.node.catalog().public_name(agreed);
         let is_signed = self.node.catalog().is_signed(agreed.id);
+        let gossip = || GossipState::new(is_signed, duplicates.unwrap_or_default());
         Arc::new(Topic::new(
             Arc::clone(agreed),
             name,
-            Gossiped::new(is_signed, duplicates.unwrap_or_default()),
+            Kind::new(agreed.mode, gossip),
             self.node.id(),
             defaults_of(&agreed.name, &self.node.options),
             self.topics.shared.waiters(),
@@ -322,7 +325,7 @@ impl Reconciler {
     }
 
     /// The logs of a topic that are on this disk and not open.
-    pub(crate) fn known_logs(&self, topic: &Topic, inventory: &Inventory) -> Vec<PartitionIndex> {
+    fn known_logs(&self, topic: &GossipedTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
         let slots = self.node.catalog().slots();
         let held = inventory.rows.get(&topic.id).map(|row| &row.held);
         let held: Vec<PartitionIndex> = held.into_iter().flatten().copied().collect();

@@ -218,13 +218,13 @@ impl Replica {
     }
 
     /// Whether it is an origin log.
-    pub(crate) const fn is_gossiped(&self) -> bool {
+    pub(crate) const fn is_origin_log(&self) -> bool {
         matches!(self.context.mode, Mode::Gossip)
     }
 
     /// Whether other nodes keep copies, or must before anything is committed.
     pub(crate) fn is_copied(&self) -> bool {
-        self.is_gossiped()
+        self.is_origin_log()
             || self.role.is_copied.load(Ordering::Relaxed)
             || self.role.must_be_copied.load(Ordering::Relaxed)
     }
@@ -345,7 +345,7 @@ impl Replica {
                 return Err(deposed());
             }
             let attempt = log.attempt;
-            let judged = judge(&log, &batch, self.is_gossiped());
+            let judged = judge(&log, &batch, self.is_origin_log());
             // What it has taken before it still knows.
             if self.context.closed.load(Ordering::SeqCst) && !matches!(judged, Ok(Some(_))) {
                 return Err(PublishError::Succeeded);
@@ -429,7 +429,11 @@ pub(crate) fn is_deposed(error: &PublishError) -> bool {
 
 /// What the producers' rules say of a batch: the original, if it was taken before.
 /// Of a producer that was at another node meanwhile some are missing in an origin log.
-fn judge(log: &Log, batch: &Batch, is_gossiped: bool) -> Result<Option<Remembered>, PublishError> {
+fn judge(
+    log: &Log,
+    batch: &Batch,
+    is_origin_log: bool,
+) -> Result<Option<Remembered>, PublishError> {
     let header = batch.header();
     let Some(producer) = header.producer else {
         return Ok(None);
@@ -438,7 +442,7 @@ fn judge(log: &Log, batch: &Batch, is_gossiped: bool) -> Result<Option<Remembere
         Verdict::Append => Ok(None),
         Verdict::Duplicate(original) => Ok(Some(original)),
         Verdict::Fenced => Err(PublishError::Fenced),
-        Verdict::OutOfOrder { expected, given } if is_gossiped && given.is_after(expected) => {
+        Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
             Ok(None)
         }
         // It was on its way to a node that has died since, and others have overtaken it.

@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::publish::Publishing;
 use crate::replica::Replica;
 use crate::revision::News;
-use crate::topic::Topic;
+use crate::topic::{GossipedTopic, Topic};
 use crate::topics::Topics;
 
 /// How often to check whether a partition is complete.
@@ -87,9 +87,9 @@ impl Switching {
 
     /// Tells where a partition ends, if that is for this node to say and known.
     async fn close_partition(&self, topic: &Arc<Topic>, index: PartitionIndex) -> Awaited {
-        let found = match topic.is_gossiped() {
-            true => self.end_of_log(topic, index).await,
-            false => match topic.led(index) {
+        let found = match topic.gossiped() {
+            Some(topic) => self.end_of_log(&topic, index).await,
+            None => match topic.led(index) {
                 Some(led) if led.is_drained() => Ok((led.leader_epoch(), led.end())),
                 Some(_) => Err(Awaited::ThisNode),
                 None => Err(Awaited::Others),
@@ -117,7 +117,7 @@ impl Switching {
     /// have.
     async fn end_of_log(
         &self,
-        topic: &Arc<Topic>,
+        topic: &GossipedTopic,
         index: PartitionIndex,
     ) -> Result<(LeaderEpoch, Offset), Awaited> {
         let epoch = LeaderEpoch(0);
@@ -128,7 +128,7 @@ impl Switching {
             let log = self.gossip.log_of(topic, index).await;
             let log = log.map_err(|_| Awaited::ThisNode)?;
             let mut elsewhere = Offset::ZERO;
-            if topic.own().is_none() {
+            if topic.gossip.own().is_none() {
                 // Written before the last start, if ever.
                 elsewhere = self.gossip.recover_own_log(topic, &log).await;
             }
@@ -161,7 +161,7 @@ impl Switching {
     /// Publishes what a log has from after the change to the topic that came next.
     async fn move_late_messages(
         &self,
-        topic: &Arc<Topic>,
+        topic: &GossipedTopic,
         log: &Arc<Replica>,
     ) -> Result<(), Awaited> {
         let moved = Box::pin(self.move_late(topic, log)).await;

@@ -3,6 +3,7 @@
 pub(crate) mod duplicates;
 pub(crate) mod gossiped;
 pub(crate) mod lookup;
+pub(crate) mod mode;
 pub(crate) mod replay;
 
 use std::fmt;
@@ -10,13 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use catalog::CopySettings;
-use model::limits::BATCH_BYTES_MAX;
-use model::{Instant, Mode, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
+use model::{Instant, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::RwLock;
 use wire::Spread;
-use wire::batch::SIGNATURE_BYTES;
 
-use self::gossiped::Gossiped;
+pub(crate) use self::gossiped::GossipedTopic;
+use self::mode::Kind;
 use crate::api::settings::effective;
 use crate::api::{EffectiveSettings, TopicDescription, TopicSettings};
 use crate::error::FetchError;
@@ -31,11 +31,10 @@ pub(crate) struct Topic {
     pub(crate) name: TopicName,
     pub(crate) created: Timestamp,
     pub(crate) partitions: Partitions,
-    /// Fixed for its life. The partitions of a gossiped topic are the logs of the nodes that publish.
-    pub(crate) mode: Mode,
+    /// Fixed for its life.
+    kind: Kind,
     me: NodeId,
     pub(crate) waiters: Arc<Waiters>,
-    pub(crate) gossip: Gossiped,
     config: Config,
     pub(crate) state: State,
 }
@@ -70,7 +69,7 @@ impl Topic {
     pub(crate) fn new(
         agreed: Arc<catalog::Topic>,
         name: TopicName,
-        gossip: Gossiped,
+        kind: Kind,
         me: NodeId,
         defaults: TopicSettings,
         waiters: Arc<Waiters>,
@@ -87,10 +86,9 @@ impl Topic {
             name,
             created: agreed.created,
             partitions: partitions.collect(),
-            mode: agreed.mode,
+            kind,
             me,
             waiters,
-            gossip,
             config: Config {
                 agreed: RwLock::new(agreed),
                 copies: RwLock::default(),
@@ -101,30 +99,6 @@ impl Topic {
                 ..State::default()
             },
         }
-    }
-
-    /// Whether this node reads the partition by itself. One of a gossiped topic that is not here yet has nothing.
-    pub(crate) fn is_local(&self, index: PartitionIndex) -> bool {
-        self.is_gossiped() || self.led(index).is_some()
-    }
-
-    /// How many partitions this node leads; of a gossiped topic that is the log that it writes.
-    pub(crate) fn led_count(&self) -> usize {
-        match self.is_gossiped() {
-            true => usize::from(self.own().is_some()),
-            false => self
-                .partitions
-                .iter()
-                .filter(|partition| partition.led().is_some())
-                .count(),
-        }
-    }
-
-    /// The partitions that there are, for people.
-    pub(crate) fn known_partitions(&self) -> impl Iterator<Item = &Partition> {
-        let is_known =
-            |partition: &&Partition| !self.is_gossiped() || partition.replica().is_some();
-        self.partitions.iter().filter(is_known)
     }
 
     /// The identity of the partition of this number.
@@ -195,15 +169,6 @@ impl Topic {
         self.waiters.notify_all();
     }
 
-    pub(crate) const fn is_gossiped(&self) -> bool {
-        matches!(self.mode, Mode::Gossip)
-    }
-
-    /// How many copies must be in sync. An origin log waits for none, whatever the topic had set when it was led.
-    pub(crate) fn in_sync_min(&self) -> Option<u16> {
-        self.copies().in_sync_min.filter(|_| !self.is_gossiped())
-    }
-
     /// What is set for its copies.
     pub(crate) fn copies(&self) -> CopySettings {
         *self.config.copies.read()
@@ -212,15 +177,6 @@ impl Topic {
     /// The settings that hold.
     pub(crate) fn effective(&self) -> EffectiveSettings {
         effective(&self.config.agreed.read().settings, &self.config.defaults)
-    }
-
-    /// The largest batch that the topic takes, in bytes. With its signature it must still be one that can be read.
-    pub(crate) fn max_message_bytes(&self) -> usize {
-        let set = self.effective().max_message_bytes;
-        match self.gossip.is_signed {
-            true => set.min(BATCH_BYTES_MAX - SIGNATURE_BYTES),
-            false => set,
-        }
     }
 
     /// Whether the topic is gone: readers that wait must stop.
@@ -240,13 +196,6 @@ impl Topic {
         let agreed = self.config.agreed.read();
         let mut states = agreed.partitions.iter();
         states.any(|state| state.replicas.len() > 1 && state.is_led_by(self.me))
-    }
-
-    /// Whether other nodes have copies of it, or may take records for it.
-    pub(crate) fn has_copies(&self) -> bool {
-        let agreed = self.config.agreed.read();
-        let first = agreed.partitions.first();
-        self.is_gossiped() || first.is_none_or(|state| state.replicas != [self.me])
     }
 
     /// Whether clients find it by its name.

@@ -29,7 +29,7 @@ use crate::node::Node;
 use crate::remote::Remote;
 use crate::replica::Replica;
 use crate::seams::ClusterError;
-use crate::topic::Topic;
+use crate::topic::{GossipedTopic, Topic};
 
 /// How long the cluster is asked for a topic that this node does not know.
 const LOOK_AGAIN_PATIENCE: Duration = Duration::from_secs(1);
@@ -109,20 +109,19 @@ impl Topics {
     }
 
     /// A gossiped topic, of users or internal.
-    pub(crate) fn gossiped_by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
-        self.any_by_id(id).filter(|topic| topic.is_gossiped())
+    pub(crate) fn gossiped_by_id(&self, id: TopicId) -> Option<GossipedTopic> {
+        self.any_by_id(id)?.gossiped()
     }
 
     /// A gossiped topic of users.
-    pub(crate) fn gossiped_by_name(&self, name: &TopicName) -> Option<Arc<Topic>> {
-        self.gossiped_by_id(self.by_name(name)?.id)
+    pub(crate) fn gossiped_by_name(&self, name: &TopicName) -> Option<GossipedTopic> {
+        self.by_name(name)?.gossiped()
     }
 
     /// All gossiped topics, internal and former ones too.
-    pub(crate) fn gossiped(&self) -> Vec<Arc<Topic>> {
-        let mut topics = self.with_internal();
-        topics.retain(|topic| topic.is_gossiped());
-        topics
+    pub(crate) fn gossiped(&self) -> Vec<GossipedTopic> {
+        let topics = self.with_internal();
+        topics.iter().filter_map(Topic::gossiped).collect()
     }
 
     /// This node's replica of a partition.
@@ -225,7 +224,7 @@ impl Topics {
     pub(crate) fn described(&self, topic: &Topic) -> TopicDescription {
         let mut described = topic.describe();
         described.is_compacted = self.node.catalog().is_compacted(topic.id);
-        if topic.is_gossiped() {
+        if !topic.needs_leaders() {
             described.is_signed = self.node.catalog().is_signed(topic.id);
             described.homes = self.homes(topic).len();
         }

@@ -10,7 +10,7 @@ use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 use super::Admin;
 use crate::api::{Condition, Lag, PartitionDescription, TopicDescription};
 use crate::error::TopicError;
-use crate::topic::Topic;
+use crate::topic::{GossipedTopic, Topic};
 
 /// This many topics are asked for at once.
 const ASKED_AT_ONCE: usize = 16;
@@ -25,7 +25,7 @@ impl Admin {
         let (mut described, publishers) =
             tokio::join!(detailed, self.publish.publishers_of(topic.id));
         described.publishers = publishers;
-        if !topic.is_gossiped() {
+        if topic.needs_leaders() {
             self.add_copies(&topic, &mut described).await;
         }
         Ok(described)
@@ -42,7 +42,7 @@ impl Admin {
 
     async fn detailed(&self, topic: Arc<Topic>) -> TopicDescription {
         let mut described = self.topics.described(&topic);
-        if topic.is_gossiped() {
+        if let Some(topic) = topic.gossiped() {
             described.partitions = self.describe_logs(&topic).await;
             return described;
         }
@@ -63,7 +63,7 @@ impl Admin {
     }
 
     /// Each log is led by the node that writes it; of the nodes that keep it, those that are up get what is new.
-    async fn describe_logs(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
+    async fn describe_logs(&self, topic: &GossipedTopic) -> Vec<PartitionDescription> {
         let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
         let keepers = self.gossip.keepers(topic);
         let described = logs.into_iter().map(|log| {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Gossip;
 use crate::error::{PublishError, TopicError};
 use crate::remote::Response;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 
 /// How long a node that stops waits for others.
 const HANDED_ON_WITHIN: Duration = Duration::from_secs(1);
@@ -30,7 +30,11 @@ pub(crate) enum Disks {
 
 impl Gossip {
     /// Refuses to wait for more disks than there can ever be.
-    pub(crate) fn check_disks(&self, topic: &Topic, wanted: u16) -> Result<(), PublishError> {
+    pub(crate) fn check_disks(
+        &self,
+        topic: &GossipedTopic,
+        wanted: u16,
+    ) -> Result<(), PublishError> {
         let mut keepers = self.keepers(topic);
         keepers.insert(self.node.id());
         match usize::from(wanted) > keepers.len() {
@@ -53,7 +57,7 @@ impl Gossip {
     ) -> Result<u16, PublishError> {
         let mut others = match disks {
             Disks::Own => return Ok(1),
-            Disks::AtLeast(_) | Disks::All => match self.topics.any_by_id(log.topic) {
+            Disks::AtLeast(_) | Disks::All => match self.topics.gossiped_by_id(log.topic) {
                 Some(topic) => self.others_nearest_first(&topic),
                 None => return Err(TopicError::Unknown(log.topic.to_string()).into()),
             },
@@ -91,10 +95,8 @@ impl Gossip {
             return;
         }
         let until = Instant::now() + HANDED_ON_WITHIN;
-        let topics = self.topics.with_internal();
-        let own = topics
-            .iter()
-            .filter_map(|topic| topic.replica(topic.own()?));
+        let topics = self.topics.gossiped();
+        let own = topics.iter().filter_map(GossipedTopic::own_log);
         let handed_on = own.map(|log| {
             let another = Disks::AtLeast(2);
             self.until_on_disks(log.id, log.synced_end(), another, until)
@@ -114,7 +116,7 @@ impl Gossip {
     }
 
     /// The other nodes that keep a topic and are up: first those that this one hands its records to.
-    pub(crate) fn others_nearest_first(&self, topic: &Topic) -> VecDeque<NodeId> {
+    pub(crate) fn others_nearest_first(&self, topic: &GossipedTopic) -> VecDeque<NodeId> {
         let (me, members) = (Peer::from(self.node.id()), self.members(topic));
         let levels = 1..=members.levels(me);
         let children = levels.filter_map(|level| members.across(me, level).next());

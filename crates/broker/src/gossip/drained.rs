@@ -14,7 +14,7 @@ use super::Gossip;
 use crate::error::NodeError;
 use crate::remote::version::VERSION_OF_DRAINING;
 use crate::replica::Replica;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
 /// How long the nodes that stay have to confirm that they have a log.
@@ -46,7 +46,7 @@ impl Gossip {
     }
 
     /// The nodes that are up and stay in the cluster, first those that keep the topic.
-    pub(crate) fn staying(&self, topic: &Topic) -> Vec<NodeId> {
+    pub(crate) fn staying(&self, topic: &GossipedTopic) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let mut nodes: Vec<NodeId> = self.others_nearest_first(topic).into();
         let rest = stays(&catalog).filter(|id| !nodes.contains(id));
@@ -63,7 +63,7 @@ impl Gossip {
         topics.retain(|topic| topic.id != SUBSCRIPTIONS_ID);
         let mut logs = Vec::new();
         for topic in topics {
-            if let Some(partition) = topic.own().and_then(|own| topic.partition(own)) {
+            if let Some(partition) = topic.gossip.own().and_then(|own| topic.partition(own)) {
                 // Who is in line now may not know yet that the node is drained.
                 drop(partition.lock_appends().await);
             }

@@ -1,15 +1,13 @@
 //! What there is of a gossiped topic, for people and for groups. A node that does not keep the topic asks one that does.
 
-use std::sync::Arc;
-
 use super::Gossip;
 use crate::partition::extent;
 use crate::remote::message::origin::LogExtent;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 
 impl Gossip {
     /// The logs of a topic on this node.
-    pub(crate) fn local_logs(&self, topic: &Topic) -> Vec<LogExtent> {
+    pub(crate) fn local_logs(&self, topic: &GossipedTopic) -> Vec<LogExtent> {
         let logs = topic.replicas().map(|log| LogExtent {
             index: log.id.index,
             extent: extent(&log),
@@ -19,7 +17,7 @@ impl Gossip {
     }
 
     /// The logs of a topic, by their numbers.
-    pub(crate) async fn logs_anywhere(&self, topic: &Arc<Topic>) -> Vec<LogExtent> {
+    pub(crate) async fn logs_anywhere(&self, topic: &GossipedTopic) -> Vec<LogExtent> {
         let local = self.local_logs(topic);
         if self.keepers(topic).contains(&self.node.id()) {
             return local;

@@ -31,7 +31,7 @@ use super::Gossip;
 use crate::api::TopicSubscribers;
 use crate::error::TopicError;
 use crate::revision::News;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 use crate::topic::lookup::last_of;
 use crate::topics::internal::SUBSCRIPTIONS_ID;
 
@@ -112,7 +112,7 @@ impl Gossip {
     }
 
     /// The nodes that keep a gossiped topic.
-    pub(crate) fn keepers(&self, topic: &Topic) -> BTreeSet<NodeId> {
+    pub(crate) fn keepers(&self, topic: &GossipedTopic) -> BTreeSet<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
         if topic.name.is_internal() {
@@ -130,7 +130,7 @@ impl Gossip {
     }
 
     /// Whether this node is to keep a topic for anybody but the cluster.
-    fn is_subscribed(&self, topic: &Topic) -> bool {
+    fn is_subscribed(&self, topic: &GossipedTopic) -> bool {
         let is_asked = self.interests.is_asked_for(topic.id);
         // Until it is known, what was kept before is kept.
         let is_asked = is_asked.unwrap_or_else(|| self.has_logs_of_others(topic));
@@ -138,7 +138,7 @@ impl Gossip {
     }
 
     async fn look_after_subscriptions(&self) {
-        let Some(log) = self.topics.any_by_id(SUBSCRIPTIONS_ID) else {
+        let Some(log) = self.topics.gossiped_by_id(SUBSCRIPTIONS_ID) else {
             return;
         };
         if !self.restore_subscriptions(&log).await {
@@ -156,7 +156,7 @@ impl Gossip {
 
     /// Reads what this node was subscribed to before it started. Its log begins first, for other nodes may have more of it
     /// than its disk.
-    async fn restore_subscriptions(&self, log: &Arc<Topic>) -> bool {
+    async fn restore_subscriptions(&self, log: &GossipedTopic) -> bool {
         let _in_turn = self.interests.telling.lock().await;
         if self.interests.asked.lock().is_some() {
             return true;
@@ -176,7 +176,7 @@ impl Gossip {
                 Why::Asked => drop(asked.insert(id)),
                 // Its readers may be on their way back.
                 Why::Read => {
-                    let topic = self.topics.by_id(id);
+                    let topic = self.topics.gossiped_by_id(id);
                     topic
                         .iter()
                         .for_each(|it| it.gossip.demand.note(self.node.now()));
@@ -188,7 +188,7 @@ impl Gossip {
     }
 
     /// Reads the last records of logs that have grown.
-    async fn learn_subscriptions(&self, topic: &Arc<Topic>) {
+    async fn learn_subscriptions(&self, topic: &GossipedTopic) {
         for log in topic.replicas() {
             let (index, end) = (log.id.index, log.end());
             let known = self.interests.said.lock().get(&index).map(|said| said.end);
@@ -214,11 +214,13 @@ impl Gossip {
     /// Writes this node's subscriptions, if they are others than it has written last.
     async fn tell_subscriptions(
         &self,
-        log: &Arc<Topic>,
+        log: &GossipedTopic,
         is_handed_on: bool,
     ) -> Result<(), TopicError> {
         let _in_turn = self.interests.telling.lock().await;
-        let Some(own) = log.own() else { return Ok(()) };
+        let Some(own) = log.gossip.own() else {
+            return Ok(());
+        };
         let mut subscriptions = self.subscriptions();
         if is_handed_on {
             subscriptions.insert(HANDED_ON_ID, Why::Read);
@@ -243,8 +245,8 @@ impl Gossip {
 
     /// Writes that others have all that this node took, because it stops. Gives where that stands.
     pub(crate) async fn say_handed_on(&self) -> Option<(PartitionId, Offset)> {
-        let topic = self.topics.any_by_id(SUBSCRIPTIONS_ID)?;
-        let log = topic.replica(topic.own()?)?;
+        let topic = self.topics.gossiped_by_id(SUBSCRIPTIONS_ID)?;
+        let log = topic.own_log()?;
         let mut subscriptions = self.subscriptions();
         subscriptions.insert(HANDED_ON_ID, Why::Read);
         let end = self.append_record(&log, &record_of(&subscriptions)).await;
@@ -265,7 +267,7 @@ impl Gossip {
 
     /// What this node keeps for readers or by command. Topics that were changed to another mode are among them for as long as
     /// their old messages are read here.
-    fn subscribed(&self) -> impl Iterator<Item = (Arc<Topic>, Why)> {
+    fn subscribed(&self) -> impl Iterator<Item = (GossipedTopic, Why)> {
         let (topics, now) = (self.topics.gossiped().into_iter(), self.node.now());
         topics
             .filter(|topic| topic.name.is_of_users())
@@ -281,7 +283,8 @@ impl Gossip {
     pub(crate) fn subscribers(&self) -> Vec<TopicSubscribers> {
         let (catalog, mine) = (self.node.catalog(), self.subscribed_topics());
         let (me, said) = (self.node.id(), self.interests.said.lock());
-        let topics = self.topics.all().into_iter().filter(|it| it.is_gossiped());
+        let topics = self.topics.all();
+        let topics = topics.iter().filter_map(|it| it.gossiped());
         let subscribers = topics.map(|topic| {
             let is_subscribed = |node: &&Arc<catalog::Node>| match node.id == me {
                 true => mine.contains(&topic.name),
@@ -311,7 +314,7 @@ impl Gossip {
             }
             found => found?,
         };
-        if !topic.is_gossiped() {
+        if topic.gossiped().is_none() {
             let why = "nodes subscribe only to gossiped topics; to read this one as a member, name a group";
             return Err(TopicError::Setting(why.to_owned()));
         }
@@ -339,10 +342,10 @@ impl Gossip {
         is_on: bool,
     ) -> Result<(), TopicError> {
         let unknown = || TopicError::Unknown(id.to_string());
-        let topic = self.topics.by_id(id).ok_or_else(unknown)?;
+        let topic = self.topics.gossiped_by_id(id).ok_or_else(unknown)?;
         let log = self
             .topics
-            .any_by_id(SUBSCRIPTIONS_ID)
+            .gossiped_by_id(SUBSCRIPTIONS_ID)
             .ok_or_else(not_known_yet)?;
         if !self.restore_subscriptions(&log).await {
             return Err(not_known_yet());

@@ -11,7 +11,7 @@ use super::Gossip;
 use crate::api::Acks;
 use crate::error::PublishError;
 use crate::replica::Replica;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 
 /// How long the disk has for such a record.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -20,7 +20,7 @@ impl Gossip {
     /// Appends a record to this node's log of an internal topic, and returns the offset after it.
     pub(crate) async fn append_internal(
         &self,
-        topic: &Topic,
+        topic: &GossipedTopic,
         record: &Record,
     ) -> Result<Offset, PublishError> {
         let own = self.begin_own_log(topic).await?;

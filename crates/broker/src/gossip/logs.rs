@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::Gossip;
 use crate::error::{PublishError, TopicError};
 use crate::replica::Replica;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 
 /// How long other nodes have to say how far this node's own log is there.
 const RECOVERY_PATIENCE: Duration = Duration::from_millis(500);
@@ -21,7 +21,7 @@ impl Gossip {
     /// A log of a gossiped topic, made if it is not here yet.
     pub(crate) async fn log_of(
         &self,
-        topic: &Topic,
+        topic: &GossipedTopic,
         index: PartitionIndex,
     ) -> Result<Arc<Replica>, TopicError> {
         let local = || topic.replica(index);
@@ -46,9 +46,9 @@ impl Gossip {
     /// Makes sure that this node can write its own log, and gives its number.
     pub(crate) async fn begin_own_log(
         &self,
-        topic: &Topic,
+        topic: &GossipedTopic,
     ) -> Result<PartitionIndex, PublishError> {
-        if let Some(own) = topic.own() {
+        if let Some(own) = topic.gossip.own() {
             return Ok(own);
         }
         if topic.is_former() {
@@ -59,7 +59,7 @@ impl Gossip {
         let log = self.log_of(topic, own).await?;
         let partition = topic.partition(own).ok_or_else(PublishError::stopping)?;
         let _line = partition.lock_appends().await;
-        if topic.own().is_none() {
+        if topic.gossip.own().is_none() {
             if self.node.catalog().is_signed(topic.id) {
                 let signer = self.signer().await.map_err(PublishError::Stopped)?;
                 log.origin.signer.get_or_init(|| signer);
@@ -78,7 +78,11 @@ impl Gossip {
 
     /// Gets back what others have of this node's own log and its disk has not: a disk may have been replaced, or an
     /// old backup put back. Gives how far the log is elsewhere.
-    pub(crate) async fn recover_own_log(&self, topic: &Topic, log: &Arc<Replica>) -> Offset {
+    pub(crate) async fn recover_own_log(
+        &self,
+        topic: &GossipedTopic,
+        log: &Arc<Replica>,
+    ) -> Offset {
         let others = self
             .node
             .others()

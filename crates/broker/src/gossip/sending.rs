@@ -13,7 +13,7 @@ use wire::Batch;
 use super::Gossip;
 use crate::remote::Pushed;
 use crate::replica::Replica;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 
 /// How much one message brings.
 const MESSAGE_BYTES: usize = 4 << 20;
@@ -144,7 +144,7 @@ impl Gossip {
     }
 
     async fn pull_for_machine(&self, node: NodeId, id: PartitionId) -> Vec<Input> {
-        let Some(topic) = self.topics.any_by_id(id.topic) else {
+        let Some(topic) = self.topics.gossiped_by_id(id.topic) else {
             return vec![Input::Pulled(id)];
         };
         let pulled = match self.log_of(&topic, id.index).await {
@@ -180,7 +180,7 @@ impl Gossip {
     /// Gets a log up to here from another node. False if something is still missing.
     pub(crate) async fn pull_up_to(
         &self,
-        topic: &Topic,
+        topic: &GossipedTopic,
         index: PartitionIndex,
         end: Offset,
         from: NodeId,

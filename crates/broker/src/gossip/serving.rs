@@ -56,7 +56,7 @@ impl Gossip {
     ) -> Result<(), String> {
         let mut batches = self.verified(log.id, batches).await?;
         if self.node.own_slot() != Some(log.id.index)
-            && let Some(topic) = self.topics.any_by_id(log.id.topic)
+            && let Some(topic) = self.topics.gossiped_by_id(log.id.topic)
             && let Some(limit) = self.topics.late_limit(&topic)
         {
             // Its node publishes it to the topic that came next.
@@ -98,7 +98,7 @@ impl Gossip {
     /// Finds batches that another log holds too, and pairs them. Call it before and after storing a batch: whichever
     /// copy is stored later then finds the earlier one.
     pub(crate) async fn note_duplicates(&self, id: PartitionId, batches: &[BatchHeader]) {
-        let Some(topic) = self.topics.any_by_id(id.topic) else {
+        let Some(topic) = self.topics.gossiped_by_id(id.topic) else {
             return;
         };
         let is_new = |batch: &&BatchHeader| {

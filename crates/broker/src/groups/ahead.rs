@@ -65,7 +65,7 @@ impl Groups {
     }
 
     async fn measured(&self, topic: Arc<Topic>) -> Measured {
-        let partitions = if topic.is_gossiped() {
+        let partitions = if let Some(topic) = topic.gossiped() {
             let logs = self.gossip.logs_anywhere(&topic).await.into_iter();
             logs.map(|log| (log.index, Ok(log))).collect()
         } else {

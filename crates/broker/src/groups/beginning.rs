@@ -28,7 +28,7 @@ impl Groups {
         let _in_turn = slot.beginning.lock().await;
         let mut known = coordinator.commits(&slot.group, None);
         known.retain(|id, _| id.topic == topic.id);
-        let partitions: Vec<PartitionIndex> = match (known.is_empty(), topic.is_gossiped()) {
+        let partitions: Vec<PartitionIndex> = match (known.is_empty(), topic.gains_partitions()) {
             (true, _) => topic.indexes().collect(),
             // The others came later, with nodes that had published nothing before.
             (false, true) => Vec::new(),
@@ -68,7 +68,7 @@ pub(super) fn with_empty_logs(
     found: Vec<(PartitionIndex, Offset)>,
 ) -> Positions {
     let mut places: BTreeMap<PartitionIndex, Offset> = found.into_iter().collect();
-    if topic.is_gossiped() {
+    if topic.gains_partitions() {
         for index in partitions {
             places.entry(*index).or_default();
         }

@@ -149,7 +149,7 @@ impl Groups {
             .filter(|id| !known.contains_key(id))
             .map(|id| id.index);
         let unknown: Vec<PartitionIndex> = unknown.collect();
-        let begun = match poll.start == Start::Earliest || topic.is_gossiped() {
+        let begun = match poll.start == Start::Earliest || topic.gains_partitions() {
             true => {
                 self.read
                     .positions(topic, &unknown, &Start::Earliest)

@@ -26,7 +26,7 @@ use super::commit::Positions;
 use crate::api::TopicSettings;
 use crate::remote::version::VERSION_OF_COMPACTION;
 use crate::revision::News;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 use crate::topic::replay::replay;
 use crate::topics::internal::PROGRESS_ID;
 
@@ -206,7 +206,7 @@ impl Groups {
     }
 
     async fn learn_progress(&self) {
-        let Some(topic) = self.topics.any_by_id(PROGRESS_ID) else {
+        let Some(topic) = self.topics.gossiped_by_id(PROGRESS_ID) else {
             return;
         };
         for log in topic.replicas() {
@@ -246,7 +246,7 @@ impl Groups {
     }
 
     async fn write_progress(&self, groups: &BTreeSet<GroupName>) -> Result<(), String> {
-        let topic = match self.topics.any_by_id(PROGRESS_ID) {
+        let topic = match self.topics.gossiped_by_id(PROGRESS_ID) {
             Some(topic) => topic,
             None => self.create_progress_topic().await?,
         };
@@ -269,7 +269,7 @@ impl Groups {
         Ok(())
     }
 
-    async fn create_progress_topic(&self) -> Result<Arc<Topic>, String> {
+    async fn create_progress_topic(&self) -> Result<GossipedTopic, String> {
         let made = self
             .topics
             .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
@@ -292,7 +292,7 @@ impl Groups {
             .applied
             .reached(self.node.catalog().revision())
             .await;
-        let topic = self.topics.any_by_id(PROGRESS_ID);
+        let topic = self.topics.gossiped_by_id(PROGRESS_ID);
         topic.ok_or_else(|| "this node has not made the topic yet".to_owned())
     }
 }

@@ -186,7 +186,7 @@ impl Publishing {
         batch: Batch,
         acks: Acks,
     ) -> Result<Accepted<'static>, PublishError> {
-        let is_origin = replica.is_gossiped();
+        let is_origin = replica.is_origin_log();
         match is_origin {
             true => self.node.registration.check_alone()?,
             false => self.check_replicas(replica, acks)?,

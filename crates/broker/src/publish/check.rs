@@ -1,9 +1,10 @@
 //! The one check of a publish, for records and for batches. The topic's mode is looked at here, and gives the route.
 
 use std::iter::once;
+use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Mode, PartitionIndex, Record};
+use model::{PartitionIndex, Record, Timestamp};
 use tokio::time::Instant;
 use wire::{Batch, BatchError, Spread};
 
@@ -12,7 +13,7 @@ use crate::api::Acks;
 use crate::error::{PublishError, TopicError};
 use crate::gossip::Disks;
 use crate::partition::Partition;
-use crate::topic::Topic;
+use crate::topic::{GossipedTopic, Topic};
 
 /// How long other nodes have to say what became of a publish, or to confirm that they have it too.
 /// Less than most clients wait: "outcome unknown" tells them more than a timeout.
@@ -23,7 +24,7 @@ const CONTROL_BIT: u16 = 1 << 5;
 const SIGNED_BIT: u16 = 1 << 15;
 
 /// A publish that has passed the check.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct Checked<'a> {
     pub(super) topic: &'a Topic,
     pub(super) route: Route,
@@ -33,14 +34,18 @@ pub(super) struct Checked<'a> {
 }
 
 /// Where the batches of a publish go.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) enum Route {
     /// To the leaders of their partitions.
     Leaders,
     /// To this node's log of a gossiped topic, and from there to these disks.
-    OwnLog(PartitionIndex, Disks),
+    OwnLog {
+        topic: GossipedTopic,
+        own: PartitionIndex,
+        disks: Disks,
+    },
     /// To the log of another node, because this one is drained.
-    OtherNode,
+    OtherNode(GossipedTopic),
 }
 
 /// What the log waits for, and until when.
@@ -61,31 +66,16 @@ impl Publishing {
     /// Checks what the publisher waits for, and waits until the topic takes records.
     pub(super) async fn check<'a>(
         &self,
-        topic: &'a Topic,
+        topic: &'a Arc<Topic>,
         acks: Acks,
     ) -> Result<Checked<'a>, PublishError> {
-        let (of_log, disks) = match (topic.mode, acks) {
-            (Mode::Leader, Acks::Usual) => (Acks::All, None),
-            (Mode::Leader, Acks::Copies(_)) => {
-                let why = "'acks=copies=N' works only with gossiped topics: use 'acks=all' and the setting 'min_isr'";
-                return Err(TopicError::Setting(why.to_owned()).into());
+        let (of_log, route) = match topic.gossiped() {
+            None => {
+                let of_log = acks_of_leader(acks)?;
+                self.until_open(topic).await;
+                (of_log, Route::Leaders)
             }
-            (Mode::Leader, acks) => (acks, None),
-            (Mode::Gossip, Acks::None) => (Acks::None, Some(Disks::Own)),
-            (Mode::Gossip, Acks::Usual | Acks::Leader) => (Acks::Leader, Some(Disks::Own)),
-            (Mode::Gossip, Acks::All) => (Acks::Leader, Some(Disks::All)),
-            (Mode::Gossip, Acks::Copies(count)) => {
-                self.gossip.check_disks(topic, count)?;
-                (Acks::Leader, Some(Disks::AtLeast(count)))
-            }
-        };
-        if !topic.is_open() {
-            Box::pin(self.topics.until_open(topic)).await;
-        }
-        let route = match disks {
-            None => Route::Leaders,
-            Some(_) if self.gossip.passes_on(topic.id) => Route::OtherNode,
-            Some(disks) => Route::OwnLog(self.gossip.begin_own_log(topic).await?, disks),
+            Some(topic) => self.check_gossiped(topic, acks).await?,
         };
         Ok(Checked {
             topic,
@@ -94,15 +84,64 @@ impl Publishing {
             asked: Asked::new(of_log),
         })
     }
+
+    /// What this node's own log waits for, and the route.
+    async fn check_gossiped(
+        &self,
+        topic: GossipedTopic,
+        acks: Acks,
+    ) -> Result<(Acks, Route), PublishError> {
+        let (of_log, disks) = match acks {
+            Acks::None => (Acks::None, Disks::Own),
+            Acks::Usual | Acks::Leader => (Acks::Leader, Disks::Own),
+            Acks::All => (Acks::Leader, Disks::All),
+            Acks::Copies(count) => {
+                self.gossip.check_disks(&topic, count)?;
+                (Acks::Leader, Disks::AtLeast(count))
+            }
+        };
+        self.until_open(&topic).await;
+        if self.gossip.passes_on(topic.id) {
+            return Ok((of_log, Route::OtherNode(topic)));
+        }
+        let own = self.gossip.begin_own_log(&topic).await?;
+        Ok((of_log, Route::OwnLog { topic, own, disks }))
+    }
+
+    async fn until_open(&self, topic: &Topic) {
+        if !topic.is_open() {
+            Box::pin(self.topics.until_open(topic)).await;
+        }
+    }
+}
+
+/// What the leader of a partition waits for.
+fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
+    match acks {
+        Acks::Usual => Ok(Acks::All),
+        Acks::Copies(_) => {
+            let why = "'acks=copies=N' works only with gossiped topics: use 'acks=all' and the setting 'min_isr'";
+            Err(TopicError::Setting(why.to_owned()))
+        }
+        acks => Ok(acks),
+    }
 }
 
 impl<'a> Checked<'a> {
+    /// The time of records that have none.
+    pub(super) fn time(&self, now: Timestamp) -> Timestamp {
+        match &self.route {
+            Route::Leaders => now,
+            Route::OwnLog { topic, .. } | Route::OtherNode(topic) => topic.time_of_next(now),
+        }
+    }
+
     /// The partition that a client means. To clients, a gossiped topic has partition 0, and the log of their node.
     pub(super) fn partition(&self, index: PartitionIndex) -> Result<&'a Partition, PublishError> {
         let found = match self.route {
             Route::Leaders => self.topic.partition(index),
-            Route::OwnLog(own, _) if index == own || index.0 == 0 => self.topic.partition(own),
-            Route::OwnLog(..) | Route::OtherNode => None,
+            Route::OwnLog { own, .. } if index == own || index.0 == 0 => self.topic.partition(own),
+            Route::OwnLog { .. } | Route::OtherNode(_) => None,
         };
         found.ok_or_else(|| PublishError::Partition {
             topic: self.topic.name.to_string(),
@@ -118,10 +157,10 @@ impl<'a> Checked<'a> {
         spread: &mut Spread,
     ) -> Result<PartitionIndex, PublishError> {
         let topic = self.topic;
-        Ok(match (self.route, asked, &record.key) {
-            (Route::OtherNode, ..) => PartitionIndex(0),
+        Ok(match (&self.route, asked, &record.key) {
+            (Route::OtherNode(_), ..) => PartitionIndex(0),
             (_, Some(index), _) => self.partition(index)?.index,
-            (Route::OwnLog(own, _), None, _) => own,
+            (Route::OwnLog { own, .. }, None, _) => *own,
             (Route::Leaders, None, Some(key)) => {
                 wire::partition_for_key(key, topic.partition_count())
             }

@@ -14,7 +14,7 @@ use crate::error::{Fault, PublishError};
 use crate::remote::copying::ANSWER_PATIENCE;
 use crate::remote::version::VERSION_OF_DRAINING;
 use crate::replica::{Appended, Replica};
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 use crate::topic::duplicates::find;
 
 /// How long a node takes messages itself after it found that all others run an older release.
@@ -26,11 +26,12 @@ impl Publishing {
     /// Appends a batch to this node's log, unless its producer gave it to another node before.
     pub(super) async fn append_own(
         &self,
-        checked: Checked<'_>,
+        checked: &Checked<'_>,
+        topic: &GossipedTopic,
         index: PartitionIndex,
         batch: Batch,
     ) -> Result<Option<Receipt>, PublishError> {
-        let Checked { topic, acks, .. } = checked;
+        let acks = checked.acks;
         let (own, mut header) = (checked.partition(index)?.index, batch.header());
         let is_other = |log: &Arc<Replica>| log.id.index != own;
         let known = header.producer.and_then(|_| {
@@ -68,11 +69,11 @@ impl Publishing {
     /// Waits until gossip has brought `count` records to the disks that the publisher wants, and returns their number.
     pub(super) async fn until_spread(
         &self,
-        checked: Checked<'_>,
+        checked: &Checked<'_>,
         first: Receipt,
         count: u32,
     ) -> Result<u16, PublishError> {
-        let Route::OwnLog(_, disks) = checked.route else {
+        let Route::OwnLog { disks, .. } = checked.route else {
             return Ok(1);
         };
         let (log, until) = (
@@ -86,7 +87,7 @@ impl Publishing {
     /// Searches the other logs for a batch that they took long ago. If none has it, this node's log is about to.
     async fn find_elsewhere(
         &self,
-        topic: &Topic,
+        topic: &GossipedTopic,
         own: PartitionIndex,
         header: BatchHeader,
     ) -> Option<Receipt> {
@@ -108,7 +109,7 @@ impl Publishing {
     /// Lets another node take a batch for a gossiped topic.
     pub(crate) async fn append_elsewhere(
         &self,
-        topic: &Topic,
+        topic: &GossipedTopic,
         batch: Batch,
         acks: Acks,
     ) -> Appended {
@@ -180,9 +181,7 @@ impl Publishing {
         if self.gossip.passes_on(topic.id) {
             return Err(drained());
         }
-        if !topic.is_gossiped() {
-            return Err(PublishError::Succeeded);
-        }
+        let topic = topic.gossiped().ok_or(PublishError::Succeeded)?;
         let own = self.gossip.begin_own_log(&topic).await?;
         let taken = Box::pin(self.append_in(&topic, own, batch, acks)).await?;
         taken.ok_or_else(PublishError::stopping)

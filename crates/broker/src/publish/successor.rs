@@ -46,7 +46,7 @@ impl Publishing {
     /// complete, which may depend on this batch.
     pub(crate) async fn append_again(
         &self,
-        topic: &Topic,
+        topic: &Arc<Topic>,
         index: PartitionIndex,
         batch: Batch,
     ) -> Result<(), PublishError> {
@@ -62,14 +62,14 @@ impl Publishing {
                 .map(drop),
             Err(error) => Err(error),
         };
-        match appended {
+        match (appended, topic.gossiped()) {
             // It was taken before a crash, and later ones too.
-            Err(PublishError::OutOfOrder { .. }) => Ok(()),
-            Err(error) if is_drained(&error) => {
-                let taken = self.append_elsewhere(topic, batch, Acks::Usual);
+            (Err(PublishError::OutOfOrder { .. }), _) => Ok(()),
+            (Err(error), Some(topic)) if is_drained(&error) => {
+                let taken = self.append_elsewhere(&topic, batch, Acks::Usual);
                 taken.await.map(drop)
             }
-            appended => appended,
+            (appended, _) => appended,
         }
     }
 }
@@ -89,14 +89,13 @@ fn as_another_producer(topic: &Topic, index: PartitionIndex, batch: Batch) -> Ba
 /// Where the batches of one publisher go on. With the same number of partitions, each key keeps its own; to publishers a gossiped topic
 /// has one.
 fn index_in(next: &Topic, before: &Topic, index: PartitionIndex, batch: &Batch) -> PartitionIndex {
-    if next.is_gossiped() {
+    if !next.places_keys() {
         return PartitionIndex(0);
     }
     let producer = batch.header().producer.map_or(0, |producer| producer.id.0);
-    let number = if before.is_gossiped() {
-        producer
-    } else {
-        index.0.into()
+    let number = match before.places_keys() {
+        true => index.0.into(),
+        false => producer,
     };
     let count = u64::from(next.partition_count().max(1));
     // Below the count, which is a u32.

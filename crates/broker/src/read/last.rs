@@ -73,7 +73,7 @@ impl Reading {
         key: &Bytes,
     ) -> Result<Option<Delivered>, FetchError> {
         let mut partitions: Vec<PartitionIndex> = topic.indexes().collect();
-        if !topic.is_gossiped() {
+        if topic.places_keys() {
             let home = partition_for_key(key, topic.partition_count());
             let newest = self.seek(topic, home, key).await?;
             if newest.is_some() {

@@ -92,7 +92,7 @@ impl<O: Output> Scan<O> {
         output: O,
     ) -> Self {
         Self {
-            reads_copies: topic.is_gossiped(),
+            reads_copies: !topic.needs_leaders(),
             topic,
             positions,
             output,
@@ -278,13 +278,14 @@ impl Span<'_> {
     pub(super) fn skips(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         let at = (self.partition, header.base_offset);
+        let duplicates = self.topic.duplicates();
         let skips = match self.purpose {
             Purpose::Exact | Purpose::Peer => false,
             _ if header.is_control => true,
             // A batch that was begun is read to its end.
             _ if self.next > header.base_offset => false,
-            Purpose::Group => self.topic.gossip.duplicates.is_second(at),
-            Purpose::Cursor => self.topic.gossip.duplicates.is_passed(at, self.positions),
+            Purpose::Group => duplicates.is_some_and(|it| it.is_second(at)),
+            Purpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
         };
         if skips {
             self.pass(header.last_offset);

@@ -152,7 +152,7 @@ impl Reading {
 
     /// Subscribes this node to a gossiped topic that is about to be read.
     pub(super) async fn with_subscription(&self, topic: Arc<Topic>) -> Arc<Topic> {
-        if topic.is_gossiped() {
+        if let Some(topic) = topic.gossiped() {
             self.gossip.attend(&topic).await;
         }
         topic
@@ -347,9 +347,9 @@ fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionInde
 
 /// A cursor of another topic, or of one deleted since, is refused; so is one that names partitions
 /// which this topic never had.
-pub(crate) fn check_cursor(topic: &Topic, cursor: &Cursor) -> Result<(), FetchError> {
+pub(crate) fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), FetchError> {
     let last = cursor.positions().last();
-    if let Some((PartitionIndex(last), _)) = last.filter(|_| topic.is_gossiped()) {
+    if let (Some((PartitionIndex(last), _)), Some(topic)) = (last, topic.gossiped()) {
         // Another node may know of more logs.
         topic.grow(last + 1);
     }
@@ -370,8 +370,7 @@ fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Positi
 
 /// Where a read from the latest record begins in a gossiped log, which may be longer on other nodes.
 fn gossiped_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option<Offset> {
-    let applies = topic.is_gossiped() && *start == Start::Latest;
-    Some(topic.partition(index).filter(|_| applies)?.known_end())
+    topic.known_end(index).filter(|_| *start == Start::Latest)
 }
 
 /// Times are looked up elsewhere, because that needs the disk.
@@ -379,7 +378,7 @@ fn position_in(local: &Replica, from: &Start) -> Position {
     let (partition, start, end) = (local.id.index, local.start(), local.end());
     match *from {
         // The logs of a gossiped topic begin and end at different offsets.
-        Start::Offset(wanted) if local.is_gossiped() => Ok(wanted.clamp(start, end)),
+        Start::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
         Start::Offset(wanted) if !(start..=end).contains(&wanted) => Err(FetchError::OutOfRange {
             partition,
             wanted,

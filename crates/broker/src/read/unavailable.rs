@@ -25,7 +25,7 @@ impl Reading {
         topic: &Topic,
         partitions: impl IntoIterator<Item = PartitionIndex>,
     ) -> Vec<Unavailable> {
-        if topic.is_gossiped() {
+        if !topic.needs_leaders() {
             return Vec::new();
         }
         let partitions = partitions.into_iter();

@@ -55,7 +55,7 @@ impl Replica {
         let (answer, receiver) = oneshot::channel();
         let this = Arc::clone(self);
         // Readers and other nodes may want a gossiped batch in a moment.
-        let kept = self.is_gossiped().then(|| batch.clone());
+        let kept = self.is_origin_log().then(|| batch.clone());
         kept.iter().for_each(|it| self.origin.left_out.note(it));
         let is_visible = kept.is_some();
         let done = Box::new(move |result: Result<(), seglog::AppendError>| {
@@ -176,7 +176,7 @@ impl Replica {
 
     fn end_at(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
         let mut log = self.log.lock();
-        if log.leads && !self.is_gossiped() {
+        if log.leads && !self.is_origin_log() {
             return Ok(());
         }
         self.apply_losses(&mut log);

@@ -194,7 +194,7 @@ impl Retention {
         let start = pass.log.start();
         // What a deletion is for may stand in another log, or in what the topic was before.
         let is_all =
-            !pass.is_full && !topic.is_gossiped() && self.topics.topics_before(&topic).is_empty();
+            !pass.is_full && topic.places_keys() && self.topics.topics_before(&topic).is_empty();
         let retention = topic.effective().retention;
         // An older one of the same key may have to stay on a full disk, and would be the newest then.
         let retention = retention.filter(|_| !pass.is_full);
@@ -206,7 +206,8 @@ impl Retention {
             drop_before: older_than(retention),
         };
         self.reading(&pass.log, move |store, id| {
-            let is_whole = |base| topic.gossip.duplicates.has_duplicate((id.index, base));
+            let duplicates = topic.duplicates();
+            let is_whole = |base| duplicates.is_some_and(|it| it.has_duplicate((id.index, base)));
             let mut survivors = Survivors::new(store, id, start, offsets);
             survivors.judge(&newest, limits, &is_whole);
             work(&mut survivors)

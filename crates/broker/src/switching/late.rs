@@ -16,7 +16,7 @@ use wire::{Batch, BatchBuilder};
 use super::Switching;
 use crate::error::PublishError;
 use crate::replica::Replica;
-use crate::topic::Topic;
+use crate::topic::{GossipedTopic, Topic};
 
 /// How much is read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -48,7 +48,7 @@ impl Switching {
     /// Publishes what this node has taken too late, if anything, and takes it out of the log.
     pub(super) async fn move_late(
         &self,
-        topic: &Arc<Topic>,
+        topic: &GossipedTopic,
         log: &Arc<Replica>,
     ) -> Result<(), PublishError> {
         let limit = self.topics.late_limit(topic);
@@ -58,9 +58,9 @@ impl Switching {
         };
         // Deleted with everything, if there is none.
         if let Some(next) = self.topics.by_name(&topic.name) {
-            let own = match next.is_gossiped() {
-                true => Some(self.gossip.begin_own_log(&next).await?),
-                false => None,
+            let own = match next.gossiped() {
+                Some(next) => Some(self.gossip.begin_own_log(&next).await?),
+                None => None,
             };
             let mut again = Again {
                 next,
@@ -136,7 +136,7 @@ impl Switching {
 
     async fn take_back(
         &self,
-        topic: &Topic,
+        topic: &GossipedTopic,
         log: &Arc<Replica>,
         end: Offset,
     ) -> Result<(), PublishError> {

@@ -1,5 +1,6 @@
 //! What a node knows of a gossiped topic besides its logs.
 
+use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use wire::Batch;
 use super::Topic;
 use super::duplicates::Duplicates;
 use crate::partition::Partition;
+use crate::replica::Replica;
 
 /// How long a node stays subscribed to a topic that nobody reads there any more.
 const READ_PATIENCE: Duration = Duration::from_secs(300);
@@ -18,11 +20,18 @@ const READ_PATIENCE: Duration = Duration::from_secs(300);
 /// How far the clocks of two nodes may be apart.
 const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(1);
 
-/// The state that only gossiped topics use.
+/// A topic that is known to be gossiped. [`Topic::gossiped`] makes it.
+#[derive(Debug, Clone)]
+pub(crate) struct GossipedTopic {
+    topic: Arc<Topic>,
+    pub(crate) gossip: Arc<GossipState>,
+}
+
+/// The state that only gossiped topics have.
 #[derive(Debug, Default)]
-pub(crate) struct Gossiped {
+pub(crate) struct GossipState {
     /// Whether a signature is added to each batch.
-    pub(crate) is_signed: bool,
+    pub(super) is_signed: bool,
     /// The log that this node writes, once it has begun.
     own: OnceLock<PartitionIndex>,
     /// Batches that two logs have.
@@ -72,7 +81,7 @@ impl Demand {
     }
 }
 
-impl Gossiped {
+impl GossipState {
     pub(crate) fn new(is_signed: bool, duplicates: Duplicates) -> Self {
         Self {
             is_signed,
@@ -80,10 +89,27 @@ impl Gossiped {
             ..Self::default()
         }
     }
+
+    /// The number of the log that this node writes, once it has begun.
+    pub(crate) fn own(&self) -> Option<PartitionIndex> {
+        self.own.get().copied()
+    }
 }
 
-impl Topic {
-    /// Makes sure that there is room for the logs of this many nodes.
+impl Deref for GossipedTopic {
+    type Target = Arc<Topic>;
+
+    fn deref(&self) -> &Arc<Topic> {
+        &self.topic
+    }
+}
+
+impl GossipedTopic {
+    pub(super) const fn new(topic: Arc<Topic>, gossip: Arc<GossipState>) -> Self {
+        Self { topic, gossip }
+    }
+
+    /// Makes sure that there are partitions for the logs of this many nodes.
     pub(crate) fn grow(&self, count: u32) {
         let state = Arc::new(PartitionState {
             replicas: vec![self.me],
@@ -101,9 +127,9 @@ impl Topic {
         self.partitions.grow(count, &make);
     }
 
-    /// The number of the log that this node writes, once it has begun.
-    pub(crate) fn own(&self) -> Option<PartitionIndex> {
-        self.gossip.own.get().copied()
+    /// This node's own log, once it has begun.
+    pub(crate) fn own_log(&self) -> Option<Arc<Replica>> {
+        self.replica(self.gossip.own()?)
     }
 
     /// From now on this node writes its log.

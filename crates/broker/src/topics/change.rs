@@ -137,7 +137,7 @@ impl Topics {
         changes: CopyChanges,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
-        if topic.is_gossiped() && changes.in_sync_min.is_some() {
+        if !topic.needs_leaders() && changes.in_sync_min.is_some() {
             return Err(settings::without_sync());
         }
         if let Some(Some(copies)) = changes.copies {

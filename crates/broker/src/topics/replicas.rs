@@ -153,9 +153,7 @@ impl Topics {
                 held,
             },
             settings: topic.effective().of_store(),
-            duplicates: topic
-                .is_gossiped()
-                .then(|| Arc::clone(&topic.gossip.duplicates)),
+            duplicates: topic.duplicates().cloned(),
             is_news: !new.is_empty(),
             is_configured,
         })
@@ -166,7 +164,7 @@ impl Topics {
     fn begins_after_others(&self, topic: &Topic) -> Option<Offset> {
         let has_others = || !self.node.catalog().before(topic.id).is_empty();
         let first = OriginEpoch::after(Offset::ZERO, topic.created).first_offset();
-        (!topic.is_gossiped() && has_others()).then_some(first)
+        (topic.needs_leaders() && has_others()).then_some(first)
     }
 
     /// Whether this node leads a partition that others have led and it has never held: what they had is lost.
@@ -181,10 +179,10 @@ impl Topics {
     fn open_replica(&self, topic: &Topic, id: PartitionId, mut held: Held) {
         held.marks = self.ages.of(id, held.bounds);
         let shared = &self.shared;
-        let is_own = topic.is_gossiped() && self.node.own_slot() == Some(id.index);
+        let is_own = !topic.needs_leaders() && self.node.own_slot() == Some(id.index);
         let context = Context {
             me: self.node.id(),
-            mode: topic.mode,
+            mode: topic.mode(),
             waiters: Arc::clone(&topic.waiters),
             counts: match topic.name.is_internal() {
                 // Not among what users published.

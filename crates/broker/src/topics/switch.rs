@@ -12,7 +12,7 @@ use super::Topics;
 use crate::api::{Start, TopicDescription, is_to_come};
 use crate::error::{PublishError, TopicError};
 use crate::remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
-use crate::topic::Topic;
+use crate::topic::{GossipedTopic, Topic};
 
 /// How long this node has to learn of the change.
 const LEARN_PATIENCE: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ impl Topics {
         partitions: Option<u32>,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
-        let is_same = topic.mode == mode;
+        let is_same = topic.mode() == mode;
         let count = (mode == Mode::Leader).then(|| topic.partition_count());
         if is_same && (partitions.is_none() || partitions == count) {
             return Ok(self.described(&topic));
@@ -78,7 +78,7 @@ impl Topics {
         name: &TopicName,
         partitions: u32,
     ) -> Result<TopicDescription, TopicError> {
-        let mode = self.find_topic(name).await?.mode;
+        let mode = self.find_topic(name).await?.mode();
         self.switch_mode(name, mode, Some(partitions)).await
     }
 
@@ -103,8 +103,8 @@ impl Topics {
     }
 
     /// From which offset on the logs of a gossiped topic have what came after the change of its mode.
-    pub(crate) fn late_limit(&self, topic: &Topic) -> Option<Offset> {
-        let after = self.succession(topic).filter(|_| topic.is_gossiped())?;
+    pub(crate) fn late_limit(&self, topic: &GossipedTopic) -> Option<Offset> {
+        let after = self.succession(topic)?;
         Some(OriginEpoch::after(Offset::ZERO, after.since).first_offset())
     }
 

@@ -2,7 +2,6 @@
 //! first read is answered, as far as that is quick.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use tokio::time::{Instant as Deadline, timeout, timeout_at};
 
 use super::is_quiet;
 use crate::gossip::Gossip;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 
 /// How long other nodes have to say how far their logs are.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
@@ -27,7 +26,7 @@ const ASKED_AT_ONCE: usize = 4;
 
 impl Gossip {
     /// A topic is about to be read here.
-    pub(crate) async fn attend(&self, topic: &Arc<Topic>) {
+    pub(crate) async fn attend(&self, topic: &GossipedTopic) {
         if is_quiet() {
             return;
         }
@@ -42,7 +41,7 @@ impl Gossip {
     }
 
     /// Gets what other nodes have of a topic. Without an answer readers find what is here.
-    async fn get_what_there_is(&self, topic: &Arc<Topic>) {
+    async fn get_what_there_is(&self, topic: &GossipedTopic) {
         let until = Deadline::now() + CATCH_UP_PATIENCE;
         let Ok(mut last) = timeout_at(until, topic.gossip.demand.asking.lock()).await else {
             return;
@@ -94,7 +93,7 @@ impl Gossip {
     /// How far the logs of nodes are that are further than here.
     async fn ask_how_far(
         &self,
-        topic: &Topic,
+        topic: &GossipedTopic,
         nodes: impl IntoIterator<Item = NodeId>,
     ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
         let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));

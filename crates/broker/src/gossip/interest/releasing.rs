@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::gossip::Gossip;
 use crate::replica::Replica;
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 
 /// How long the homes have to say that they have it.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
@@ -27,7 +27,7 @@ impl Gossip {
     }
 
     /// The logs of other nodes, if this one keeps the topic for nobody. What it has written itself it keeps.
-    fn unwanted_logs(&self, topic: &Topic) -> Vec<Arc<Replica>> {
+    fn unwanted_logs(&self, topic: &GossipedTopic) -> Vec<Arc<Replica>> {
         if self.keepers(topic).contains(&self.node.id()) {
             return Vec::new();
         }
@@ -35,19 +35,19 @@ impl Gossip {
     }
 
     /// None before this node knows which log is its own.
-    fn logs_of_others(&self, topic: &Topic) -> impl Iterator<Item = Arc<Replica>> {
+    fn logs_of_others(&self, topic: &GossipedTopic) -> impl Iterator<Item = Arc<Replica>> {
         let own = self.node.own_slot();
         topic
             .replicas()
             .filter(move |log| own.is_some_and(|own| log.id.index != own))
     }
 
-    pub(super) fn has_logs_of_others(&self, topic: &Topic) -> bool {
+    pub(super) fn has_logs_of_others(&self, topic: &GossipedTopic) -> bool {
         self.logs_of_others(topic).next().is_some()
     }
 
     /// Whether all homes of a topic have these logs as far as they are here.
-    async fn are_at_home(&self, topic: &Topic, logs: &[Arc<Replica>]) -> bool {
+    async fn are_at_home(&self, topic: &GossipedTopic, logs: &[Arc<Replica>]) -> bool {
         let patience = ANSWER_PATIENCE + self.node.farthest() * 2;
         let (homes, until) = (self.topics.homes(topic), Instant::now() + patience);
         let asked = homes.iter().flat_map(|home| {
@@ -58,7 +58,7 @@ impl Gossip {
         !answers.is_empty() && answers.into_iter().all(|has_it| has_it)
     }
 
-    async fn release(&self, topic: &Topic, logs: &[Arc<Replica>]) {
+    async fn release(&self, topic: &GossipedTopic, logs: &[Arc<Replica>]) {
         let mut inventory = self.topics.applied.inventory.lock().await;
         // Somebody may have begun to read it.
         if self.node.is_closed() || self.unwanted_logs(topic).is_empty() {

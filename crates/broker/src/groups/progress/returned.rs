@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::groups::Groups;
 use crate::groups::coordinator::Coordinator;
 use crate::read::{Decoder, Scan};
-use crate::topic::Topic;
+use crate::topic::GossipedTopic;
 use crate::topics::internal::PROGRESS_ID;
 
 /// How long they are waited for.
@@ -27,7 +27,7 @@ impl Groups {
         scan: &mut Scan<Decoder>,
     ) {
         let found = &mut scan.output.found;
-        if !scan.topic.is_gossiped() || found.records.is_empty() || !self.hear_returned().await {
+        if scan.topic.needs_leaders() || found.records.is_empty() || !self.hear_returned().await {
             return;
         }
         let topic = Arc::clone(&scan.topic);
@@ -45,7 +45,7 @@ impl Groups {
 
     /// Asks all nodes that have come back since the last time. False if there are none.
     async fn hear_returned(&self) -> bool {
-        let Some(topic) = self.topics.any_by_id(PROGRESS_ID) else {
+        let Some(topic) = self.topics.gossiped_by_id(PROGRESS_ID) else {
             return false;
         };
         let returned = self.returned();
@@ -72,7 +72,7 @@ impl Groups {
         others.difference(&heard).copied().collect()
     }
 
-    async fn hear_progress_of(&self, node: NodeId, topic: &Arc<Topic>) {
+    async fn hear_progress_of(&self, node: NodeId, topic: &GossipedTopic) {
         let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
         let revision = topic.agreed().changed;
         let told = self
