@@ -1,36 +1,45 @@
 //! Publishes records and batches.
 //!
 //! ```text
-//! records ─► check ─► batches ─► append ─► local replica, or its leader ─► receipts
+//! records ─► check ─► batches ─► accept ─► local replica ──────► outcome ─► receipts
+//!                                       └► forward to its leader ─┘
 //! ```
 
-mod append;
+mod batches;
 pub(crate) mod check;
+mod forward;
 mod gossiped;
 pub(crate) mod producer_ids;
 pub(crate) mod sources;
 mod stuck;
 mod successor;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use model::limits::BATCH_RECORDS_MAX;
-use model::{PartitionIndex, Record, Timestamp, TopicId, TopicName};
-use wire::{Batch, BatchBuilder, BatchError};
+use model::{PartitionIndex, TopicId, TopicName};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
+use wire::Batch;
 
-use self::check::{Checked, Route, check_flags, check_size};
-use self::gossiped::is_drained;
+use self::batches::{Addressed, build};
+use self::check::{Asked, Checked, Route, check_flags, check_size};
+use self::forward::Forwarded;
+use self::gossiped::{drained, is_drained};
 use self::producer_ids::ProducerIds;
 use self::sources::Publishers;
 use crate::api::{Acks, Publish, Receipt};
 use crate::error::{PublishError, TopicError};
 use crate::gossip::Gossip;
 use crate::node::Node;
-use crate::remote::Remote;
-use crate::replica::Appended;
+use crate::partition::Partition;
+use crate::remote::{Remote, too_late};
+use crate::replica::{Appended, Replica, is_deposed};
 use crate::topic::Topic;
 use crate::topics::Topics;
+
+/// How often to check whether a leader that has just begun serves.
+const SERVING_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Takes what clients and other nodes publish.
 #[derive(Debug)]
@@ -41,6 +50,12 @@ pub(crate) struct Publishing {
     gossip: Arc<Gossip>,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) publishers: Publishers,
+}
+
+/// A batch that was accepted.
+enum Accepted<'a> {
+    Local(oneshot::Receiver<Appended>),
+    Remote(Forwarded<'a>),
 }
 
 impl Publishing {
@@ -109,20 +124,6 @@ impl Publishing {
         }
     }
 
-    /// Publishes the records that have no receipt yet: another topic or another node takes them now.
-    async fn publish_rest(
-        &self,
-        mut publish: Publish,
-        receipts: Vec<Option<Receipt>>,
-        acks: Acks,
-    ) -> Result<Vec<Receipt>, PublishError> {
-        let mut of_record = receipts.iter();
-        publish.records.retain(|_| of_record.next() == Some(&None));
-        let mut rest = self.publish(publish, acks).await?.into_iter();
-        let all = receipts.into_iter();
-        Ok(all.filter_map(|it| it.or_else(|| rest.next())).collect())
-    }
-
     pub(crate) async fn append(
         &self,
         name: &TopicName,
@@ -144,22 +145,6 @@ impl Publishing {
                 Box::pin(self.append_to_successors(topic, index, again, acks)).await
             }
             (appended, _) => appended,
-        }
-    }
-
-    /// The topic of this name, which must have this identity. This node may know an older one.
-    async fn topic_meant(&self, name: &TopicName, id: TopicId) -> Result<Arc<Topic>, TopicError> {
-        if let Some(topic) = self.topics.by_id(id).filter(|topic| topic.name == *name) {
-            return Ok(topic);
-        }
-        if self.topics.by_name(name).is_some() {
-            self.topics.refresh().await?;
-        }
-        let topic = self.topics.find_topic(name).await?;
-        if topic.id == id {
-            Ok(topic)
-        } else {
-            Err(TopicError::Replaced(name.to_string()))
         }
     }
 
@@ -241,76 +226,133 @@ impl Publishing {
         outcomes.into_iter().map(named).collect()
     }
 
+    /// Waits for memory and hands the batch to the local replica, or to the node that leads the partition. From then on
+    /// it gets an outcome, whether or not anybody waits for it.
+    async fn accept<'a>(
+        &self,
+        topic: &Topic,
+        partition: &'a Partition,
+        mut batch: Batch,
+        asked: Asked,
+    ) -> Result<Accepted<'a>, PublishError> {
+        let Asked { acks, until } = asked;
+        loop {
+            if partition.led().is_none() {
+                self.until_serving(partition, until).await;
+            }
+            if partition.led().is_none() {
+                break;
+            }
+            let _line = partition.lock_appends().await;
+            let Some(replica) = partition.led() else {
+                continue;
+            };
+            // A batch that nobody else holds is given its place without being copied.
+            let again = replica.is_copied().then(|| batch.clone());
+            match (self.append_local(&replica, batch, acks).await, again) {
+                // Another node leads in a moment.
+                (Err(error), Some(again)) if is_deposed(&error) && Instant::now() < until => {
+                    batch = again;
+                }
+                (taken, _) => return taken.map(Accepted::Local),
+            }
+        }
+        let sent = timeout_at(until, self.forward(topic, partition, batch, asked)).await;
+        sent.unwrap_or_else(|_| {
+            self.count_refusal();
+            Err(too_late())
+        })
+        .map(Accepted::Remote)
+    }
+
+    async fn append_local(
+        &self,
+        replica: &Arc<Replica>,
+        batch: Batch,
+        acks: Acks,
+    ) -> Result<oneshot::Receiver<Appended>, PublishError> {
+        let is_origin = replica.is_origin_log();
+        match is_origin {
+            true => self.node.registration.check_alone()?,
+            false => self.check_replicas(replica, acks)?,
+        }
+        // Before there is memory: a slow `hark.db` holds up this partition and no other.
+        if batch.header().producer.is_some() {
+            self.topics.note_producer(replica, &batch).await?;
+        }
+        let memory = self.node.budget.reserve_local(batch.bytes().len()).await?;
+        if self.node.is_closed() {
+            // The followers may have gone before they have it.
+            return Err(PublishError::stopping());
+        }
+        // Looked at while others of this line wait, so that those who look after the line see all that was taken.
+        if is_origin && self.gossip.passes_on(replica.id.topic) {
+            return Err(drained());
+        }
+        match replica.append(&*self.node.store, batch, acks, memory) {
+            Ok(answer) => Ok(answer),
+            Err(refusal) => {
+                self.count_refusal();
+                Err(Box::pin(self.confirm_refusal(replica, refusal)).await)
+            }
+        }
+    }
+
+    /// A leader that has just begun serves once all that it began with is committed.
+    async fn until_serving(&self, partition: &Partition, until: Instant) {
+        let begins = || {
+            let is_mine = partition.agreed().leader == Some(self.node.id());
+            is_mine && partition.replica().is_some_and(|replica| !replica.serves())
+        };
+        while begins() && Instant::now() < until && !self.node.is_closed() {
+            sleep(SERVING_INTERVAL).await;
+        }
+    }
+
+    /// Waits for the outcome of an accepted batch.
+    async fn outcome(
+        &self,
+        topic: &Topic,
+        partition: &Partition,
+        accepted: Accepted<'_>,
+        asked: Asked,
+    ) -> Appended {
+        match (accepted, partition.replica().filter(|it| it.is_copied())) {
+            (Accepted::Remote(sent), _) => {
+                self.forwarded_outcome(topic, partition, sent, asked).await
+            }
+            (local, Some(replica)) => self.confirmed(&replica, asked, local.outcome()).await,
+            (local, None) => local.outcome().await,
+        }
+    }
+
+    /// A partition that is gone, or that nobody leads any more, may mean that its topic is.
+    fn or_unknown_topic(&self, error: PublishError, topic: &Topic) -> PublishError {
+        let is_gone = match &error {
+            PublishError::Topic(TopicError::Unknown(_)) => true,
+            PublishError::LeaderUnavailable(_) => self.node.catalog().is_deleted(topic.id),
+            _ => false,
+        };
+        if is_gone {
+            TopicError::Unknown(topic.name.to_string()).into()
+        } else {
+            error
+        }
+    }
+
     fn count_refusal(&self) {
         self.node.counts.publishes_failed.add(1);
     }
 }
 
-/// A batch and its partition.
-type Addressed = (PartitionIndex, Batch);
-
-/// In which batch of a publish a record is, and as which of its records.
-struct Entry {
-    batch: usize,
-    index: u32,
-    timestamp: Timestamp,
-}
-
-impl Entry {
-    fn receipt(&self, outcomes: &[Appended]) -> Option<Receipt> {
-        let of_batch = *outcomes.get(self.batch)?.as_ref().ok()?;
-        Some(Receipt {
-            offset: of_batch.offset.saturating_add(self.index.into()),
-            timestamp: self.timestamp,
-            ..of_batch
-        })
-    }
-}
-
-/// Builds the batches of a publish, so that nothing is written unless all records fit. `now` is the time of records
-/// that have none.
-fn build(
-    checked: &Checked<'_>,
-    publish: &Publish,
-    now: Timestamp,
-) -> Result<(Vec<Addressed>, Vec<Entry>), PublishError> {
-    let (max, mut spread) = (checked.topic.max_message_bytes(), checked.topic.spread());
-    let mut entries = Vec::with_capacity(publish.records.len());
-    let (mut open, mut full) = (BTreeMap::new(), Vec::new());
-    for record in &publish.records {
-        let partition = checked.choose(publish.partition, record, &mut spread)?;
-        let (size, number) = (size_at_most(record), open.len() + full.len());
-        let new = || (number, BatchBuilder::with_capacity(now, size, max));
-        let current = open.entry(partition).or_insert_with(new);
-        let count = current.1.record_count() as usize;
-        if count >= BATCH_RECORDS_MAX || count > 0 && current.1.size() + size > max {
-            full.push((partition, std::mem::replace(current, new())));
+impl Accepted<'_> {
+    async fn outcome(self) -> Appended {
+        match self {
+            // The store dropped its callback, which only a store that died does.
+            Self::Local(appended) => appended
+                .await
+                .unwrap_or_else(|_| Err(PublishError::Stopped("the store is gone".to_owned()))),
+            Self::Remote(forwarded) => forwarded.outcome().await,
         }
-        let (batch, builder) = current;
-        entries.push(Entry {
-            batch: *batch,
-            index: builder.record_count(),
-            timestamp: record.timestamp.unwrap_or(now),
-        });
-        builder.push(record).map_err(|error| unfit(error, max))?;
     }
-    full.extend(open);
-    full.sort_unstable_by_key(|(_, (number, _))| *number);
-    let built = full.into_iter();
-    let built = built.filter_map(|(partition, (_, builder))| Some((partition, builder.build()?)));
-    Ok((built.collect(), entries))
-}
-
-/// A record that no batch of any topic can hold is too large, like one that this topic does not take.
-fn unfit(error: BatchError, max: usize) -> PublishError {
-    match error {
-        BatchError::TooLarge { bytes } => PublishError::TooLarge { size: bytes, max },
-        other => PublishError::Invalid(other),
-    }
-}
-
-/// No record takes more bytes in a batch: each length is at most five bytes long, each delta ten.
-fn size_at_most(record: &Record) -> usize {
-    let headers = record.headers.len() * 10;
-    record.size() + headers + 40
 }

@@ -14,30 +14,33 @@ mod decode;
 mod last;
 mod output;
 mod peer;
+mod progress;
+mod redirect;
 mod scan;
 mod start;
 mod stored;
 mod unavailable;
-mod wait;
 
 use std::future::pending;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use model::{NodeId, TopicId};
+use futures_util::future::FusedFuture;
 use tokio::sync::SetOnce;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until};
 
 pub(crate) use self::decode::Decoder;
 pub(crate) use self::output::Output;
+use self::progress::next_answer;
+pub(crate) use self::progress::{FIRST_ANSWER_WAIT_MAX, Read};
+use self::scan::Scanned;
 pub(crate) use self::scan::{Purpose, Scan};
 pub(crate) use self::start::check_cursor;
 use self::stored::Stored;
-use self::wait::Interrupt;
-pub(crate) use self::wait::{FIRST_ANSWER_WAIT_MAX, Read};
-use crate::api::{Batches, Poll, Polled, Positions, ReadRequest, Start, deadline};
+use crate::api::{Batches, Polled, Positions, ReadRequest, deadline};
 use crate::error::FetchError;
 use crate::gossip::Gossip;
 use crate::gossip::interest::is_quiet;
@@ -45,8 +48,13 @@ use crate::node::Node;
 use crate::node::budget::AnswerMemory;
 use crate::remote::Remote;
 use crate::replicate::Replication;
-use crate::topic::Topic;
 use crate::topics::Topics;
+
+/// How long a read waits for the memory of its answer before it can be interrupted.
+const MEMORY_WAIT_MIN: Duration = Duration::from_millis(500);
+
+/// Ends a wait early. The read keeps its state and can wait again.
+type Interrupt<'a> = Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>;
 
 /// Reads records for clients, groups and other nodes.
 #[derive(Debug)]
@@ -179,60 +187,135 @@ impl Reading {
         }
     }
 
-    /// Whether a read failed because its topic was deleted, and a publish would create it again.
-    fn may_return(&self, topic: &Topic, error: &FetchError) -> bool {
-        matches!(error, FetchError::UnknownTopic(_))
-            && topic.is_deleted()
-            && self.topics.would_create(&topic.name)
-    }
-
-    /// Points a request at the start of the topic that follows a finished one.
-    async fn move_on(
+    /// Reads until there is enough, the deadline passes, nothing more can come, or `interrupt` fires. An answer to
+    /// another node reserves its `memory` before anything is read.
+    pub(crate) async fn wait<O: Output>(
         &self,
-        request: &mut ReadRequest,
-        finished: &Topic,
-        next: TopicId,
-    ) -> Result<Arc<Topic>, FetchError> {
-        self.topics.look_for(next).await?;
-        let gone = || FetchError::UnknownTopic(finished.name.to_string());
-        let next = self.topics.by_id(next).ok_or_else(gone)?;
-        match finished.places_keys() && next.places_keys() {
-            true => request.positions.rewind(),
-            // Partition numbers mean something else there.
-            false => request.positions = Start::Earliest.into(),
-        }
-        Ok(self.with_subscription(next).await)
-    }
-
-    /// Lets another node read from its copies. `None` if this node must read instead.
-    async fn forward(
-        &self,
-        node: NodeId,
-        request: &mut ReadRequest,
-        until: Instant,
-    ) -> Result<Option<Polled>, FetchError> {
-        let Positions::Start { start, partitions } = &mut request.positions else {
-            return Ok(None);
-        };
-        let Some(topic) = self.expect(&request.topic, start, until, pending()).await? else {
-            return Ok(None);
-        };
-        let known = self.node.catalog();
-        let poll = Poll {
-            topic: request.topic.clone(),
-            partitions: partitions.clone(),
-            start: start.clone(),
-            max_records: request.max_records,
-            wait: until.saturating_duration_since(Instant::now()),
-        };
-        match self.remote.poll(node, poll).await {
-            None => Ok(None),
-            Some(Ok(polled)) => Ok(Some(self.with_away_from(node, partitions.take(), polled))),
-            Some(Err(error)) if self.may_return(&topic, &error) => {
-                *start = Start::Earliest;
-                Ok(None)
+        mut read: Box<Read<O>>,
+        memory: &mut AnswerMemory,
+        mut interrupt: Interrupt<'_>,
+    ) -> Result<Box<Read<O>>, FetchError> {
+        loop {
+            let remote = read.scan.remote_partitions();
+            if read.scan.purpose == Purpose::Peer && !remote.is_empty() {
+                return Ok(read);
             }
-            Some(Err(error)) => Err(self.confirm_range(&known, &request.topic, error).await),
+            if read.follow_leaders(&self.remote, remote) {
+                Box::pin(read.receive_first_answers()).await;
+            }
+            if read.scan.has_news() {
+                if memory.is_missing() {
+                    let bytes = read.scan.answer_bytes_max();
+                    if !Box::pin(self.reserve(memory, bytes, interrupt.as_mut())).await {
+                        return Ok(read);
+                    }
+                }
+                if read.scan.run(None, &|| self.node.time())? != Scanned::All {
+                    read = Box::pin(self.scan_store(read)).await?;
+                }
+                if read.scan.output.is_empty() {
+                    memory.give_back();
+                }
+            }
+            let Some(until) = self
+                .next_scan(&read)?
+                .filter(|_| !interrupt.is_terminated())
+            else {
+                return Ok(read);
+            };
+            let Some(waiter) = &read.waiter else {
+                // Scans again, for a batch may have arrived before the waiter was registered.
+                read.waiter = Some(read.scan.waiter());
+                continue;
+            };
+            if let Some(fetches) = &mut read.fetches {
+                let wait = read.deadline.saturating_duration_since(Instant::now());
+                fetches.send(&read.scan.positions, wait);
+            }
+            tokio::select! {
+                biased;
+                () = &mut interrupt => {}
+                parts = next_answer(&mut read.fetches) => read.scan.receive(parts),
+                () = waiter.notified() => {}
+                () = sleep_until(until) => {}
+            }
+        }
+    }
+
+    /// When to scan again at the latest; `None` if the read is over.
+    fn next_scan<O: Output>(&self, read: &Read<O>) -> Result<Option<Instant>, FetchError> {
+        let Read { scan, deadline, .. } = read;
+        if scan.output.is_enough() || !O::DECODES && scan.positions.is_empty() {
+            return Ok(None);
+        }
+        if scan.topic.is_deleted() {
+            return Err(FetchError::UnknownTopic(scan.topic.name.to_string()));
+        }
+        let now = Instant::now();
+        let until = match &read.fetches {
+            Some(fetches) if !O::DECODES => fetches.deadline_for_all(*deadline),
+            Some(fetches) if fetches.partitions().len() == scan.positions.len() => {
+                fetches.deadline_for_any(*deadline)?
+            }
+            _ => *deadline,
+        };
+        // A member of a group stays in a finished topic until the other members have finished it too.
+        let is_finished = scan.purpose != Purpose::Group
+            && self
+                .topics
+                .next_after(&scan.topic, &scan.positions)
+                .is_some();
+        if self.node.is_closed() || now >= until || is_finished {
+            return Ok(None);
+        }
+        let held = scan.output.held();
+        Ok(Some(held.map_or(until, |held| until.min(now + held))))
+    }
+
+    /// False if the wait for memory was interrupted.
+    async fn reserve(
+        &self,
+        memory: &mut AnswerMemory,
+        bytes: usize,
+        interrupt: Interrupt<'_>,
+    ) -> bool {
+        let interrupted = async {
+            sleep(MEMORY_WAIT_MIN).await;
+            if !interrupt.is_terminated() {
+                interrupt.await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = memory.take(&self.node.budget, bytes) => true,
+            () = interrupted => false,
+        }
+    }
+
+    /// Scans on a thread that may block. Damaged batches are repaired from other copies where possible.
+    async fn scan_store<O: Output>(
+        &self,
+        mut read: Box<Read<O>>,
+    ) -> Result<Box<Read<O>>, FetchError> {
+        loop {
+            let now = self.node.time();
+            let scan = self
+                .node
+                .on_disk(move |store| (read.scan.run(Some(store), &|| now), read));
+            let scanned;
+            (scanned, read) = scan.await?;
+            let Scanned::Damaged(damaged) = scanned? else {
+                return Ok(read);
+            };
+            for (index, at) in damaged {
+                if !self
+                    .replication
+                    .repair(read.scan.topic.partition_id(index), at)
+                    .await
+                {
+                    read.scan.beyond_repair.push(index);
+                }
+            }
         }
     }
 }

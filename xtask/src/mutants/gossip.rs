@@ -72,7 +72,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "cut-off-start-takes-nothing",
-        file: "broker/src/publish/append.rs",
+        file: "broker/src/publish.rs",
         find: "true => self.node.registration.check_alone()?,",
         replace: "true => self.node.registration.check()?,",
         caught_by: &["G5"],

@@ -2,18 +2,52 @@
 
 use std::sync::Arc;
 
-use model::{PartitionIndex, ProducerId};
+use model::{PartitionIndex, ProducerId, TopicId, TopicName};
 use wire::Batch;
 use wire::batch::Producer;
 
 use super::Publishing;
 use super::check::Asked;
 use super::gossiped::is_drained;
-use crate::api::{Acks, Receipt};
-use crate::error::PublishError;
+use crate::api::{Acks, Publish, Receipt};
+use crate::error::{PublishError, TopicError};
 use crate::topic::Topic;
 
 impl Publishing {
+    /// The topic of this name, which must have this identity. This node may know an older one.
+    pub(super) async fn topic_meant(
+        &self,
+        name: &TopicName,
+        id: TopicId,
+    ) -> Result<Arc<Topic>, TopicError> {
+        if let Some(topic) = self.topics.by_id(id).filter(|topic| topic.name == *name) {
+            return Ok(topic);
+        }
+        if self.topics.by_name(name).is_some() {
+            self.topics.refresh().await?;
+        }
+        let topic = self.topics.find_topic(name).await?;
+        if topic.id == id {
+            Ok(topic)
+        } else {
+            Err(TopicError::Replaced(name.to_string()))
+        }
+    }
+
+    /// Publishes the records that have no receipt yet: another topic or another node takes them now.
+    pub(super) async fn publish_rest(
+        &self,
+        mut publish: Publish,
+        receipts: Vec<Option<Receipt>>,
+        acks: Acks,
+    ) -> Result<Vec<Receipt>, PublishError> {
+        let mut of_record = receipts.iter();
+        publish.records.retain(|_| of_record.next() == Some(&None));
+        let mut rest = self.publish(publish, acks).await?.into_iter();
+        let all = receipts.into_iter();
+        Ok(all.filter_map(|it| it.or_else(|| rest.next())).collect())
+    }
+
     /// Appends a batch that was meant for a topic from before a change of its mode. Each topic that came after is asked in turn, for
     /// it may have taken the batch already.
     pub(crate) async fn append_to_successors(
