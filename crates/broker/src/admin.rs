@@ -10,7 +10,7 @@ use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
 use seglog::StoreError;
 use tokio::time::{Instant, sleep};
 
-use crate::api::{Extent, NodeStatus, PartitionDescription};
+use crate::api::{Extent, NodeStatus, PartitionCounts, PartitionDescription, StoreStatus};
 use crate::error::FetchError;
 use crate::gossip::Gossip;
 use crate::groups::Groups;
@@ -55,18 +55,22 @@ impl Admin {
         NodeStatus {
             node: me,
             cluster: catalog.cluster(),
-            storage_id: storage_id
-                .unwrap_or(self.node.registration.start.0)
-                .to_string(),
-            store: self.node.store.name(),
-            health: self.node.health(),
+            store: StoreStatus {
+                id: storage_id
+                    .unwrap_or(self.node.registration.start.0)
+                    .to_string(),
+                engine: self.node.store.name(),
+                health: self.node.health(),
+            },
             started,
             uptime: self.node.now().since(since),
             topics: topics.len(),
-            partitions: partitions().count(),
-            partitions_led: topics.iter().map(|topic| topic.led_count()).sum(),
-            partitions_lacking: self.partitions_lacking(),
-            partitions_away: self.partitions_away(),
+            partitions: PartitionCounts {
+                all: partitions().count(),
+                led: topics.iter().map(|topic| topic.led_count()).sum(),
+                lacking: self.partitions_lacking(),
+                unavailable: self.partitions_away(),
+            },
             groups: self.groups.coordinators.groups(),
             waits_for: self.node.registration.waits_for(),
             subscriptions: self.gossip.subscribed_topics(),

@@ -128,12 +128,7 @@ impl Cluster for Alone {
         let catalog = self.catalog();
         let nodes = catalog.nodes().map(|node| NodeOverview {
             id: node.id,
-            slot: node.slot,
-            incarnation: node.incarnation,
-            addresses: node.addresses.clone(),
-            rack: node.rack.clone(),
-            state: node.state,
-            fenced: node.fenced,
+            registered: Arc::clone(node),
             liveness: Liveness::Alive,
             since: self.since,
             round_trip: None,

@@ -264,12 +264,8 @@ pub struct NodeStatus {
     pub node: NodeId,
     /// The cluster, once it has one.
     pub cluster: Option<ClusterId>,
-    /// Identity of the data directory, 32 hexadecimal digits.
-    pub storage_id: String,
-    /// Which engine: `log` or `sqlite`.
-    pub store: &'static str,
-    /// Whether it takes appends.
-    pub health: seglog::Health,
+    /// Its store.
+    pub store: StoreStatus,
     /// Since when it runs.
     pub started: Timestamp,
     /// How long it has run.
@@ -277,13 +273,7 @@ pub struct NodeStatus {
     /// Topics that users made, in the whole cluster.
     pub topics: usize,
     /// Their partitions.
-    pub partitions: usize,
-    /// How many of those this node leads.
-    pub partitions_led: usize,
-    /// Partitions of users, in the whole cluster, that lack copies in sync.
-    pub partitions_lacking: usize,
-    /// Those that can be neither read nor written, for their leader is down.
-    pub partitions_away: usize,
+    pub partitions: PartitionCounts,
     /// Groups that this node coordinates.
     pub groups: usize,
     /// What has to come before the cluster has registered this start, as in "waiting for …"; none once it
@@ -321,33 +311,69 @@ pub struct TopicSubscribers {
     pub homes: Vec<NodeId>,
 }
 
-/// Counters since the start, for the metrics page.
+/// The store of a node.
+#[derive(Debug, Clone)]
+pub struct StoreStatus {
+    /// Identity of the data directory, 32 hexadecimal digits.
+    pub id: String,
+    /// Which engine: `log` or `sqlite`.
+    pub engine: &'static str,
+    /// Whether it takes appends.
+    pub health: seglog::Health,
+}
+
+/// The partitions of users' topics, in the whole cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct PartitionCounts {
+    /// How many there are.
+    pub all: usize,
+    /// Those that this node leads.
+    pub led: usize,
+    /// Those that lack copies in sync.
+    pub lacking: usize,
+    /// Those that can be neither read nor written, because their leader is down.
+    pub unavailable: usize,
+}
+
+/// Counters since the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Records acknowledged.
-    pub records_published: u64,
-    /// Their batches' bytes.
-    pub bytes_published: u64,
+    /// What was acknowledged.
+    pub published: Traffic,
     /// Appends refused or failed.
     pub publishes_failed: u64,
-    /// Records handed to readers.
-    pub records_delivered: u64,
-    /// Bytes of batches handed to readers.
-    pub bytes_delivered: u64,
+    /// What was handed to readers.
+    pub delivered: Traffic,
     /// Reads waiting for something to deliver, now.
     pub polls_waiting: u64,
     /// Bytes accepted and not yet acknowledged, now.
     pub bytes_in_flight: u64,
     /// Commits acknowledged.
     pub commits: u64,
-    /// Questions that went to the brokers of other nodes.
-    pub calls_sent: u64,
-    /// Of them, those without an answer.
-    pub calls_failed: u64,
-    /// Questions of the brokers of other nodes that were answered.
-    pub calls_answered: u64,
+    /// Calls between the brokers of nodes.
+    pub calls: Calls,
     /// Bytes of batches of gossiped topics that came from other nodes.
     pub bytes_copied: u64,
-    /// The same that were here already: they came in vain.
+    /// The same that were here already.
     pub bytes_copied_again: u64,
+}
+
+/// An amount of records.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// How many.
+    pub records: u64,
+    /// The bytes of their batches.
+    pub bytes: u64,
+}
+
+/// Calls between this node's broker and others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Calls {
+    /// To other nodes.
+    pub sent: u64,
+    /// Of those, the ones without an answer.
+    pub failed: u64,
+    /// From other nodes.
+    pub answered: u64,
 }

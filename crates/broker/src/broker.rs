@@ -4,9 +4,8 @@ use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use catalog::Command;
 use futures_util::future::BoxFuture;
-use model::NodeId;
 use seglog::Store;
 
 use crate::api::BrokerOptions;
@@ -14,6 +13,7 @@ use crate::client::{AllowAll, Client, Monitor, Policy};
 use crate::error::OpenError;
 use crate::metadata::Metadata;
 use crate::node::Seams;
+use crate::rpc::Rpc;
 use crate::seams::{Clock, Cluster, Entropy};
 use crate::services::Services;
 use crate::tasks::Tasks;
@@ -57,10 +57,30 @@ impl Broker {
         })
     }
 
-    /// Lets other nodes lead what they have copies of. To be called before the doors close: until then this
-    /// node passes on what it is asked.
+    /// Lets other nodes lead the partitions that they have copies of. Call it before the doors close: until then this
+    /// node forwards requests.
     pub async fn leave(&self) {
-        self.services.replication.leave().await;
+        let Services {
+            node, replication, ..
+        } = &*self.services;
+        let (me, catalog) = (node.id(), node.catalog());
+        let is_shared = catalog
+            .held_by(me)
+            .any(|(_, _, state)| state.replicas.len() > 1);
+        let Some(registered) = catalog.node(me).filter(|_| is_shared) else {
+            return;
+        };
+        node.begin_leave();
+        let led = replication.led_copies();
+        let led = led.filter(|(_, _, agreed)| agreed.isr.iter().any(|node| *node != me));
+        let led: Vec<_> = led.map(|(_, replica, _)| replica).collect();
+        // Takes it out of every ISR too, so that nobody waits for it.
+        let fence = Command::Fence {
+            id: me,
+            incarnation: registered.incarnation,
+            fenced: true,
+        };
+        replication.hand_over(&led, |_| Some(fence)).await;
     }
 
     /// Ends all waits, lets other nodes copy what was accepted, closes the store, and saves what a quick start needs.
@@ -99,10 +119,9 @@ impl Broker {
         }
     }
 
-    /// Answers a request of another node's broker. The caller has verified that it comes from `from`. Dropping the future
-    /// cancels a wait.
-    pub fn serve_peer(&self, from: NodeId, request: Bytes) -> BoxFuture<'_, Bytes> {
-        Box::pin(self.services.serve_peer(from, request))
+    /// The way in for other nodes. It does not keep the broker running.
+    pub fn rpc(&self) -> Rpc {
+        Rpc(Arc::clone(&self.services))
     }
 
     /// An anonymous client under `policy`, for a door. It does not keep the broker running.

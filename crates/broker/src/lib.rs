@@ -22,7 +22,6 @@ mod groups;
 mod metadata;
 mod node;
 mod open;
-
 mod partition;
 mod publish;
 mod read;
@@ -59,6 +58,7 @@ pub use gossip::interest::quietly;
 pub use publish::check::check_records;
 #[doc(hidden)]
 pub use remote::reread;
+pub use rpc::Rpc;
 pub use seglog::{DiskSpace, Health, Wait, Waits};
 
 pub use stored::{StoredTopic, Unreadable, stored_topics};

@@ -129,8 +129,7 @@ impl Reading {
     }
 
     pub(crate) fn count_delivery(&self, (records, bytes): (usize, usize)) {
-        self.node.counts.records_delivered.add(records as u64);
-        self.node.counts.bytes_delivered.add(bytes as u64);
+        self.node.counts.delivered.add(records as u64, bytes as u64);
     }
 
     /// Reads by the topic's name, which passes to another topic when that is created again or changes its mode.

@@ -181,10 +181,10 @@ impl Remote {
             return Err(Trouble::Unavailable(format!("node {to} is down")));
         }
         let request = Request { revision, ask }.encode();
-        self.counts.calls_sent.add(1);
+        self.counts.calls.sent.add(1);
         let called = self.cluster.call(to, request, patience).await;
         let answer = called.map_err(|error| {
-            self.counts.calls_failed.add(1);
+            self.counts.calls.failed.add(1);
             let why = format!("node {to}: {error}");
             match error.may_have_arrived() {
                 true => Trouble::Unknown(why),

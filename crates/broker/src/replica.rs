@@ -47,8 +47,7 @@ use crate::waiters::Waiters;
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) id: PartitionId,
-    pub(crate) fresh: Fresh,
-    pub(crate) unfinished: Unfinished,
+    pub(crate) cache: Cache,
     /// How old its records are.
     pub(crate) marks: Mutex<Marks>,
     context: Context,
@@ -58,6 +57,13 @@ pub(crate) struct Replica {
     extent: Watermarks,
     pub(crate) snapshot: Snapshot,
     pub(crate) origin: Origin,
+}
+
+/// What readers find without the store.
+#[derive(Debug)]
+pub(crate) struct Cache {
+    pub(crate) fresh: Fresh,
+    pub(crate) unfinished: Unfinished,
 }
 
 /// What `hark.db` knows of the producers that write here.
@@ -149,12 +155,7 @@ type Appending = Result<oneshot::Receiver<Appended>, AppendError>;
 
 impl Replica {
     /// A partition as it was found. It takes nothing before it is known who [leads](Self::agree).
-    pub(crate) fn new(
-        id: PartitionId,
-        held: Held,
-        (fresh, unfinished): (Fresh, Unfinished),
-        context: Context,
-    ) -> Self {
+    pub(crate) fn new(id: PartitionId, held: Held, cache: Cache, context: Context) -> Self {
         let mut replica = replica::Replica::new(context.me, held.bounds.end);
         // Only what was committed is ever deleted.
         replica.heard_committed(held.bounds.start);
@@ -164,8 +165,7 @@ impl Replica {
                 has_producers: AtomicBool::new(held.producers.is_some()),
                 unsaved_bytes: AtomicU64::new(0),
             },
-            fresh,
-            unfinished,
+            cache,
             marks: Mutex::new(held.marks),
             log: Mutex::new(Log {
                 leads: false,
@@ -264,7 +264,7 @@ impl Replica {
             log.producers.roll_back(end);
         }
         if !log.leads {
-            self.fresh.clear();
+            self.cache.fresh.clear();
             self.role.resigns.store(false, Ordering::Release);
         }
         self.role
@@ -413,6 +413,10 @@ impl Replica {
         log.producers.record(&header, self.end());
         Ok(receiver)
     }
+}
+
+pub(crate) fn bytes_of(batches: &[Batch]) -> usize {
+    batches.iter().map(|batch| batch.bytes().len()).sum()
 }
 
 /// Why a node does not take a batch for a partition that it led until now.

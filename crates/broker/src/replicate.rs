@@ -91,28 +91,6 @@ impl Replication {
         kept.for_each(|replica| replica.resume());
     }
 
-    /// Lets others lead everything of which they have copies, because this node is about to stop. It goes on
-    /// to pass on requests.
-    pub(crate) async fn leave(&self) {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
-        let shares = |state: &catalog::PartitionState| state.replicas.len() > 1;
-        let Some(node) = catalog.node(me) else { return };
-        if !catalog.held_by(me).any(|(_, _, state)| shares(state)) {
-            return;
-        }
-        self.node.begin_leave();
-        let led = self.led_copies();
-        let led = led.filter(|(_, _, agreed)| agreed.isr.iter().any(|node| *node != me));
-        let led: Vec<_> = led.map(|(_, partition, _)| partition).collect();
-        // Takes it out of every ISR too, so that nobody waits for it.
-        let fence = Command::Fence {
-            id: me,
-            incarnation: node.incarnation,
-            fenced: true,
-        };
-        self.hand_over(&led, |_| Some(fence)).await;
-    }
-
     /// Waits a moment until the followers have what this node has taken as a leader: other nodes wait for
     /// its answers, and would do so until the connection is cut.
     pub(crate) async fn until_copied(&self) {

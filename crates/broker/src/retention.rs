@@ -75,7 +75,7 @@ impl Retention {
                         replica.shrunk(&*this.node.store, bounds.start);
                     }
                     if !is_read {
-                        replica.fresh.clear();
+                        replica.cache.fresh.clear();
                     }
                 }
             }

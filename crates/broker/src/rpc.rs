@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::NEWEST_VERSION;
+use futures_util::future::BoxFuture;
 use model::limits::FETCH_BYTES_MAX;
 use model::{Incarnation, NodeId, Offset, PartitionIndex, TopicId};
 use tokio::time::timeout;
@@ -30,21 +31,29 @@ const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
 /// The answer to a question, or the one that ends it early.
 type Answer = Result<Answered, Response>;
 
-impl Services {
-    /// The bytes of an answer to the bytes of a request. May be dropped at any point, like every call
-    /// of the API.
-    pub(crate) async fn serve_peer(&self, from: NodeId, request: Bytes) -> Bytes {
-        let answer = match Request::decode(request) {
-            Ok(request) => self.answer(from, request).await,
-            Err(error) => {
-                tracing::warn!(%from, %error, "an invalid request");
-                Response::Refused(error.to_string()).into()
-            }
-        };
-        self.node.counts.calls_answered.add(1);
-        answer.encode(from, &self.node.budget).await
-    }
+/// The broker as other nodes call it. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Rpc(pub(crate) Arc<Services>);
 
+impl Rpc {
+    /// Answers a request. The caller has verified that it comes from `from`. Dropping the future cancels a wait.
+    pub fn answer(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
+        let services = Arc::clone(&self.0);
+        Box::pin(async move {
+            let answer = match Request::decode(request) {
+                Ok(request) => services.answer(from, request).await,
+                Err(error) => {
+                    tracing::warn!(%from, %error, "an invalid request");
+                    Response::Refused(error.to_string()).into()
+                }
+            };
+            services.node.counts.calls.answered.add(1);
+            answer.encode(from, &services.node.budget).await
+        })
+    }
+}
+
+impl Services {
     async fn answer(&self, from: NodeId, request: Request) -> Answered {
         let Request { revision, ask } = request;
         // Followers are answered to the end: what was taken is acknowledged once they have it.

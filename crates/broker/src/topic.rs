@@ -50,7 +50,7 @@ pub(crate) struct State {
     /// Counts publishes, so that small ones are spread over the partitions.
     publishes: AtomicU64,
     /// Counts reads, so that no partition is always first.
-    turn: AtomicU64,
+    reads: AtomicU64,
 }
 
 /// What the catalog and the node set.
@@ -232,10 +232,10 @@ impl Topic {
 
     /// Which of `of` partitions a read begins with. Spread, so that two readers that take turns do
     /// not each always begin with the same ones.
-    pub(crate) fn turn(&self, of: usize) -> usize {
-        let turn = self.state.turn.fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn first_to_read(&self, of: usize) -> usize {
+        let count = self.state.reads.fetch_add(1, Ordering::Relaxed);
         // The golden ratio's multiples fill the range evenly.
-        let spread = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        let spread = count.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         usize::try_from(spread).unwrap_or(0) % of.max(1)
     }
 

@@ -107,23 +107,23 @@ fn memory_use(page: &mut Page, counters: &Counters, memory: &Memory) {
 
 fn totals(page: &mut Page, c: &Counters, memory: &Memory) {
     page.counter("records_published", "Records acknowledged")
-        .value(c.records_published);
+        .value(c.published.records);
     page.counter("bytes_published", "Bytes of batches acknowledged")
-        .value(c.bytes_published);
+        .value(c.published.bytes);
     page.counter("publishes_failed", "Appends refused or failed")
         .value(c.publishes_failed);
     page.counter("records_delivered", "Records handed to readers")
-        .value(c.records_delivered);
+        .value(c.delivered.records);
     page.counter("bytes_delivered", "Bytes of batches handed to readers")
-        .value(c.bytes_delivered);
+        .value(c.delivered.bytes);
     page.counter("commits", "Group commits acknowledged")
         .value(c.commits);
     page.counter("calls_sent", "Calls to other nodes")
-        .value(c.calls_sent);
+        .value(c.calls.sent);
     page.counter("calls_failed", "Calls to other nodes that failed")
-        .value(c.calls_failed);
+        .value(c.calls.failed);
     page.counter("calls_answered", "Calls of other nodes that were answered")
-        .value(c.calls_answered);
+        .value(c.calls.answered);
     let help = "Bytes of gossiped messages received from other nodes";
     page.counter("bytes_copied", help).value(c.bytes_copied);
     let help = "Bytes of gossiped messages received more than once";
@@ -148,20 +148,20 @@ fn gauges(page: &mut Page, c: &Counters, memory: &Memory, status: &NodeStatus) {
     page.gauge("topics", "Topics that users created, in the cluster")
         .value(status.topics);
     page.gauge("partitions", "Partitions of users' topics, in the cluster")
-        .value(status.partitions);
+        .value(status.partitions.all);
     let help = "Partitions of users' topics that this node leads";
     page.gauge("partitions_led", help)
-        .value(status.partitions_led);
+        .value(status.partitions.led);
     let help = "Partitions of users' topics that lack copies in sync, in the cluster";
     page.gauge("partitions_lacking", help)
-        .value(status.partitions_lacking);
+        .value(status.partitions.lacking);
     let help = "Partitions of users' topics whose nodes are down, in the cluster";
     page.gauge("partitions_unavailable", help)
-        .value(status.partitions_away);
+        .value(status.partitions.unavailable);
     page.gauge("groups", "Groups that this node coordinates")
         .value(status.groups);
     page.gauge("uptime_seconds", "Seconds since the start")
         .value(status.uptime.as_secs());
     page.gauge("store_ok", "Whether appends are taken")
-        .value(u8::from(status.health == Health::Ok));
+        .value(u8::from(status.store.health == Health::Ok));
 }

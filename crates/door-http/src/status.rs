@@ -22,12 +22,12 @@ const OPENAPI: &str = include_str!("../openapi.json");
 pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
     let status = monitor.status();
-    let (health, reason) = health(&status.health);
+    let (health, reason) = health(&status.store.health);
     reply::ok(&StatusAnswer {
         node: door.options().node.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        storage_id: status.storage_id,
-        store: status.store.to_owned(),
+        storage_id: status.store.id,
+        store: status.store.engine.to_owned(),
         health: Cow::Borrowed(health),
         reason,
         waits_for: status.waits_for,
@@ -37,10 +37,10 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         started: status.started.as_millis(),
         uptime_ms: u64::try_from(status.uptime.as_millis()).unwrap_or(u64::MAX),
         topics: status.topics as u64,
-        partitions: status.partitions as u64,
-        partitions_led: status.partitions_led as u64,
-        partitions_lacking: status.partitions_lacking as u64,
-        partitions_unavailable: status.partitions_away as u64,
+        partitions: status.partitions.all as u64,
+        partitions_led: status.partitions.led as u64,
+        partitions_lacking: status.partitions.lacking as u64,
+        partitions_unavailable: status.partitions.unavailable as u64,
         groups: status.groups as u64,
         connections: door.listener().connections(),
         counters: counters(monitor.counters()),
@@ -107,17 +107,17 @@ const fn clock((node, ahead_ms): (NodeId, i64)) -> ClockAnswer {
 
 const fn counters(counters: Counters) -> CountersAnswer {
     CountersAnswer {
-        records_published: counters.records_published,
-        bytes_published: counters.bytes_published,
+        records_published: counters.published.records,
+        bytes_published: counters.published.bytes,
         publishes_failed: counters.publishes_failed,
-        records_delivered: counters.records_delivered,
-        bytes_delivered: counters.bytes_delivered,
+        records_delivered: counters.delivered.records,
+        bytes_delivered: counters.delivered.bytes,
         polls_waiting: counters.polls_waiting,
         bytes_in_flight: counters.bytes_in_flight,
         commits: counters.commits,
-        calls_sent: counters.calls_sent,
-        calls_failed: counters.calls_failed,
-        calls_answered: counters.calls_answered,
+        calls_sent: counters.calls.sent,
+        calls_failed: counters.calls.failed,
+        calls_answered: counters.calls.answered,
         bytes_copied: counters.bytes_copied,
         bytes_copied_again: counters.bytes_copied_again,
     }

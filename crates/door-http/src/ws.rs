@@ -105,7 +105,7 @@ struct Over;
 
 impl Conversation {
     async fn run(mut self) {
-        while let Ok(()) = self.turn().await {}
+        while let Ok(()) = self.handle_next().await {}
         let Self {
             publishes,
             socket,
@@ -118,7 +118,7 @@ impl Conversation {
         publishes.finish().await;
     }
 
-    async fn turn(&mut self) -> Result<(), Over> {
+    async fn handle_next(&mut self) -> Result<(), Over> {
         match self.next_event().await {
             Event::Received(message) => self.on_message(message).await?,
             // Nothing to send yet.

@@ -137,16 +137,11 @@ impl Cluster for NodeCluster {
         let controller = status.controller.filter(|_| majority.answers);
         let controller = controller.map(catalog::RaftId::node);
         let cube: Cube = catalog.nodes().map(|node| node.id).collect();
-        let node = |node: &Node| {
+        let node = |node: &Arc<Node>| {
             let seen = view.get(node.id);
             NodeOverview {
                 id: node.id,
-                slot: node.slot,
-                incarnation: node.incarnation,
-                addresses: node.addresses.clone(),
-                rack: node.rack.clone(),
-                state: node.state,
-                fenced: node.fenced,
+                registered: Arc::clone(node),
                 liveness: liveness(me, node.id, view),
                 since: seen.map_or_else(Timestamp::default, |seen| seen.since),
                 round_trip: seen.and_then(|seen| seen.row.round_trip),
@@ -165,7 +160,7 @@ impl Cluster for NodeCluster {
             voters_changing: !status.stable,
             has_majority: majority.answers,
             silent_voters: majority.silent,
-            nodes: catalog.nodes().map(|it| node(it)).collect(),
+            nodes: catalog.nodes().map(node).collect(),
         }
     }
 

@@ -98,7 +98,7 @@ impl Node {
         let store = unless_refused(&registered, store).await?;
         let store = store.while_doing("open the store")??;
         let broker = storage::open_broker(&plan, store, cluster.clone(), clock).await?;
-        drop(opened.send(broker.clone()));
+        drop(opened.send(broker.rpc()));
 
         // The door, and what runs in the background.
         let listener = http.listen()?;

@@ -138,7 +138,7 @@ impl Client {
     /// Where clients reach the nodes that have announced an address.
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
         let nodes = self.services.node.cluster.overview().nodes.into_iter();
-        let all = nodes.map(|node| (node.id, node.addresses.http));
+        let all = nodes.map(|node| (node.id, node.registered.addresses.http.clone()));
         all.filter(|(_, address)| !address.is_empty()).collect()
     }
 
@@ -146,7 +146,7 @@ impl Client {
     pub fn readiness(&self) -> Readiness {
         let status = self.services.admin.status();
         Readiness {
-            health: status.health,
+            health: status.store.health,
             waits_for: status.waits_for,
             has_majority: self.services.node.cluster.overview().has_majority,
         }

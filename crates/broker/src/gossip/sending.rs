@@ -12,7 +12,7 @@ use wire::Batch;
 
 use super::Gossip;
 use crate::remote::Pushed;
-use crate::replica::Replica;
+use crate::replica::{Replica, bytes_of};
 use crate::topic::GossipedTopic;
 
 /// How much one message brings.
@@ -230,7 +230,7 @@ impl Finding {
             let share = share_of(part, self.left / self.logs.len());
             let found = if self.left == 0 {
                 Found::Later
-            } else if let Some(batches) = kept_in_memory(log, part.from, share) {
+            } else if let Some(batches) = log.cache.fresh.batches(part.from, share) {
                 pushed(part, log, batches)
             } else if let Some(store) = store {
                 let from = part.from.max(log.start());
@@ -271,23 +271,6 @@ fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> Found {
     })
 }
 
-/// What comes behind an offset, if that is kept in memory.
-fn kept_in_memory(log: &Replica, from: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
-    let kept = log.fresh.from(from);
-    let first = kept.first()?.batch();
-    let mut bytes = 0;
-    let fits = |batch: &Batch| {
-        bytes += batch.bytes().len();
-        bytes <= bytes_max || bytes == first.bytes().len()
-    };
-    let batches = kept.iter().map(|kept| kept.batch().clone());
-    Some(batches.take_while(fits).collect())
-}
-
-fn bytes_of(batches: &[Batch]) -> usize {
-    batches.iter().map(|batch| batch.bytes().len()).sum()
-}
-
 /// A log of a topic, and how far it is.
 pub(super) type Head = (PartitionIndex, Offset);
 
@@ -301,7 +284,7 @@ mod tests {
     use super::*;
     use crate::replica::fresh::Fresh;
     use crate::replica::unfinished::Unfinished;
-    use crate::replica::{Context, Held};
+    use crate::replica::{Cache, Context, Held};
     use crate::waiters::Waiters;
 
     /// A log with this number of batches of about 1 KB each, all in memory.
@@ -332,8 +315,11 @@ mod tests {
             closed: Arc::default(),
             follows_others: false,
         };
-        let caches = (Fresh::new(Arc::default()), Unfinished::new(Arc::default()));
-        let log = Replica::new(id, held, caches, context);
+        let cache = Cache {
+            fresh: Fresh::new(Arc::default()),
+            unfinished: Unfinished::new(Arc::default()),
+        };
+        let log = Replica::new(id, held, cache, context);
         for base in 0..batches {
             let mut builder = BatchBuilder::new(Timestamp::default());
             let value = Some(vec![7; 1000].into());
@@ -343,7 +329,8 @@ mod tests {
             };
             builder.push(&record).unwrap();
             let batch = builder.build().unwrap();
-            log.fresh
+            log.cache
+                .fresh
                 .push(batch.placed_at(offset(base), LeaderEpoch(0)));
         }
         let part = Part {

@@ -30,15 +30,21 @@ pub(crate) struct Coordinator {
     pub(super) slots: Slots,
     /// Names that several programs use.
     pub(super) shared: Shared,
-    /// Notified when the coordinator wants to be looked at earlier than before.
-    pub(super) sooner: Notify,
     pub(super) node: Arc<Node>,
     pub(super) log: Log,
     /// What other coordinators know of the groups.
     pub(super) progress: Arc<Progress>,
     /// Positions that may still be committed before earlier ones are on disk.
     permits: Arc<Semaphore>,
-    /// Where [`Coordinator::drive`] hears of writes; taken by it.
+    pub(super) task: TaskInputs,
+}
+
+/// What wakes [`Coordinator::drive`].
+#[derive(Debug)]
+pub(super) struct TaskInputs {
+    /// Notified when the machine's deadline has moved closer.
+    pub(super) sooner: Notify,
+    /// Writes that were handed to the log. The task takes the receiver.
     pub(super) written: Mutex<Option<mpsc::UnboundedReceiver<Written>>>,
     pub(super) stopped: watch::Sender<bool>,
 }
@@ -97,19 +103,21 @@ impl Coordinator {
             }),
             slots: Slots::default(),
             shared: Shared::default(),
-            sooner: Notify::new(),
             node,
             log,
             progress,
             permits: Arc::new(Semaphore::new(COMMIT_POSITIONS_IN_FLIGHT_MAX)),
-            written: Mutex::new(Some(written)),
-            stopped: watch::Sender::new(false),
+            task: TaskInputs {
+                sooner: Notify::new(),
+                written: Mutex::new(Some(written)),
+                stopped: watch::Sender::new(false),
+            },
         }
     }
 
     /// Whether this node still leads the partition in the epoch in which this coordinator began.
     pub(crate) fn is_current(&self) -> bool {
-        !*self.stopped.borrow() && self.log.is_led_in(self.epoch)
+        !*self.task.stopped.borrow() && self.log.is_led_in(self.epoch)
     }
 
     /// Tells the coordinator how many partitions a topic has now; 0 once it is gone.
@@ -136,7 +144,7 @@ impl Coordinator {
         machine.is_stopped = true;
         machine.answers.clear();
         drop(machine);
-        self.stopped.send_replace(true);
+        self.task.stopped.send_replace(true);
         self.slots.notify_all();
     }
 
@@ -215,7 +223,7 @@ impl Coordinator {
         }
         let after = machine.coordinator.deadline();
         if after.is_some_and(|after| before.is_none_or(|before| after < before)) {
-            self.sooner.notify_one();
+            self.task.sooner.notify_one();
         }
     }
 

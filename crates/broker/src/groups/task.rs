@@ -18,25 +18,25 @@ const LONG: Duration = Duration::from_secs(3600);
 impl Coordinator {
     /// Runs until the coordinator is stopped.
     pub(super) async fn drive(self: Arc<Self>) {
-        let Some(mut written) = self.written.lock().take() else {
+        let Some(mut written) = self.task.written.lock().take() else {
             return;
         };
-        let mut stopped = self.stopped.subscribe();
+        let mut stopped = self.task.stopped.subscribe();
         loop {
             tokio::select! {
                 biased;
                 _ = stopped.wait_for(|stopped| *stopped) => return,
-                () = self.turn(&mut written) => {}
+                () = self.handle_next(&mut written) => {}
             }
         }
     }
 
-    /// Waits for one thing to happen and sees to it.
-    async fn turn(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
+    /// Waits for one event and handles it.
+    async fn handle_next(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
         tokio::select! {
             // Time before writes, of which there may always be one more.
             biased;
-            () = self.sooner.notified() => {}
+            () = self.task.sooner.notified() => {}
             () = tokio::time::sleep(self.until_deadline().min(LONG)) => self.tell(Input::Tick),
             Some(write) = written.recv() => self.report(write).await,
         }
@@ -67,7 +67,7 @@ impl Coordinator {
 
     /// Writes everything known to the end of the log and deletes what was before. Writes that come
     /// meanwhile wait, so that none of them stands in the part that goes. When it fails the log says
-    /// some things twice, and a later turn tries again.
+    /// some things twice, and it is tried again.
     async fn rewrite(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
         self.machine.lock().held = Some(VecDeque::new());
         while self.machine.lock().in_flight > 0 {

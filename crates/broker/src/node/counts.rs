@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::api::Counters;
+use crate::api::{Calls, Counters, Traffic};
 
 /// One number that many threads change.
 #[derive(Debug, Default)]
@@ -25,37 +25,60 @@ impl Count {
 /// See [`Counters`] for what each counts.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    pub(crate) records_published: Count,
-    pub(crate) bytes_published: Count,
+    pub(crate) published: TrafficCount,
     pub(crate) publishes_failed: Count,
-    pub(crate) records_delivered: Count,
-    pub(crate) bytes_delivered: Count,
+    pub(crate) delivered: TrafficCount,
     pub(crate) polls_waiting: Count,
     pub(crate) commits: Count,
-    pub(crate) calls_sent: Count,
-    pub(crate) calls_failed: Count,
-    pub(crate) calls_answered: Count,
+    pub(crate) calls: CallCounts,
     pub(crate) bytes_copied: Count,
     pub(crate) bytes_copied_again: Count,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct TrafficCount {
+    records: Count,
+    bytes: Count,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CallCounts {
+    pub(crate) sent: Count,
+    pub(crate) failed: Count,
+    pub(crate) answered: Count,
 }
 
 impl Counts {
     /// All of them, each read on its own, beside the one that the budget knows.
     pub(crate) fn snapshot(&self, bytes_in_flight: u64) -> Counters {
         Counters {
-            records_published: self.records_published.get(),
-            bytes_published: self.bytes_published.get(),
+            published: self.published.get(),
             publishes_failed: self.publishes_failed.get(),
-            records_delivered: self.records_delivered.get(),
-            bytes_delivered: self.bytes_delivered.get(),
+            delivered: self.delivered.get(),
             polls_waiting: self.polls_waiting.get(),
             bytes_in_flight,
             commits: self.commits.get(),
-            calls_sent: self.calls_sent.get(),
-            calls_failed: self.calls_failed.get(),
-            calls_answered: self.calls_answered.get(),
+            calls: Calls {
+                sent: self.calls.sent.get(),
+                failed: self.calls.failed.get(),
+                answered: self.calls.answered.get(),
+            },
             bytes_copied: self.bytes_copied.get(),
             bytes_copied_again: self.bytes_copied_again.get(),
+        }
+    }
+}
+
+impl TrafficCount {
+    pub(crate) fn add(&self, records: u64, bytes: u64) {
+        self.records.add(records);
+        self.bytes.add(bytes);
+    }
+
+    fn get(&self) -> Traffic {
+        Traffic {
+            records: self.records.get(),
+            bytes: self.bytes.get(),
         }
     }
 }

@@ -100,7 +100,8 @@ impl Output for Decoder {
     }
 
     fn resume(&mut self, span: &mut Span<'_>, replica: &Replica) -> bool {
-        let Some(Rest { begun, version, .. }) = replica.unfinished.at(replica.id, span.next) else {
+        let Some(Rest { begun, version, .. }) = replica.cache.unfinished.at(replica.id, span.next)
+        else {
             return false;
         };
         let (before, held) = (self.size(), begun.records.payload_len());
@@ -236,6 +237,7 @@ impl Decoder {
             && span.next <= begun.last
         {
             replica
+                .cache
                 .unfinished
                 .keep(replica.id, begun, span.next, version);
         }

@@ -213,7 +213,7 @@ impl<O: Output> Scan<O> {
         let slots = self.positions.iter().copied().enumerate();
         let mut ready: Vec<_> = slots.filter(|(_, at)| self.has_news_at(*at)).collect();
         if !self.purpose.is_exact() {
-            let first = self.topic.turn(ready.len());
+            let first = self.topic.first_to_read(ready.len());
             ready.rotate_left(first);
         }
         if !O::DECODES {
@@ -319,14 +319,14 @@ impl Span<'_> {
         while self.next < self.end
             && let Some(bytes) = output.wanted(self)
         {
-            let (before, fresh) = (self.next, replica.fresh.from(self.next));
+            let (before, fresh) = (self.next, replica.cache.fresh.from(self.next));
             if O::DECODES && store.is_none() && !fresh.iter().all(|it| it.is_soon_ready()) {
                 return Err(Stop::NeedsStore);
             }
             if !fresh.is_empty() {
                 output.take(self, &fresh, Source::Fresh);
             } else if !output.resume(self, replica) {
-                let source = Source::Store(replica, replica.unfinished.version());
+                let source = Source::Store(replica, replica.cache.unfinished.version());
                 match store
                     .ok_or(Stop::NeedsStore)?
                     .read(replica.id, self.next, bytes)

@@ -115,7 +115,7 @@ impl Fetches {
         let lowest = |led: &Led| positions.get(positions.partition_point(|it| it.0 < led.index));
         for (leader, mut led) in leaders.others {
             // The leader serves them in this order, and the first may fill its answer.
-            let turn = self.topic.turn(led.len());
+            let turn = self.topic.first_to_read(led.len());
             led.rotate_left(turn);
             let fetch = Fetch {
                 remote: self.remote.clone(),

@@ -60,7 +60,7 @@ impl Replica {
         let is_visible = kept.is_some();
         let done = Box::new(move |result: Result<(), seglog::AppendError>| {
             if let Some(kept) = kept.filter(|_| result.is_ok()) {
-                this.fresh.push(kept);
+                this.cache.fresh.push(kept);
             }
             this.copied(attempt, &header, &result);
             if is_visible {
@@ -182,7 +182,7 @@ impl Replica {
         self.apply_losses(&mut log);
         let bounds = store.set_end(self.id, end);
         // Also after an error, which does not say how far it came.
-        self.unfinished.forget();
+        self.cache.unfinished.forget();
         let bounds = bounds?;
         log.next = bounds.end;
         log.last_epoch = None;
@@ -192,7 +192,7 @@ impl Replica {
         } else {
             log.producers.roll_back(bounds.end);
         }
-        self.fresh.clear();
+        self.cache.fresh.clear();
         self.marks.lock().cut(bounds.end);
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.cut(bounds.end);

@@ -189,6 +189,18 @@ impl Fresh {
             Vec::new()
         }
     }
+
+    /// The same as stored, for another node: up to `bytes_max`, but at least one.
+    pub(crate) fn batches(&self, from: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
+        let (kept, mut bytes) = (self.from(from), 0);
+        let fits = |batch: &Batch| {
+            let is_first = bytes == 0;
+            bytes += batch.bytes().len();
+            is_first || bytes <= bytes_max
+        };
+        let batches = kept.iter().map(|kept| kept.batch.clone());
+        (!kept.is_empty()).then(|| batches.take_while(fits).collect())
+    }
 }
 
 impl Run {

@@ -108,14 +108,13 @@ impl Replica {
         let size = batch.bytes().len() as u64;
         if !header.is_control {
             let records = u64::from(header.record_count);
-            self.context.counts.records_published.add(records);
-            self.context.counts.bytes_published.add(size);
+            self.context.counts.published.add(records, size);
         }
         // Kept before it can be seen, so that the run of kept batches never ends before the log.
         if !self.context.waiters.is_empty() || self.is_copied() {
-            self.fresh.push(batch);
+            self.cache.fresh.push(batch);
         } else {
-            self.fresh.clear();
+            self.cache.fresh.clear();
         }
         let mut outcomes = self.outcomes.lock();
         let retries = outcomes.take_retries(attempt, header.base_offset);

@@ -21,7 +21,7 @@ use crate::remote::answer::{Answered, not_leader};
 use crate::remote::message::{
     Copied, Followed, Following, Lane, Led, Moved, Next, Response, Session,
 };
-use crate::replica::Replica;
+use crate::replica::{Replica, bytes_of};
 
 /// How often a follower counts as heard for copies that have not changed.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -348,18 +348,8 @@ impl Copy {
         if end >= replica.synced_end() || bytes_max == 0 {
             return Some(Vec::new());
         }
-        let kept = replica.fresh.from(end);
-        if kept.first()?.batch().header().base_offset != end {
-            return None;
-        }
-        let mut bytes = 0;
-        let batches = kept.iter().map(|kept| kept.batch().clone());
-        let fitting = batches.take_while(|batch| {
-            let is_first = bytes == 0;
-            bytes += batch.bytes().len();
-            is_first || bytes <= bytes_max
-        });
-        Some(fitting.collect())
+        let kept = replica.cache.fresh.batches(end, bytes_max)?;
+        (kept.first()?.header().base_offset == end).then_some(kept)
     }
 
     /// What is to be read for it.
@@ -430,8 +420,4 @@ fn read(
         next = Some(Next::Batches(store.read(replica.id, from, bytes_max)?));
     }
     Ok(Found { fits: true, next })
-}
-
-fn bytes_of(batches: &[Batch]) -> usize {
-    batches.iter().map(|batch| batch.bytes().len()).sum()
 }

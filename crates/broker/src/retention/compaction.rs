@@ -173,7 +173,7 @@ impl Retention {
         self.surviving(pass, run.offsets, move |survivors| {
             let store = survivors.store;
             let replaced = store.replace(log.id, offsets, survivors);
-            log.unfinished.forget();
+            log.cache.unfinished.forget();
             match replaced {
                 Ok(()) => Ok(true),
                 Err(StoreError::Full) if is_full => Ok(false),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Addresses, Catalog, Command, NodeState, Outcome, Refusal};
+use catalog::{Catalog, Command, Outcome, Refusal};
 use futures_util::future::BoxFuture;
-use model::{ClusterId, Incarnation, NodeId, Slot, Timestamp};
+use model::{ClusterId, NodeId, Timestamp};
 use thiserror::Error;
 use tokio::sync::watch;
 
@@ -136,18 +136,8 @@ pub struct ClusterOverview {
 pub struct NodeOverview {
     /// Its number.
     pub id: NodeId,
-    /// Its dense number.
-    pub slot: Slot,
-    /// Its registrations so far.
-    pub incarnation: Incarnation,
-    /// Where it is.
-    pub addresses: Addresses,
-    /// What breaks together.
-    pub rack: Option<String>,
-    /// What it may hold.
-    pub state: NodeState,
-    /// Whether the controller believes it to be down.
-    pub fenced: bool,
+    /// What the catalog says of it.
+    pub registered: Arc<catalog::Node>,
     /// What gossip says of it.
     pub liveness: Liveness,
     /// Since when gossip says so.

@@ -43,7 +43,7 @@ pub(crate) fn last_of(
         let Some(last) = last.filter(|last| *last >= replica.start()) else {
             return Ok(None);
         };
-        let kept = replica.fresh.from(last);
+        let kept = replica.cache.fresh.from(last);
         let batches = match kept.first() {
             Some(kept) => vec![kept.batch().clone()],
             None => store

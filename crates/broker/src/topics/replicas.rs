@@ -23,7 +23,7 @@ use crate::replica::fresh::Fresh;
 use crate::replica::origin::Grown;
 use crate::replica::producers::ProducerTable;
 use crate::replica::unfinished::{Kept, Unfinished};
-use crate::replica::{Context, Held, LeftOut, Replica};
+use crate::replica::{Cache, Context, Held, LeftOut, Replica};
 use crate::topic::Topic;
 use crate::topic::duplicates::Duplicates;
 use crate::waiters::Waiters;
@@ -194,9 +194,11 @@ impl Topics {
             closed: Arc::clone(&topic.state.former),
             follows_others: self.begins_after_others(topic).is_some(),
         };
-        let fresh = Fresh::new(Arc::clone(&shared.fresh_bytes));
-        let unfinished = Unfinished::new(Arc::clone(&shared.unfinished));
-        let replica = Arc::new(Replica::new(id, held, (fresh, unfinished), context));
+        let cache = Cache {
+            fresh: Fresh::new(Arc::clone(&shared.fresh_bytes)),
+            unfinished: Unfinished::new(Arc::clone(&shared.unfinished)),
+        };
+        let replica = Arc::new(Replica::new(id, held, cache, context));
         if replica.snapshot.has_producers.load(Ordering::Relaxed) {
             self.snapshots
                 .replicas
@@ -354,9 +356,7 @@ impl Shared {
         Self {
             counts: Arc::clone(&node.counts),
             grown: Arc::default(),
-
             copying: Arc::default(),
-
             fresh_bytes: Arc::default(),
             unfinished: Arc::default(),
             runtime: Handle::current(),

@@ -114,7 +114,7 @@ async fn what_goes_in_at_one_node_comes_out_at_every_other() {
         let last = node.broker.last(&name).await.unwrap().unwrap();
         assert_eq!(last.offset.get(), 9);
         let counters = node.broker.monitor().counters();
-        assert!(counters.records_published > 0, "{counters:?}");
+        assert!(counters.published.records > 0, "{counters:?}");
     }
 }
 
@@ -200,7 +200,8 @@ async fn bytes_that_are_no_request_are_refused() {
         &[0xff; 64],
     ] {
         let answer = broker
-            .serve_peer(NodeId(1), bytes::Bytes::copy_from_slice(bytes))
+            .rpc()
+            .answer(NodeId(1), bytes::Bytes::copy_from_slice(bytes))
             .await;
         assert_eq!(answer[..2], [1, 0], "refused: {bytes:?}");
     }

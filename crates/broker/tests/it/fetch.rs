@@ -82,7 +82,7 @@ async fn whole_batches(engine: Engine) {
     assert_eq!(bases(&rows[1]), [] as [u64; 0]);
     let rows = node.broker.fetch(fetch(&name, &[(0, 2)])).await.unwrap();
     assert_eq!(bases(&rows[0]), [2]);
-    assert_eq!(node.broker.monitor().counters().records_delivered, 6);
+    assert_eq!(node.broker.monitor().counters().delivered.records, 6);
 }
 
 async fn a_fetch_waits_for_enough_bytes(engine: Engine) {

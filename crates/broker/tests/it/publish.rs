@@ -54,7 +54,7 @@ async fn receipts_come_in_the_order_of_records(engine: Engine) {
         assert_eq!(found.record.timestamp, Some(time(expected)));
         assert_eq!((receipt.copies, receipt.duplicate), (1, false));
     }
-    assert_eq!(node.broker.monitor().counters().records_published, 7);
+    assert_eq!(node.broker.monitor().counters().published.records, 7);
 }
 
 async fn keys_choose_partitions(engine: Engine) {

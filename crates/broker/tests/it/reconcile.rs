@@ -49,11 +49,11 @@ async fn each_node_makes_its_part_of_a_topic() {
             assert_eq!(partition.isr, partition.replicas);
         }
         assert_eq!(held(node, id), mine);
-        assert_eq!(node.broker.monitor().status().partitions_led, mine.len());
+        assert_eq!(node.broker.monitor().status().partitions.led, mine.len());
         assert_eq!(
             (
                 node.broker.monitor().status().topics,
-                node.broker.monitor().status().partitions
+                node.broker.monitor().status().partitions.all
             ),
             (1, 6)
         );
@@ -309,7 +309,7 @@ async fn nodes_that_change_at_once_end_alike() {
         let known = || Vec::from_iter(node.broker.topics().into_iter().map(|t| t.name));
         eventually("the topics are known", || known() == names).await;
         assert_eq!(
-            node.broker.monitor().status().partitions_led,
+            node.broker.monitor().status().partitions.led,
             expected.len()
         );
     }

@@ -31,9 +31,12 @@ async fn topics_outlive_a_restart(engine: Engine) {
     assert_eq!(before.partitions[2].held.unwrap().end.get(), 2);
     assert_eq!(before.created, time(1_000_000));
     let (id, status) = (before.id, node.broker.monitor().status());
-    assert_eq!((status.topics, status.partitions, status.groups), (2, 4, 0));
     assert_eq!(
-        status.store,
+        (status.topics, status.partitions.all, status.groups),
+        (2, 4, 0)
+    );
+    assert_eq!(
+        status.store.engine,
         if engine == Engine::Log {
             "log"
         } else {
@@ -54,7 +57,7 @@ async fn topics_outlive_a_restart(engine: Engine) {
         (after.id, after.partitions[2].held.unwrap().end.get()),
         (id, 2)
     );
-    assert_eq!(node.broker.monitor().status().storage_id, status.storage_id);
+    assert_eq!(node.broker.monitor().status().store.id, status.store.id);
     assert_eq!(texts(&node.read_all(&name).await), ["x", "y"]);
     assert_eq!(
         node.say_in(&name, 2, &["z"]).await.unwrap()[0].offset.get(),
@@ -331,5 +334,8 @@ async fn a_node_full_of_partitions_says_so_and_goes_on() {
     assert_eq!(refused.code(), "too_many_partitions", "{refused}");
     assert!(refused.to_string().contains("at most 100 partitions"));
     node.say(&name, &["m"]).await;
-    assert_eq!(node.broker.monitor().status().health, broker::Health::Ok);
+    assert_eq!(
+        node.broker.monitor().status().store.health,
+        broker::Health::Ok
+    );
 }

@@ -125,6 +125,6 @@ async fn a_long_stream_of_lines_needs_little_memory() {
         .body(line.repeat(12_000));
     let (status, receipt) = answer(lines).await;
     assert_eq!((status, &receipt["count"]), (200, &json!(12_000)));
-    until(&node, |counters| counters.records_published == 12_001).await;
+    until(&node, |counters| counters.published.records == 12_001).await;
     assert_eq!(body_bytes(&node).await, 0);
 }

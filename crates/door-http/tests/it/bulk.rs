@@ -216,7 +216,7 @@ async fn lines_count_as_they_come() {
         .send(Ok(Bytes::from("{\"message\":\"a\"}\n{\"mess")))
         .await
         .unwrap();
-    until(&node, |counters| counters.records_published >= 1).await;
+    until(&node, |counters| counters.published.records >= 1).await;
     node.store.set(Mood::Full);
     sender
         .send(Ok(Bytes::from("age\":\"b\"}\n{\"message\":\"c\"}\n")))

@@ -228,7 +228,7 @@ async fn what_was_sent_before_the_end_is_published() {
     // The same for a client that goes away without a word.
     let mut gone = publish().await;
     gone.get_mut().shutdown().await.unwrap();
-    until(&node, |counters| counters.records_published == 2 * MESSAGES).await;
+    until(&node, |counters| counters.published.records == 2 * MESSAGES).await;
 }
 
 /// The code and the reason with which the node closes the socket.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Broker;
+use broker::Rpc;
 use bytes::{Buf as _, Bytes};
 use catalog::{RaftId, Registration};
 use control::{Control, Joined, Network, NetworkError, Newcomer, NotJoined};
@@ -29,12 +29,12 @@ struct Router {
     links: Links,
     /// Answers for a node that is not a member yet.
     seeker: Option<Arc<Seeker>>,
-    broker: Shared<oneshot::Receiver<Broker>>,
+    broker: Shared<oneshot::Receiver<Rpc>>,
 }
 
 /// Lets other nodes call. Consensus must not wait for the recovery of the store, so calls for the broker wait
 /// until it is sent through the returned channel.
-pub(crate) fn serve(listener: TcpListener, join: &Join) -> Outcome<oneshot::Sender<Broker>> {
+pub(crate) fn serve(listener: TcpListener, join: &Join) -> Outcome<oneshot::Sender<Rpc>> {
     let (opened, broker) = oneshot::channel();
     let router = Router {
         control: join.control.clone(),
@@ -56,7 +56,7 @@ impl Services for Router {
                 (Service::Control, Some(node)) => self.consensus(node, from.claim.boot, body).await,
                 (Service::Broker, Some(node)) => {
                     match self.broker.clone().await {
-                        Ok(broker) => broker.serve_peer(node, body).await,
+                        Ok(broker) => broker.answer(node, body).await,
                         // The start has failed.
                         Err(_) => std::future::pending().await,
                     }

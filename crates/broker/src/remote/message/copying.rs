@@ -6,6 +6,8 @@ use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 use replica::{Joint, Tip};
 use wire::Batch;
 
+use crate::replica::bytes_of;
+
 use super::super::codec::Rpc;
 use super::Led;
 
@@ -98,7 +100,7 @@ impl Followed {
     /// About how many bytes it takes.
     pub(crate) fn bytes(&self) -> usize {
         match &self.next {
-            Next::Batches(batches) => batches.iter().map(|batch| batch.bytes().len()).sum(),
+            Next::Batches(batches) => bytes_of(batches),
             _ => 0,
         }
     }

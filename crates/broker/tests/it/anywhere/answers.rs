@@ -94,7 +94,7 @@ async fn members_elsewhere_take_room_before_their_records_are_read() {
     for number in 0..POLLS {
         say(&nodes[0].broker, &name, partition, &number.to_string()).await;
     }
-    let read = nodes[1].broker.monitor().counters().bytes_delivered;
+    let read = nodes[1].broker.monitor().counters().delivered.bytes;
     assert!(read <= PEER_ANSWER_BYTES_PER_NODE_MAX as u64, "{read}");
     let is_over = || {
         hub.let_go();

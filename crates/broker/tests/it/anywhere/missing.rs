@@ -107,7 +107,7 @@ async fn members_and_lists_of_groups_say_what_is_missing() {
     assert_eq!(listed.silent[0].node, Some(gone));
     let read = poll_until(&nodes[0], &group_poll(&groups[0], &name, "one"), 3).await;
     assert_eq!(named(&read.polled.unavailable, gone), away);
-    assert_eq!(broker.monitor().status().partitions_away, away.len());
+    assert_eq!(broker.monitor().status().partitions.unavailable, away.len());
 
     // Nobody else knows the group: to change it is refused at once.
     let begun = std::time::Instant::now();

@@ -90,7 +90,7 @@ impl Cluster for Member {
                 return Err(CallError::TimedOut);
             }
             let answer = timeout(deadline, async {
-                let answer = broker.serve_peer(self.me, request).await;
+                let answer = broker.rpc().answer(self.me, request).await;
                 self.hub.send(to, answer).await
             });
             let answer = answer.await;

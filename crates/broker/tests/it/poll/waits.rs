@@ -32,7 +32,7 @@ async fn a_wait_ends_with_a_record(engine: Engine) {
     node.say_in(&name, 2, &["x"]).await.unwrap();
     assert_eq!(texts(&waiting.await.unwrap().records), ["x"]);
     assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
-    assert_eq!(node.broker.monitor().counters().records_delivered, 1);
+    assert_eq!(node.broker.monitor().counters().delivered.records, 1);
 }
 
 async fn a_wait_ends_at_the_callers_deadline(engine: Engine) {

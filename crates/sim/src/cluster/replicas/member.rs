@@ -99,7 +99,7 @@ impl Member {
         }
         let answer = life.lives_through(async {
             match request {
-                Some(request) => broker.serve_peer(self.me, request).await,
+                Some(request) => broker.rpc().answer(self.me, request).await,
                 None => Bytes::new(),
             }
         });
