@@ -59,12 +59,12 @@ impl Tally {
         })
     }
 
-    /// So many messages, sent together, are now acknowledged.
+    /// This many messages, sent together, are now acknowledged.
     pub(crate) fn note(&mut self, sent: Instant, count: u64) -> Result<()> {
         self.note_time(sent.elapsed(), count)
     }
 
-    /// So many messages were done after this time.
+    /// This many messages were done after this time.
     pub(crate) fn note_time(&mut self, took: Duration, count: u64) -> Result<()> {
         self.total += count;
         let now = Instant::now();

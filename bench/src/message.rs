@@ -5,7 +5,7 @@ use bytes::Bytes;
 /// Digits of the number with which a message begins.
 const DIGITS: usize = 16;
 
-/// Messages of one size. Of several publishers each has every so many-th number.
+/// Messages of one size. Of N publishers, each has every Nth number.
 #[derive(Debug, Clone)]
 pub(crate) struct Messages {
     next: u64,

@@ -17,7 +17,7 @@ const WAIT_MARGIN: Duration = Duration::from_secs(10);
 /// Parameters that are numbers in JSON.
 const NUMBERS: [&str; 4] = ["max", "prefer", "session_timeout_ms", "timeout_ms"];
 
-/// One request. Built anew for every server it is sent to.
+/// One request. Built again for every server it is sent to.
 #[derive(Debug, Clone)]
 pub struct Request {
     method: Method,

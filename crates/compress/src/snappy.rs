@@ -65,7 +65,7 @@ pub(crate) fn decompress(input: &[u8], max: usize) -> Result<Vec<u8>, ReadError>
     }
 }
 
-/// The length that the block states is compared with the cap, and with what so many bytes can
+/// The length that the block states is compared with the cap, and with what a block of this size can
 /// give, before there is room for it.
 fn append_block(out: &mut Vec<u8>, block: &[u8], max: usize) -> Result<(), ReadError> {
     let stated = decompress_len(block).map_err(snap_failed)?;

@@ -19,7 +19,7 @@ use crate::poll::{Order, ReadOptions, partitions, start};
 
 /// Most records fetched at once: they wait here until the client has taken them.
 const RECORDS_AHEAD_MAX: usize = 1024;
-/// Up to so many partitions every record comes with a cursor; above, the last of each burst does.
+/// Up to this number of partitions, every record comes with a cursor; above, the last of each burst does.
 const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
 /// While partitions are away, it is looked this often whether they are back.
 const AWAY_WAIT: Duration = Duration::from_secs(2);
@@ -128,7 +128,7 @@ impl Follower {
         };
         let (mut polled, memory) = Box::pin(self.read(poll)).await?;
         if polled.cursor.topic() != self.cursor.topic() {
-            // The topic has changed its mode, was made, or was made anew: from the beginning of what came after.
+            // The topic was created, created again, or has changed its mode: read the new one from its start.
             let is_new =
                 !self.door.client().has_topic(&self.cursor) || polled.cursor.awaits_topic();
             self.cursor = Cursor::new(polled.cursor.topic(), []);

@@ -98,7 +98,7 @@ impl Upload {
         }
     }
 
-    /// Takes out the memory of a part that has come whole. The rest begins anew.
+    /// Takes out the memory of a part that has come whole. The rest counts as a new upload.
     #[must_use]
     pub fn serve(&mut self, bytes: usize) -> Hold {
         let served = self.memory.split(bytes);

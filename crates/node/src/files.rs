@@ -10,7 +10,7 @@ const WANTED: u64 = 65_536;
 /// With fewer a node does not get through its start.
 const LEAST: u64 = 64;
 
-/// Clients leave at least so many to the node itself.
+/// The fewest descriptors that clients leave to the node.
 const OWN_MIN: usize = 256;
 /// What a node has open besides client connections, segments and connections to other nodes: about 30 files and
 /// sockets that stay, the journal under load (48), a file for each read from the disk (32), and health checks (16).

@@ -60,7 +60,7 @@ impl<T> Histogram<T> {
         self.record_n(value, 1);
     }
 
-    /// Counts a value so many times.
+    /// Counts a value this many times.
     pub fn record_n(&mut self, value: u64, times: u64) {
         let bucket = (u64::BITS - value.leading_zeros()) as usize;
         if let Some(count) = self.counts.get_mut(bucket) {

@@ -64,7 +64,7 @@ pub(crate) fn create(topic: u8, name: &str, partitions: u32) -> Command {
     }
 }
 
-/// A cluster of so many nodes. Node n is on disk n + 1 in its boot n + 101.
+/// A cluster of this size. Node n is on disk n + 1 in its boot n + 101.
 pub(crate) fn cluster(nodes: u8) -> Catalog {
     let mut catalog = Catalog::default();
     taken(&mut catalog, &Command::Found { cluster: CLUSTER });

@@ -71,7 +71,7 @@ impl World {
         world
     }
 
-    /// Waits until as many vote as are to of so many nodes, and everybody agrees on that.
+    /// Waits until a cluster of this size has its number of voters, and all nodes agree on them.
     pub(crate) async fn converge(&self, nodes: usize) {
         let wanted = model::limits::voters_among(nodes);
         self.until("the voters are chosen", 30, || {

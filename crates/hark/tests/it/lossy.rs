@@ -16,7 +16,7 @@ pub(crate) struct LossyWay {
 #[derive(Debug)]
 struct State {
     node: SocketAddr,
-    /// Every so many answers one is lost.
+    /// One in this many answers is lost.
     period: u64,
     answers: AtomicU64,
 }

@@ -166,7 +166,7 @@ fn an_encrypted_directory_wants_its_key() {
     answer.warns("chmod 600");
 }
 
-/// What a node holds is said by `hark.db`: without it, or with an older one, everything would begin anew.
+/// `hark.db` lists what a node holds: without it, or with an older one, all partitions would start empty.
 #[test]
 fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
     let (directory, first) = node();

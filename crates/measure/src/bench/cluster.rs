@@ -138,7 +138,7 @@ async fn topics(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) ->
     Ok(())
 }
 
-/// Makes so many topics over one connection to each address.
+/// Creates `count` topics over one connection to each address.
 pub(super) async fn make_topics(
     addresses: Vec<std::net::SocketAddr>,
     prefix: &str,

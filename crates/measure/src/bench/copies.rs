@@ -23,7 +23,7 @@ pub(super) struct Led {
     pub leader: usize,
 }
 
-/// The partitions of a topic, once all copies that so many nodes can hold are in sync.
+/// The partitions of a topic, once all copies that a cluster of this size can hold are in sync.
 pub(super) async fn whole(node: &Node, topic: &str, nodes: usize) -> Outcome<Vec<Led>> {
     let started = Instant::now();
     let copies = nodes.min(COPIES_MAX);

@@ -25,7 +25,7 @@ pub(super) async fn topic(broker: &Broker, name: &str, partitions: u32) -> Outco
     Ok(name)
 }
 
-/// A batch of so many records of 1 KB.
+/// A batch of this many records of 1 KB.
 pub(super) fn batch(records: usize) -> Outcome<Batch> {
     let value = Bytes::from(noise(RECORD_BYTES));
     let record = Record {

@@ -130,7 +130,7 @@ mod tests {
             (broker(None, "a:1"), false, "a:1=?"),
             (broker(None, "b:1"), true, "a:1=? b:1=?"),
             (broker(Some(0), "a:1"), true, "a:1=0 b:1=?"),
-            // The node starts anew: its id is not forgotten.
+            // The node has restarted: its id is not forgotten.
             (broker(None, "a:1"), false, "a:1=0 b:1=?"),
             (broker(Some(1), "b:1"), true, "a:1=0 b:1=1"),
             // It has moved.

@@ -11,7 +11,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Nodes that are told at once.
 const NODES_AT_ONCE: usize = 32;
 /// Pauses before a node that did not take the map is tried again. A node that is away for longer
-/// registers anew when it starts, and does not depend on it.
+/// registers again when it starts, and does not depend on it.
 const PAUSES: [Duration; 4] = [
     Duration::ZERO,
     Duration::from_secs(1),

@@ -1,6 +1,6 @@
 //! What nodes that look for each other say: the bodies of the services Discover and Join.
 //!
-//! Numbers are big-endian. A text is its length in bytes as `u16` and so many bytes of UTF-8; an
+//! Numbers are big-endian. A text is its length in bytes as `u16` and that many bytes of UTF-8; an
 //! optional id is a byte 0, or a byte 1 and the id as `u16`.
 
 use bytes::Bytes;

@@ -183,7 +183,7 @@ impl Seeking {
     }
 
     /// The answer to a question, after it was handled. None to one that could not be remembered:
-    /// because so many have asked, or because it gives the address of this node as its own.
+    /// because too many have asked, or because it gives the address of this node as its own.
     pub(crate) fn answer(&self, question: &Question) -> Option<Answer> {
         let is_me = question.who.storage == self.me.storage;
         let peer = self.peers.get(&question.address);

@@ -148,7 +148,7 @@ pub(crate) fn imbalance(loads: &BTreeMap<NodeId, usize>, members: &[Member<'_>])
     off.max().unwrap_or_default()
 }
 
-/// How far nodes are from their shares of the copies of so many partitions, in thousandths of them.
+/// How far nodes are from their shares of the copies of this many partitions, in thousandths of them.
 pub(crate) fn off_shares(
     loads: &BTreeMap<NodeId, usize>,
     members: &[Member<'_>],

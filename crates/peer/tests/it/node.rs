@@ -189,7 +189,7 @@ impl Admission for Identity {
 ///
 /// - `count`: with the number of bytes;
 /// - `wait`: once the gate is opened, with the rest;
-/// - `give`: once the gate is opened, with so many bytes;
+/// - `give`: once the gate is opened, with that many bytes;
 /// - `panic`: not at all;
 /// - `whoami`: with the caller's id;
 /// - `maybe`: with whether the caller may have the id that follows;

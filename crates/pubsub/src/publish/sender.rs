@@ -26,7 +26,7 @@ use super::progress::Progress;
 
 /// Batches under way at once, each to another partition.
 const SENDS_MAX: usize = 16;
-/// Nothing more is read while so many bytes are not acknowledged.
+/// Nothing more is read while this many bytes are not acknowledged.
 const BYTES_AHEAD_MAX: usize = 16 << 20;
 /// Nothing more is read this many lines behind the first that is not acknowledged.
 const LINES_AHEAD_MAX: u64 = 1 << 20;

@@ -22,7 +22,7 @@ pub(super) struct Clocks {
 }
 
 impl Clocks {
-    /// A monotonic clock that is so many thousandths fast, or slow.
+    /// A monotonic clock that is this many thousandths fast, or slow.
     pub(super) const fn start_over(&mut self, pace: i64) {
         self.pace = pace;
         self.leapt = Duration::ZERO;

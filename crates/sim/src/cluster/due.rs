@@ -14,7 +14,7 @@ impl Due {
         Self(now)
     }
 
-    /// Whether it comes now. The next time is about so many milliseconds later.
+    /// Whether it comes now. The next time is about this many milliseconds later.
     pub(super) fn comes(&mut self, now: Instant, millis: u64, rng: &mut Rng) -> bool {
         if self.0 > now {
             return false;

@@ -31,7 +31,7 @@ fn dense_with(rest: &[u8]) -> String {
     text_of(&[&[2], &TOPIC.as_bytes()[..], rest].concat())
 }
 
-/// Of a topic with as many partitions as there may be, with about so many records in each.
+/// Of a topic with as many partitions as there may be, with about this many records in each.
 fn of_all_partitions(records: u64, spread: u64) -> Cursor {
     let offset = |index| records + u64::from(index) * 7919 % (spread + 1);
     let positions = (0..PARTITIONS_PER_TOPIC_MAX).map(|index| (index, offset(index)));

@@ -67,7 +67,7 @@ pub(super) struct State {
 }
 
 impl World {
-    /// A world of at least so many machines, and no process.
+    /// A world of at least this many machines, and no process.
     pub(super) fn new(seed: u64, least: usize, is_verbose: bool) -> Self {
         let mut rng = Rng::new(seed);
         let machines = least.max(3 + rng.below(MACHINES - 2) as usize);
