@@ -3,6 +3,7 @@
 //! The coordinator is the leader of the partition of the internal topic `__groups` that the group's name
 //! hashes to. The topic is made together with the first group.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -190,7 +191,7 @@ impl Groups {
             };
             let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
             let reader = (&*restarted.group, &*restarted.consumer, &restarted.topic);
-            let answer = self.group_poll(coordinator, poll, after.take(), memory);
+            let answer = pin!(self.group_poll(coordinator, poll, after.take(), memory));
             match coordinator.watching(reader, answer).await {
                 Err(GroupError::Fetch(FetchError::UnknownTopic(_)))
                     if self.topics.would_create(&restarted.topic) && is_gone() =>

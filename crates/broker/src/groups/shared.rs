@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
+use std::pin::Pin;
 use std::time::Duration;
 
 use ::groups::{GroupName, InstanceId};
@@ -74,7 +75,7 @@ impl Shared {
     async fn watching<T>(
         &self,
         reader: Reader,
-        answer: impl Future<Output = Result<T, GroupError>>,
+        answer: Pin<&mut impl Future<Output = Result<T, GroupError>>>,
     ) -> Result<T, GroupError> {
         let polling = self.begin(reader);
         let watch = async {
@@ -180,11 +181,12 @@ impl Drop for Polling<'_> {
 }
 
 impl Coordinator {
-    /// Answers a poll, and looks meanwhile whether another program uses the same name.
+    /// Answers a poll, and looks meanwhile whether another program uses the same name. The poll is borrowed, because
+    /// each future that owned it would hold a copy.
     pub(crate) async fn watching<T>(
         &self,
         (group, consumer, topic): (&str, &str, &TopicName),
-        answer: impl Future<Output = Result<T, GroupError>>,
+        answer: Pin<&mut impl Future<Output = Result<T, GroupError>>>,
     ) -> Result<T, GroupError> {
         match (group.parse(), consumer.parse()) {
             (Ok(group), Ok(consumer)) => {
@@ -232,6 +234,7 @@ mod tests {
             sleep(Duration::from_millis(time)).await;
             Ok(())
         };
+        let answer = std::pin::pin!(answer);
         let polled = shared.watching(reader, answer);
         let _ = timeout(Duration::from_millis(limit), polled).await;
     }

@@ -11,6 +11,7 @@ use crate::{MEMORY, alone};
 
 const WAITING_BYTES_MAX: usize = 13 * 1024;
 const POLL: &str = "/poll?topic=t&timeout_ms=300000";
+const GROUP: &str = "auto_commit=true&consumer=c&from=latest&group=g";
 const POLL_BODY: &str = r#"{"topic":"t","timeout_ms":300000}"#;
 const LAST_REQUEST: &str = "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 
@@ -53,12 +54,17 @@ async fn measure() {
     const CLIENTS: usize = 200;
     let node = node().await;
     node.create(json!({"name": "t"})).await;
+    for number in 0..CLIENTS {
+        // What a group itself takes is not counted.
+        node.get_ok(&format!("/poll?topic=t&timeout_ms=0&{GROUP}{number}"))
+            .await;
+    }
     let get = |path: &str| request(&format!("GET {path} HTTP/1.1"), "", "");
     let post = |path: &str, body| request(&format!("POST {path} HTTP/1.1"), "", body);
     for asked in [
+        get(&format!("{POLL}&{GROUP}NUMBER")),
         get(POLL),
         get("/topics/t/batches?timeout_ms=300000"),
-        get(&format!("{POLL}&group=gNUMBER&consumer=c&from=latest")),
         post("/poll", POLL_BODY),
         post("/topics/t/fetch", r#"{"timeout_ms":300000}"#),
         request(&format!("GET {POLL} HTTP/1.0"), "", ""),
@@ -72,6 +78,7 @@ async fn measure() {
         }
         waiting_polls(&node, CLIENTS as u64).await;
         let waiting = each();
+        eprintln!("{waiting} {asked:?}");
         assert!(waiting <= WAITING_BYTES_MAX, "{waiting} bytes for {asked}");
         node.publish("t", "news").await;
         for client in &mut clients {
