@@ -66,7 +66,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "retry-is-another-message",
         file: "broker/src/replica.rs",
         find: "if let Some(original) = judged? {",
-        replace: "if let Some(original) = judged?.filter(|_| !self.is_gossiped()) {",
+        replace: "if let Some(original) = judged?.filter(|_| !self.is_origin_log()) {",
         caught_by: &["G2", "G7"],
         why: "the answer was lost, and the message was not",
     },

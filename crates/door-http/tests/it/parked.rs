@@ -52,6 +52,8 @@ fn a_waiting_poll_and_its_connection_afterwards_take_little_memory() {
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn measure() {
     const CLIENTS: usize = 200;
+    /// The pool of the client that publishes.
+    const OWN_CONNECTIONS_MAX: u64 = 5;
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     for number in 0..CLIENTS {
@@ -78,7 +80,6 @@ async fn measure() {
         }
         waiting_polls(&node, CLIENTS as u64).await;
         let waiting = each();
-        eprintln!("{waiting} {asked:?}");
         assert!(waiting <= WAITING_BYTES_MAX, "{waiting} bytes for {asked}");
         node.publish("t", "news").await;
         for client in &mut clients {
@@ -89,8 +90,8 @@ async fn measure() {
             assert!(idle <= WAITING_BYTES_MAX, "{idle} bytes after {asked}");
         }
         drop(clients);
-        let connections = async || node.get_ok("/status").await["connections"].clone();
-        let closed = async { while connections().await != 1 {} };
+        let connections = async || node.get_ok("/status").await["connections"].as_u64();
+        let closed = async { while connections().await > Some(OWN_CONNECTIONS_MAX) {} };
         tokio::time::timeout(PATIENCE, closed).await.unwrap();
     }
 }
