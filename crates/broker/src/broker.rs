@@ -59,64 +59,68 @@ impl Broker {
 
     /// Lets other nodes lead the partitions that they have copies of. Call it before the doors close: until then this
     /// node forwards requests.
-    pub async fn leave(&self) {
-        let Services {
-            node, replication, ..
-        } = &*self.services;
-        let (me, catalog) = (node.id(), node.catalog());
-        let is_shared = catalog
-            .held_by(me)
-            .any(|(_, _, state)| state.replicas.len() > 1);
-        let Some(registered) = catalog.node(me).filter(|_| is_shared) else {
-            return;
-        };
-        node.begin_leave();
-        let led = replication.led_copies();
-        let led = led.filter(|(_, _, agreed)| agreed.isr.iter().any(|node| *node != me));
-        let led: Vec<_> = led.map(|(_, replica, _)| replica).collect();
-        // Takes it out of every ISR too, so that nobody waits for it.
-        let fence = Command::Fence {
-            id: me,
-            incarnation: registered.incarnation,
-            fenced: true,
-        };
-        replication.hand_over(&led, |_| Some(fence)).await;
+    pub fn leave(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let Services {
+                node, replication, ..
+            } = &*self.services;
+            let (me, catalog) = (node.id(), node.catalog());
+            let is_shared = catalog
+                .held_by(me)
+                .any(|(_, _, state)| state.replicas.len() > 1);
+            let Some(registered) = catalog.node(me).filter(|_| is_shared) else {
+                return;
+            };
+            node.begin_leave();
+            let led = replication.led_copies();
+            let led = led.filter(|(_, _, agreed)| agreed.isr.iter().any(|node| *node != me));
+            let led: Vec<_> = led.map(|(_, replica, _)| replica).collect();
+            // Takes it out of every ISR too, so that nobody waits for it.
+            let fence = Command::Fence {
+                id: me,
+                incarnation: registered.incarnation,
+                fenced: true,
+            };
+            replication.hand_over(&led, |_| Some(fence)).await;
+        })
     }
 
     /// Ends all waits, lets other nodes copy what was accepted, closes the store, and saves what a quick start needs.
-    pub async fn close(&self) {
-        let Services {
-            node,
-            topics,
-            groups,
-            replication,
-            gossip,
-            retention,
-            ..
-        } = &*self.services;
-        node.begin_close();
-        topics.applied.stop();
-        groups.coordinators.stop();
-        let all = topics.with_internal();
-        all.iter().for_each(|topic| topic.waiters.notify_all());
-        topics.expected.notify_all();
+    pub fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let Services {
+                node,
+                topics,
+                groups,
+                replication,
+                gossip,
+                retention,
+                ..
+            } = &*self.services;
+            node.begin_close();
+            topics.applied.stop();
+            groups.coordinators.stop();
+            let all = topics.with_internal();
+            all.iter().for_each(|topic| topic.waiters.notify_all());
+            topics.expected.notify_all();
 
-        replication.until_copied().await;
-        gossip.until_handed_on().await;
-        self.tasks.stop().await;
+            replication.until_copied().await;
+            gossip.until_handed_on().await;
+            self.tasks.stop().await;
 
-        let _no_change = topics.applied.inventory.lock().await;
-        if !node.close_store().await {
-            return;
-        }
-        for topic in topics.all() {
-            topic.replicas().for_each(|replica| replica.abandon());
-        }
-        topics.save_producers().await;
-        retention.save_all_ages().await;
-        if let Err(error) = node.metadata.run(Metadata::close).await {
-            tracing::warn!(?error, "hark.db was not merged at the end");
-        }
+            let _no_change = topics.applied.inventory.lock().await;
+            if !node.close_store().await {
+                return;
+            }
+            for topic in topics.all() {
+                topic.replicas().for_each(|replica| replica.abandon());
+            }
+            topics.save_producers().await;
+            retention.save_all_ages().await;
+            if let Err(error) = node.metadata.run(Metadata::close).await {
+                tracing::warn!(?error, "hark.db was not merged at the end");
+            }
+        })
     }
 
     /// The way in for other nodes. It does not keep the broker running.

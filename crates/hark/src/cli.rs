@@ -12,7 +12,7 @@ use std::ffi::OsString;
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use measure::{bench, local, simulate, verify};
+use measure::{bench, simulate, verify};
 use pubsub::{export, last, publish, subscribe};
 use terminal::exit::{CODES_HELP, Outcome};
 

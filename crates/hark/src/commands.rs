@@ -9,7 +9,7 @@ pub(crate) mod status;
 pub(crate) mod subscription;
 pub(crate) mod topic;
 
-use measure::{bench, local, simulate, verify};
+use measure::{bench, simulate, verify};
 use pubsub::{export, last, publish, subscribe};
 use terminal::context::{Settings, with_client};
 use terminal::exit::Outcome;

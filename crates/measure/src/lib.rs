@@ -1,6 +1,5 @@
-//! The commands that try Hark out and measure it: `hark bench`, `verify`, `simulate` and `local`.
+//! The commands that measure and check Hark: `hark bench`, `verify` and `simulate`.
 
 pub mod bench;
-pub mod local;
 pub mod simulate;
 pub mod verify;

@@ -49,12 +49,16 @@ const LAW: &[(&str, &str)] = &[
         "model wire compress textfile seglog broker http-api client terminal node",
     ),
     (
+        "local",
+        "model durable http-api client terminal node harness",
+    ),
+    (
         "measure",
-        "model wire overlay durable broker http-api client terminal node harness",
+        "model wire overlay broker http-api client terminal node harness local",
     ),
     (
         "hark",
-        "model catalog control peer broker http-api door-http client terminal node pubsub measure",
+        "model catalog control peer broker http-api door-http client terminal node pubsub local measure",
     ),
     (
         "sim",
@@ -69,7 +73,7 @@ const LAW: &[(&str, &str)] = &[
 const HOMES: &[(&str, &str)] = &[
     (
         "tokio",
-        "memory control peer broker listener door-http client terminal node harness pubsub measure hark sim e2e",
+        "memory control peer broker listener door-http client terminal node harness pubsub local measure hark sim e2e",
     ),
     ("openraft", "control"),
     ("foca", "peer"),
@@ -83,18 +87,18 @@ const HOMES: &[(&str, &str)] = &[
     ("rusqlite", "statedb seglog control broker"),
     (
         "rustix",
-        "memory textfile durable seglog node harness pubsub measure test-support",
+        "memory textfile durable seglog node harness pubsub local measure test-support",
     ),
     ("aes-gcm", "seglog"),
     (
         "serde",
-        "http-api door-http client terminal node harness pubsub measure hark",
+        "http-api door-http client terminal node harness pubsub local measure hark",
     ),
     (
         "serde_json",
-        "http-api door-http client terminal node harness pubsub measure hark e2e xtask",
+        "http-api door-http client terminal node harness pubsub local measure hark e2e xtask",
     ),
-    ("clap", "terminal node pubsub measure hark"),
+    ("clap", "terminal node pubsub local measure hark"),
     ("reqwest", "client node harness pubsub measure e2e"),
     ("anyhow", "e2e xtask"),
     ("zstd", "compress"),

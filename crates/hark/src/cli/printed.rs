@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Command, CommandFactory as _};
-use measure::local::{Roster, try_out};
+use local::{Roster, try_out};
 
 use super::Cli;
 

@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 
 use super::outages::millis;
 use super::run::Run;
-use crate::local::forming;
-use crate::local::roster::{LocalNode, Roster};
+use local::forming;
+use local::{LocalNode, Roster};
 
 /// How long the cluster has to be whole again.
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);

@@ -10,7 +10,7 @@ use terminal::units::{Size, Span};
 
 use super::faults::Fault;
 use super::message::{SIZE_MAX, SIZE_MIN};
-use crate::local::{DIR_DEFAULT, DIR_VARIABLE};
+use local::{DIR_DEFAULT, DIR_VARIABLE};
 
 const WRITERS_MAX: u32 = 1_000;
 const MEMBERS_MAX: u32 = 100;

@@ -46,14 +46,14 @@ struct Content {
 /// One node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct LocalNode {
+pub struct LocalNode {
     id: u16,
     /// Where clients reach it.
-    pub(crate) http: SocketAddr,
+    pub http: SocketAddr,
     /// Where other nodes do.
-    pub(super) peer: SocketAddr,
+    pub(crate) peer: SocketAddr,
     /// Its data directory, within that of the cluster.
-    pub(super) data: PathBuf,
+    pub(crate) data: PathBuf,
     /// Who runs it.
     process: Option<Detached>,
     /// It was removed from the cluster, and only its data is still here.
@@ -63,7 +63,7 @@ pub(crate) struct LocalNode {
 
 impl Roster {
     /// The cluster in this directory.
-    pub(crate) fn open(dir: &Path) -> Outcome<Self> {
+    pub fn open(dir: &Path) -> Outcome<Self> {
         Self::read(dir)?.ok_or_else(|| {
             Failure::new(
                 Exit::NotFound,
@@ -105,34 +105,34 @@ impl Roster {
     }
 
     /// All nodes of the cluster, by id.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = &LocalNode> {
+    pub fn nodes(&self) -> impl Iterator<Item = &LocalNode> {
         self.content.nodes.iter().filter(|node| !node.removed)
     }
 
     /// One node.
-    pub(crate) fn node(&self, id: NodeId) -> Outcome<&LocalNode> {
+    pub fn node(&self, id: NodeId) -> Outcome<&LocalNode> {
         self.nodes()
             .find(|node| node.id() == id)
             .ok_or_else(|| self.unknown(id))
     }
 
     /// A command of `hark local` for this cluster, as a person types it.
-    pub(crate) fn command(&self, what: &str) -> String {
+    pub fn command(&self, what: &str) -> String {
         command(&self.named, what)
     }
 
     /// What a node has said outside of its log: why it did not start, for example.
-    pub(super) fn says(&self, node: &LocalNode) -> PathBuf {
+    pub(crate) fn says(&self, node: &LocalNode) -> PathBuf {
         self.dir.join(format!("{}.out", node.data.display()))
     }
 
     /// The directory of a node.
-    pub(super) fn data(&self, node: &LocalNode) -> PathBuf {
+    pub(crate) fn data(&self, node: &LocalNode) -> PathBuf {
         self.dir.join(&node.data)
     }
 
     /// Starts one node, and remembers its process.
-    pub(crate) fn start(&mut self, id: NodeId) -> Outcome {
+    pub fn start(&mut self, id: NodeId) -> Outcome {
         let node = self.node(id)?;
         let mut program = Program::current()?;
         program.variables = variables_of_all_nodes();
@@ -145,12 +145,12 @@ impl Roster {
     }
 
     /// A node has ended.
-    pub(crate) fn forget_process(&mut self, id: NodeId) -> Outcome {
+    pub fn forget_process(&mut self, id: NodeId) -> Outcome {
         self.set_process(id, None)
     }
 
     /// A node was removed from the cluster: it is not started any more.
-    pub(super) fn leave_out(&mut self, id: NodeId) -> Outcome {
+    pub(crate) fn leave_out(&mut self, id: NodeId) -> Outcome {
         let nodes = self.content.nodes.iter_mut();
         for node in nodes.filter(|node| node.id() == id) {
             (node.removed, node.process) = (true, None);
@@ -159,7 +159,7 @@ impl Roster {
     }
 
     /// Removes what the nodes wrote, and the file that names them: nothing else that may lie there.
-    pub(super) fn wipe(self) -> Outcome {
+    pub(crate) fn wipe(self) -> Outcome {
         for node in &self.content.nodes {
             absent_is_fine(fs::remove_dir_all(self.data(node)))?;
             absent_is_fine(fs::remove_file(self.says(node)))?;
@@ -240,12 +240,12 @@ impl Roster {
 
 impl LocalNode {
     /// Its number.
-    pub(crate) const fn id(&self) -> NodeId {
+    pub const fn id(&self) -> NodeId {
         NodeId(self.id)
     }
 
     /// Refuses to start it where something else listens.
-    pub(super) fn check_ports(&self, or: &str) -> Outcome {
+    pub(crate) fn check_ports(&self, or: &str) -> Outcome {
         let is_used = |address: &&SocketAddr| {
             let bound = TcpListener::bind(**address);
             bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
@@ -260,23 +260,23 @@ impl LocalNode {
     }
 
     /// The number of its process, while that runs.
-    pub(super) fn pid(&self) -> Option<i32> {
+    pub(crate) fn pid(&self) -> Option<i32> {
         let process = self.process.as_ref()?;
         process.is_running().then(|| process.pid())
     }
 
     /// Whether its process is there.
-    pub(crate) fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.process.as_ref().is_some_and(Detached::is_running)
     }
 
     /// Tells its process.
-    pub(crate) fn signal(&self, signal: Signal) -> Outcome {
+    pub fn signal(&self, signal: Signal) -> Outcome {
         self.process.as_ref().map_or(Ok(()), |it| it.signal(signal))
     }
 
     /// Waits for the end of its process; false when the time was not enough.
-    pub(crate) fn ended_within(&self, patience: Duration) -> bool {
+    pub fn ended_within(&self, patience: Duration) -> bool {
         self.process
             .as_ref()
             .is_none_or(|process| process.ended_within(patience))

@@ -4,8 +4,8 @@
 //! and a data directory for each. A process is only ever signalled after it was recognised as the one
 //! that was started here; a number alone may belong to somebody else by now.
 
-pub(super) mod forming;
-pub(super) mod roster;
+pub mod forming;
+mod roster;
 mod show;
 mod variables;
 
@@ -20,8 +20,7 @@ use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::Out;
 use terminal::units::Span;
 
-use roster::LocalNode;
-pub use roster::Roster;
+pub use roster::{LocalNode, Roster};
 pub use show::try_out;
 
 /// How long a node has to end after it was asked to, before it is killed.
@@ -30,9 +29,9 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const OTHER_PORTS: &str = "start another cluster with --dir and --base-port";
 
 /// Where the local cluster is, unless a person says otherwise.
-pub(super) const DIR_DEFAULT: &str = "hark-local";
+pub const DIR_DEFAULT: &str = "hark-local";
 /// The variable with which they say so.
-pub(super) const DIR_VARIABLE: &str = "HARK_LOCAL_DIR";
+pub const DIR_VARIABLE: &str = "HARK_LOCAL_DIR";
 
 /// What to do with the local cluster.
 #[derive(Debug, Subcommand)]

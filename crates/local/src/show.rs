@@ -16,7 +16,7 @@ use super::roster::{LocalNode, Roster};
 use super::{block_on, forming};
 
 /// How often it is looked whether the cluster has formed.
-pub(super) const LOOK: Duration = Duration::from_millis(50);
+pub(crate) const LOOK: Duration = Duration::from_millis(50);
 /// How long one node has to tell how it is.
 const ANSWER: Duration = Duration::from_secs(2);
 /// How long a node that answers is given to be registered.
@@ -46,7 +46,7 @@ struct LocalNodeAnswer {
 }
 
 /// Waits until the cluster has formed, and tells what to try.
-pub(super) fn formed(roster: &mut Roster, patience: Duration, out: &mut Out) -> Outcome {
+pub(crate) fn formed(roster: &mut Roster, patience: Duration, out: &mut Out) -> Outcome {
     let begun = Instant::now();
     block_on(forming::wait(roster, patience))?;
     if out.format == Format::Json {
@@ -56,7 +56,7 @@ pub(super) fn formed(roster: &mut Roster, patience: Duration, out: &mut Out) -> 
 }
 
 /// Waits until one node answers, and a while for its cluster to register it.
-pub(super) fn answers(roster: &Roster, id: NodeId, patience: Duration, out: &mut Out) -> Outcome {
+pub(crate) fn answers(roster: &Roster, id: NodeId, patience: Duration, out: &mut Out) -> Outcome {
     let node = roster.node(id)?;
     let waits_for = block_on(registered(roster, node, patience))?;
     let started = [node.id().0];
@@ -97,7 +97,7 @@ async fn registered(
 }
 
 /// Every node: whether it runs, and what the cluster says of it.
-pub(super) fn status(roster: &Roster, out: &mut Out) -> Outcome {
+pub(crate) fn status(roster: &Roster, out: &mut Out) -> Outcome {
     let statuses = block_on(async { Ok(ask_all(roster).await) })?;
     // Who knows of a controller knows more than who does not.
     let known = statuses
@@ -130,7 +130,7 @@ pub(super) fn status(roster: &Roster, out: &mut Out) -> Outcome {
 }
 
 /// Which nodes were `stopped` or `killed`.
-pub(super) fn ended_by(how: &str, ids: &[NodeId], wiped: bool, out: &mut Out) -> Outcome {
+pub(crate) fn ended_by(how: &str, ids: &[NodeId], wiped: bool, out: &mut Out) -> Outcome {
     let ids: Vec<u16> = ids.iter().map(|id| id.0).collect();
     if out.format == Format::Json {
         return out.json(&BTreeMap::from([("stopped", ids)]));
@@ -146,7 +146,7 @@ pub(super) fn ended_by(how: &str, ids: &[NodeId], wiped: bool, out: &mut Out) ->
 }
 
 /// The end of a node's log, and what it said before it had one.
-pub(super) fn logs(roster: &Roster, node: &LocalNode, out: &mut Out) -> Outcome {
+pub(crate) fn logs(roster: &Roster, node: &LocalNode, out: &mut Out) -> Outcome {
     let said = std::fs::read_to_string(roster.says(node)).unwrap_or_default();
     said.lines().try_for_each(|line| out.line(line))?;
     let Some(log) = newest_log(roster, node)? else {
@@ -174,7 +174,7 @@ fn newest_log(roster: &Roster, node: &LocalNode) -> Outcome<Option<std::path::Pa
 }
 
 /// What all that run and answer say, by id.
-pub(super) async fn ask_all(roster: &Roster) -> BTreeMap<u16, StatusAnswer> {
+pub(crate) async fn ask_all(roster: &Roster) -> BTreeMap<u16, StatusAnswer> {
     let asked = roster.nodes().filter(|node| node.is_running());
     let asked = asked.map(async |node| Some((node.id().0, ask(node).await?)));
     let answers = futures_util::future::join_all(asked).await;
@@ -189,7 +189,7 @@ async fn ask(node: &LocalNode) -> Option<StatusAnswer> {
 }
 
 /// Why a node that was just started is not there.
-pub(super) fn ended(roster: &Roster, node: &LocalNode) -> Failure {
+pub(crate) fn ended(roster: &Roster, node: &LocalNode) -> Failure {
     let said = std::fs::read_to_string(roster.says(node)).unwrap_or_default();
     Failure::failed(format!(
         "node {} has ended; its data is in {}, and it said:\n{}",

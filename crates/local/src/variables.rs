@@ -23,7 +23,7 @@ const OF_ONE_NODE: [&str; 13] = [
 ];
 
 /// The variables of `hark serve` that suit every node.
-pub(super) fn variables_of_all_nodes() -> Vec<OsString> {
+pub(crate) fn variables_of_all_nodes() -> Vec<OsString> {
     let serve = ServeOptions::augment_args(clap::Command::new("serve"));
     let options = serve.get_arguments().filter_map(clap::Arg::get_env);
     let shared = options.filter(|name| !OF_ONE_NODE.iter().any(|own| own == name));

@@ -13,7 +13,7 @@ use super::roster::{LocalNode, Roster};
 use super::show::{LOOK, ask_all, ended};
 
 /// Waits until every node sees all of them alive under one controller, and as many vote as should.
-pub(crate) async fn wait(roster: &mut Roster, patience: Duration) -> Outcome {
+pub async fn wait(roster: &mut Roster, patience: Duration) -> Outcome {
     let begun = Instant::now();
     loop {
         let statuses = ask_all(roster).await;
