@@ -95,6 +95,11 @@ impl Partition {
         Arc::clone(&self.agreed.read())
     }
 
+    /// Looks at what the catalog says without sharing it: cheaper, for loops over all partitions. `look` must take no lock.
+    pub(crate) fn with_agreed<T>(&self, look: impl FnOnce(&PartitionState) -> T) -> T {
+        look(&self.agreed.read())
+    }
+
     /// Whether any node leads the partition.
     pub(crate) fn has_leader(&self) -> bool {
         self.agreed.read().leader.is_some()

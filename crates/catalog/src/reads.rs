@@ -210,6 +210,7 @@ impl PartitionState {
     }
 
     /// Whether this node keeps a copy.
+    #[inline]
     #[must_use]
     pub fn is_held_by(&self, node: NodeId) -> bool {
         self.replicas.contains(&node)

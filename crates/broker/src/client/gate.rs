@@ -144,11 +144,11 @@ impl Client {
 
     /// Whether the node can serve clients.
     pub fn readiness(&self) -> Readiness {
-        let status = self.services.admin.status();
+        let node = &self.services.node;
         Readiness {
-            health: status.store.health,
-            waits_for: status.waits_for,
-            has_majority: self.services.node.cluster.overview().has_majority,
+            health: node.health(),
+            waits_for: node.registration.waits_for(),
+            has_majority: node.cluster.overview().has_majority,
         }
     }
 

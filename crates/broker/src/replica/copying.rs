@@ -105,11 +105,9 @@ impl Replica {
     pub(crate) fn known_tip(&self) -> Option<Tip> {
         let log = self.log.lock();
         let end = self.synced_end();
-        let is_synced = log.next == end;
-        log.last_epoch.filter(|_| is_synced).map(|epoch| Tip {
-            end,
-            epoch: Some(epoch),
-        })
+        let epoch = log.last_epoch;
+        let is_known = epoch.is_some() || end == Offset::ZERO;
+        (is_known && log.next == end).then_some(Tip { end, epoch })
     }
 
     /// How the log ends on this disk. May read it.

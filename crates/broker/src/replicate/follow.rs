@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Replication;
+use crate::partition::Partition;
 use crate::remote::{Copied, Followed, Following, Lane, Led, Moved, Next, Session};
 use crate::replica::Replica;
 use crate::revision::News;
@@ -87,6 +88,16 @@ async fn until(time: Instant) {
     }
 }
 
+/// From which leader, in which lane and under which epoch this node copies a partition.
+fn source_of(partition: &Partition, me: NodeId) -> Option<((NodeId, Lane), LeaderEpoch)> {
+    partition.with_agreed(|agreed| {
+        let leader = agreed
+            .leader
+            .filter(|it| *it != me && agreed.is_held_by(me))?;
+        Some(((leader, lane_of(&agreed.isr, me)), agreed.leader_epoch))
+    })
+}
+
 fn are_same(some: &[Copy], others: &[Copy]) -> bool {
     let is_same =
         |(a, b): (&Copy, &Copy)| Arc::ptr_eq(&a.replica, &b.replica) && a.epoch == b.epoch;
@@ -126,9 +137,12 @@ impl Replication {
     /// Copies what one node leads, for as long as there is something.
     async fn follow_leader(self: Arc<Self>, leader: NodeId, lane: Lane) {
         let mut news = self.topics.applied.news_of_copies();
+        let mut changed = None;
         loop {
-            news.mark_seen();
-            let copies = Arc::new(self.copies_led_by(leader, lane));
+            let copies = Arc::new(changed.take().unwrap_or_else(|| {
+                news.mark_seen();
+                self.copies_led_by(leader, lane)
+            }));
             if copies.is_empty() {
                 return;
             }
@@ -144,7 +158,10 @@ impl Replication {
                 tokio::select! {
                     biased;
                     () = async { news.changed().await; until(pace.next()).await } => {
-                        if !are_same(&copies, &self.copies_led_by(leader, lane)) {
+                        news.mark_seen();
+                        let listed = self.copies_led_by(leader, lane);
+                        if !are_same(&copies, &listed) {
+                            changed = Some(listed);
                             break;
                         }
                         pace = Pace::new(copies.len());
@@ -163,31 +180,35 @@ impl Replication {
     }
 
     fn lanes_of_copies(&self, topics: &[Arc<Topic>]) -> BTreeSet<(NodeId, Lane)> {
-        let me = self.node.id();
-        let partitions = topics.iter().flat_map(|topic| topic.partitions.iter());
-        let copied = partitions.filter(|partition| partition.replica().is_some());
-        let copied = copied.map(|partition| partition.agreed());
-        let copied = copied.filter(|agreed| agreed.is_held_by(me) && !self.node.is_leaving());
-        let lanes = copied.filter_map(|agreed| Some((agreed.leader?, lane_of(&agreed.isr, me))));
-        lanes.filter(|(leader, _)| *leader != me).collect()
+        let (me, mut lanes) = (self.node.id(), BTreeSet::new());
+        for partition in self.partitions_to_copy(topics) {
+            if let Some((lane, _)) = source_of(partition, me)
+                && !lanes.contains(&lane)
+                && partition.replica().is_some()
+            {
+                lanes.insert(lane);
+            }
+        }
+        lanes
     }
 
     fn copies_led_by(&self, leader: NodeId, lane: Lane) -> Vec<Copy> {
-        let me = self.node.id();
-        let topics = self.topics.copied();
-        let partitions = topics.iter().flat_map(|topic| topic.partitions.iter());
-        let copy = |partition: &crate::partition::Partition| {
-            let agreed = partition.agreed();
-            let is_it = agreed.is_led_by(leader)
-                && agreed.is_held_by(me)
-                && lane_of(&agreed.isr, me) == lane
-                && !self.node.is_leaving();
-            Some(Copy {
-                replica: partition.replica().filter(|_| is_it)?,
-                epoch: agreed.leader_epoch,
-            })
-        };
-        partitions.filter_map(copy).collect()
+        let (me, topics) = (self.node.id(), self.topics.copied());
+        let copies = self.partitions_to_copy(&topics).filter_map(|partition| {
+            let (_, epoch) = source_of(partition, me).filter(|(it, _)| *it == (leader, lane))?;
+            let replica = partition.replica()?;
+            Some(Copy { replica, epoch })
+        });
+        copies.collect()
+    }
+
+    /// A node that is leaving copies nothing.
+    fn partitions_to_copy<'a>(
+        &self,
+        topics: &'a [Arc<Topic>],
+    ) -> impl Iterator<Item = &'a Partition> {
+        let topics = if self.node.is_leaving() { &[] } else { topics };
+        topics.iter().flat_map(|topic| topic.partitions.iter())
     }
 
     /// Copies until something goes wrong, and says what.

@@ -170,8 +170,8 @@ impl Replication {
     fn led_in(&self, topic: TopicId, led: Led) -> Option<Arc<Replica>> {
         let topic = self.topics.any_by_id(topic)?;
         let partition = topic.partition(led.index)?;
-        let agreed = partition.agreed();
-        let is_it = agreed.is_led_by(self.node.id()) && agreed.leader_epoch == led.epoch;
+        let me = self.node.id();
+        let is_it = partition.with_agreed(|it| it.is_led_by(me) && it.leader_epoch == led.epoch);
         partition.replica().filter(|_| is_it)
     }
 
