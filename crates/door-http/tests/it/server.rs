@@ -157,7 +157,10 @@ async fn clients_that_wait_leave_connections_to_others() {
     };
     let there = tokio::time::timeout(PATIENCE, there).await.unwrap();
     assert_eq!((there.0, messages(&there.1)), (200, vec!["old"]));
-    node.publish("t", "news").await;
+    // The client may open a second connection before that one is back in its pool.
+    let news = serde_json::json!({"topic": "t", "message": "news"});
+    let published = async { while node.post("/publish", news.clone()).await.0 != 200 {} };
+    tokio::time::timeout(PATIENCE, published).await.unwrap();
     for poll in polls {
         assert_eq!(poll.await.unwrap().0, 200);
     }
