@@ -71,6 +71,10 @@ pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, re
     while let Some(parked) = Box::pin(run_hyper(socket, &exchange, &handler, reuse)).await {
         socket = parked;
         if exchange.parked(&mut socket).await.is_none() {
+            if socket.connection.listener.is_closing() {
+                // Lets the last answer arrive before the process ends.
+                let _ = socket.shutdown().await;
+            }
             return;
         }
     }
@@ -100,10 +104,13 @@ async fn run_hyper(
     let ended = tokio::select! {
         biased;
         ended = ended => ended,
-        () = connection.listener.closing() => {
-            Pin::new(&mut http).graceful_shutdown();
-            Some((&mut http).await)
-        }
+        () = connection.listener.closing() => match exchange.is_between_requests(&connection) {
+            true => None,
+            false => {
+                Pin::new(&mut http).graceful_shutdown();
+                Some((&mut http).await)
+            }
+        },
     };
     match ended {
         None => {

@@ -37,6 +37,7 @@ struct State {
     request: Option<InFlight>,
     /// Whether the last request was parked. Thousands of them may be answered at once, and all are idle after that.
     parks_when_idle: bool,
+    has_served: bool,
 }
 
 /// A request whose answer hyper has not taken yet.
@@ -66,6 +67,7 @@ impl Exchange {
             None => Body::new(body),
         });
         state.parks_when_idle = false;
+        state.has_served = true;
         state.request = Some(InFlight {
             answer: maybe_done(answer(request)),
             stand_in,
@@ -91,11 +93,21 @@ impl Exchange {
         is_needless && connection.is_flushed()
     }
 
-    /// Waits until there is work for hyper again. `None` if the connection has ended.
+    /// Whether a listener that closes may end the connection at once. A new hyper connection would take a stray line break
+    /// for the start of its first request, and wait for the rest.
+    pub(crate) fn is_between_requests(&self, connection: &Connection) -> bool {
+        let is_quiet = matches!(connection.phase(), Phase::Head | Phase::Idle);
+        is_quiet && connection.is_flushed() && self.0.lock().has_served
+    }
+
+    /// Waits until there is work for hyper again. `None` if the connection is over.
     pub(crate) async fn parked(&self, socket: &mut Socket) -> Option<()> {
         let stand_in = self.0.lock().request.as_ref().and_then(|it| it.stand_in);
         self.0.lock().parks_when_idle = stand_in == Some(KEEP_ALIVE_HEAD);
         let Some(stand_in) = stand_in else {
+            if socket.connection.listener.is_closing() {
+                return None;
+            }
             let has_begun = |first: &[u8]| first.first().map(drop);
             return socket.look_ahead(has_begun).await;
         };

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use door_http::Limits;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, PATIENCE, node, until, waiting_polls};
+use crate::node::{Node, PATIENCE, node, node_with, until, waiting_polls};
 use crate::{MEMORY, alone};
 
 const WAITING_BYTES_MAX: usize = 13 * 1024;
@@ -202,14 +203,14 @@ async fn answers_that_a_client_has_not_taken_survive_its_next_poll() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_that_has_polled_still_has_its_timeouts() {
-    let limits = |header_timeout, idle_timeout| door_http::Limits {
+    let limits = |header_timeout, idle_timeout| Limits {
         header_timeout,
         idle_timeout,
-        ..door_http::Limits::default()
+        ..Limits::default()
     };
     let (short, long) = (Duration::from_millis(500), Duration::from_secs(3600));
     for (limits, afterwards) in [(limits(long, short), ""), (limits(short, long), "GET /")] {
-        let node = crate::node::node_with(limits).await;
+        let node = node_with(limits).await;
         node.create(json!({"name": "t"})).await;
         let mut stream = send(&node, &request(&format!("GET {POLL} HTTP/1.1"), "", "")).await;
         waiting_polls(&node, 1).await;
@@ -217,5 +218,36 @@ async fn a_connection_that_has_polled_still_has_its_timeouts() {
         read(&mut stream, Some("\"cursor\"")).await;
         stream.write_all(afterwards.as_bytes()).await.unwrap();
         assert_eq!(read(&mut stream, None).await, "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_that_has_polled_does_not_hold_up_a_stop() {
+    let long = Duration::from_secs(3600);
+    let mut node = node_with(Limits {
+        header_timeout: long,
+        drain_timeout: long,
+        ..Limits::default()
+    })
+    .await;
+    node.create(json!({"name": "t"})).await;
+    let mut streams = Vec::new();
+    for rest in ["", "\r\n", "GET /healt"] {
+        for (early, late) in [(rest, ""), ("", rest)] {
+            let asked = request("POST /poll HTTP/1.1", "", POLL_BODY) + early;
+            let mut stream = send(&node, &asked).await;
+            waiting_polls(&node, 1).await;
+            node.publish("t", "news").await;
+            read(&mut stream, Some("\"cursor\"")).await;
+            stream.write_all(late.as_bytes()).await.unwrap();
+            streams.push(stream);
+        }
+    }
+    let mut waiting = send(&node, &request("POST /poll HTTP/1.1", "", POLL_BODY)).await;
+    waiting_polls(&node, 1).await;
+    node.stop().await;
+    assert!(read(&mut waiting, None).await.contains("shutting_down"));
+    for stream in &mut streams {
+        assert_eq!(read(stream, None).await, "");
     }
 }
