@@ -342,7 +342,8 @@ impl Gossip {
         is_on: bool,
     ) -> Result<(), TopicError> {
         let unknown = || TopicError::Unknown(id.to_string());
-        let topic = self.topics.gossiped_by_id(id).ok_or_else(unknown)?;
+        let topic = self.topics.by_id(id).and_then(|it| it.gossiped());
+        let topic = topic.ok_or_else(unknown)?;
         let log = self
             .topics
             .gossiped_by_id(SUBSCRIPTIONS_ID)
