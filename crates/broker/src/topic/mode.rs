@@ -1,4 +1,4 @@
-//! What a topic's mode means. It is decided once, when the topic is opened, and only this file looks at it.
+//! What a topic's mode means. It is decided once, when the topic is opened.
 //!
 //! A service either asks one of the questions below, or gets a [`GossipedTopic`] for work that only gossip needs.
 
