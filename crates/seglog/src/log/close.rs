@@ -20,6 +20,7 @@ impl Log {
         self.mark_durable_end();
         // A checkpoint only where the flush step waits for one: the last one is still to come.
         let advance = || {
+            self.keep_rest_of_reserve();
             [Self::flush_step, Self::checkpoint_step]
                 .iter()
                 .any(|step| step(self) == Progress::Worked)
@@ -28,6 +29,8 @@ impl Log {
         if self.unflushed().is_none() {
             self.save(Save::Closing);
         }
+        // Another program would take its space, and the next start could then not drop a topic.
+        self.keep_rest_of_reserve();
     }
 
     /// Takes nothing any more, but still commits what is queued.

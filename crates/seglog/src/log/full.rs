@@ -137,7 +137,7 @@ impl Log {
     /// Keeps back what is left of a reserve that was given up. Flushing comes after this: it would
     /// take that space and not give it back, and the next drop would find none.
     pub(super) fn keep_rest_of_reserve(&self) {
-        if !self.reserve_given_up.load(Ordering::Relaxed) {
+        if !self.reserve_given_up.load(Ordering::Relaxed) || self.poison.is_set() {
             return;
         }
         self.make_what_fits(&self.checkpointing.lock());

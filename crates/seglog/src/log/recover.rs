@@ -340,6 +340,7 @@ impl Log {
                 self.write_last_again(tail)?;
             }
             self.go_on_behind(tail);
+            self.keep_rest_of_reserve();
             return Ok(());
         }
         tail.remove_unusable(&*self.disk, self.options.journal_file_bytes)

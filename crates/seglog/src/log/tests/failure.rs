@@ -177,6 +177,41 @@ fn a_full_disk_does_not_stop_what_makes_room() {
 }
 
 #[test]
+fn the_reserve_outlasts_restarts_on_a_disk_that_others_fill() {
+    let options = || LogOptions {
+        reserve_bytes: 16 * 4096,
+        // Each start on the full disk adds a group to the current file.
+        journal_file_bytes: 1 << 20,
+        ..options()
+    };
+    for (is_flushed, is_closed) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut rig = Rig::with(SimDisk::new(1), options()).unwrap();
+        let created = rig.log.create_partitions(&[partition(0)], settings(4096));
+        created.unwrap();
+        rig.append(0..200, 1000);
+        if is_flushed {
+            rig.flush_and_save();
+        }
+        for _ in 0..3 {
+            rig.disk.set_capacity(Some(rig.disk.used()));
+            if is_closed {
+                rig.log.close();
+            }
+            let disk = rig.disk.another_process();
+            drop(rig);
+            disk.set_capacity(Some(disk.used()));
+            rig = Rig::with(disk, options()).unwrap();
+        }
+        let case = format!("flushed: {is_flushed}, closed: {is_closed}");
+        assert_eq!(rig.log.health(), Health::Full, "{case}");
+        rig.disk.set_capacity(Some(rig.disk.used()));
+        rig.log.drop_partitions(&[partition(0)]).expect(&case);
+        while rig.log.flush_step() == Progress::Worked {}
+        assert_eq!(rig.log.health(), Health::Ok, "{case}");
+    }
+}
+
+#[test]
 fn the_reserve_is_kept_for_checkpoints() {
     let reserved = |rig: &Rig| rig.disk.files().iter().any(|(path, _)| path == "reserve");
     let rig = Rig::new();
