@@ -18,7 +18,7 @@ use crate::plan::{self, Step};
 const STEPS: usize = 400;
 
 /// Seeds that once found a mistake.
-pub const KNOWN_SEEDS: [u64; 7] = [132, 361, 1048, 5508, 20023, 1_003_915, 3_090_981];
+pub const KNOWN_SEEDS: [u64; 8] = [132, 361, 1048, 5508, 20023, 1_003_915, 3_090_981, 2844];
 
 /// What happened to one seed.
 #[derive(Debug, Clone, Copy, Default)]
