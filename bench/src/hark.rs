@@ -1,6 +1,7 @@
-//! A cluster of Hark nodes with one topic or two, loaded over HTTP and WebSockets.
+//! A cluster of Hark nodes with one topic or two, loaded over HTTP, WebSockets and gRPC.
 
 mod connection;
+mod grpc;
 mod reader;
 mod socket;
 mod writer;
@@ -14,6 +15,7 @@ use model::limits::voters_among;
 use serde_json::Value;
 
 use self::connection::Connection;
+pub(crate) use self::grpc::{GrpcReader, GrpcWriter};
 pub(crate) use self::reader::Reader;
 pub(crate) use self::writer::Writer;
 use crate::plan::{Kind, Load, Run};
@@ -33,8 +35,8 @@ pub(crate) struct Cluster {
     topics: &'static [&'static str],
     /// Of the first topic; the other one has one.
     partitions: u32,
-    /// Whether single messages go over a WebSocket.
-    uses_socket: bool,
+    /// Which protocol single messages use.
+    pub kind: Kind,
 }
 
 impl Cluster {
@@ -51,7 +53,7 @@ impl Cluster {
                 _ => &[TOPIC],
             },
             partitions: run.partitions,
-            uses_socket: run.kind == Kind::HarkSocket,
+            kind: run.kind,
         };
         for (id, (http, peer)) in cluster.addresses.iter().zip(&peers).enumerate() {
             let mut command = serve(program, &dir.join(id.to_string()));
@@ -75,7 +77,16 @@ impl Cluster {
 
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
         let writer = Writer::connect(self.addresses.clone(), index, TOPIC, self.partitions);
-        Ok(writer.await?.with_socket(self.uses_socket))
+        Ok(writer.await?.with_socket(self.kind == Kind::HarkSocket))
+    }
+
+    pub(crate) async fn grpc_writer(&self, index: usize) -> Result<GrpcWriter> {
+        let address = self.addresses.iter().cycle().nth(index);
+        GrpcWriter::open(*address.context("no node runs")?, index, self.partitions).await
+    }
+
+    pub(crate) async fn grpc_reader(&self, start: Start) -> Result<GrpcReader> {
+        GrpcReader::open(*self.addresses.first().context("no node runs")?, start).await
     }
 
     /// A publisher to the other topic.

@@ -27,7 +27,7 @@ pub(crate) const fn publishers(load: Load) -> usize {
     match load {
         Load::Batches => 16,
         Load::Singles | Load::Crash => 64,
-        Load::Beside | Load::Delivery => 1,
+        Load::Stream | Load::Beside | Load::Delivery => 1,
     }
 }
 
@@ -44,7 +44,10 @@ pub(crate) async fn publish(
         let messages = Messages::new(size, index, count);
         tasks.spawn(async move {
             let done = match load {
-                Load::Batches => writer.flood(messages, clock).await,
+                Load::Stream if matches!(writer, Writer::Hark(_)) => {
+                    singles(writer, messages, clock).await
+                }
+                Load::Batches | Load::Stream => writer.flood(messages, clock).await,
                 Load::Singles | Load::Beside | Load::Delivery => {
                     singles(writer, messages, clock).await
                 }

@@ -22,7 +22,7 @@ pub(crate) struct Plan {
     partitions: Vec<u32>,
     /// How the systems are loaded.
     #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..,
-        default_values = ["batches", "singles", "beside", "delivery", "crash"])]
+        default_values = ["batches", "singles", "stream", "beside", "delivery", "crash"])]
     loads: Vec<Load>,
     /// What is measured, in turn.
     #[arg(
@@ -30,7 +30,7 @@ pub(crate) struct Plan {
         value_name = "SYSTEM,…",
         value_delimiter = ',',
         num_args = 1..,
-        default_values = ["hark", "hark-socket", "nats", "nats-synced"]
+        default_values = ["hark", "hark-socket", "hark-grpc", "nats", "nats-synced"]
     )]
     systems: Vec<Kind>,
     /// How long each run is measured, after one second to warm up.
@@ -50,6 +50,8 @@ pub(crate) enum Load {
     Batches,
     /// 64 publishers with one message in flight each.
     Singles,
+    /// One connection with single messages: 256 in flight, but one over HTTP/1.1, which allows no more.
+    Stream,
     /// One message every 5 ms, while another publisher sends 20 MB/s of 1 KB messages to another topic or stream.
     Beside,
     /// One message every 2 ms, timed until a waiting reader has it.
@@ -65,6 +67,8 @@ pub(crate) enum Kind {
     Hark,
     /// The same with single messages over a WebSocket instead of a request each.
     HarkSocket,
+    /// The same over a stream of gRPC, also for the reader.
+    HarkGrpc,
     /// As it comes: acknowledges what is written, and syncs every two minutes.
     Nats,
     /// With `sync_interval: always`, its setting for syncing every write.
@@ -125,7 +129,7 @@ impl Plan {
     fn partitions_under(&self, load: Load) -> &[u32] {
         match load {
             Load::Batches | Load::Singles => &self.partitions,
-            Load::Beside | Load::Delivery | Load::Crash => &[1],
+            Load::Stream | Load::Beside | Load::Delivery | Load::Crash => &[1],
         }
     }
 }
@@ -136,6 +140,7 @@ impl Kind {
         match self {
             Self::Hark => true,
             Self::HarkSocket => matches!(load, Load::Singles | Load::Crash),
+            Self::HarkGrpc => matches!(load, Load::Singles | Load::Stream | Load::Delivery),
             Self::Nats | Self::NatsSynced => partitions <= STREAMS_MAX,
         }
     }
@@ -146,6 +151,7 @@ impl fmt::Display for Kind {
         f.write_str(match self {
             Self::Hark => "Hark",
             Self::HarkSocket => "Hark, WebSocket",
+            Self::HarkGrpc => "Hark, gRPC",
             Self::Nats => "NATS",
             Self::NatsSynced => "NATS, synced",
         })
@@ -157,6 +163,7 @@ impl fmt::Display for Load {
         f.write_str(match self {
             Self::Batches => "batches",
             Self::Singles => "single messages",
+            Self::Stream => "single messages over one connection",
             Self::Beside => "single messages beside 20 MB/s",
             Self::Delivery => "publish to delivery",
             Self::Crash => "single messages, leader killed",

@@ -38,6 +38,7 @@ pub(crate) enum System {
 #[derive(Debug)]
 pub(crate) enum Writer {
     Hark(hark::Writer),
+    Grpc(Box<hark::GrpcWriter>),
     Nats(nats::Writer),
 }
 
@@ -45,6 +46,7 @@ pub(crate) enum Writer {
 #[derive(Debug)]
 pub(crate) enum Reader {
     Hark(hark::Reader),
+    Grpc(Box<hark::GrpcReader>),
     Nats(nats::Reader),
 }
 
@@ -55,12 +57,22 @@ pub(crate) enum Start {
     Latest,
 }
 
+impl Start {
+    /// As Hark calls it.
+    pub(crate) const fn word(self) -> &'static str {
+        match self {
+            Self::Earliest => "earliest",
+            Self::Latest => "latest",
+        }
+    }
+}
+
 impl System {
     /// Starts the system of this run with its data in `dir`.
     pub(crate) async fn start(run: &Run, programs: &Programs, dir: &Path) -> Result<Self> {
         let is_synced = run.kind == Kind::NatsSynced;
         Ok(match run.kind {
-            Kind::Hark | Kind::HarkSocket => {
+            Kind::Hark | Kind::HarkSocket | Kind::HarkGrpc => {
                 Self::Hark(hark::Cluster::start(&programs.hark, dir, run).await?)
             }
             Kind::Nats | Kind::NatsSynced => {
@@ -72,6 +84,9 @@ impl System {
     /// Publisher `index`; they are spread over the nodes.
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
         Ok(match self {
+            Self::Hark(cluster) if cluster.kind == Kind::HarkGrpc => {
+                Writer::Grpc(Box::new(cluster.grpc_writer(index).await?))
+            }
             Self::Hark(cluster) => Writer::Hark(cluster.writer(index).await?),
             Self::Nats(cluster) => Writer::Nats(cluster.writer(index).await?),
         })
@@ -88,6 +103,9 @@ impl System {
     pub(crate) async fn reader(&self, start: Start) -> Result<Reader> {
         until("open a reader", async || {
             Ok(match self {
+                Self::Hark(cluster) if cluster.kind == Kind::HarkGrpc => {
+                    Reader::Grpc(Box::new(cluster.grpc_reader(start).await?))
+                }
                 Self::Hark(cluster) => Reader::Hark(cluster.reader(start).await?),
                 Self::Nats(cluster) => Reader::Nats(cluster.reader(start).await?),
             })
@@ -139,6 +157,7 @@ impl Writer {
     pub(crate) async fn publish(&mut self, message: Bytes) -> Result<()> {
         match self {
             Self::Hark(writer) => writer.publish(message).await,
+            Self::Grpc(writer) => writer.publish(message).await,
             Self::Nats(writer) => writer.publish(message).await,
         }
     }
@@ -147,6 +166,7 @@ impl Writer {
     pub(crate) async fn publish_many(&mut self, messages: &mut Messages) -> Result<()> {
         match self {
             Self::Hark(writer) => writer.publish_many(messages).await,
+            Self::Grpc(_) => bail!("gRPC carries single messages"),
             Self::Nats(writer) => writer.publish_many(messages).await,
         }
     }
@@ -155,6 +175,7 @@ impl Writer {
     pub(crate) async fn flood(&mut self, messages: Messages, clock: Clock) -> Result<Tally> {
         match self {
             Self::Hark(writer) => writer.flood(messages, clock).await,
+            Self::Grpc(writer) => writer.flood(messages, clock).await,
             Self::Nats(writer) => writer.flood(messages, clock).await,
         }
     }
@@ -165,6 +186,7 @@ impl Reader {
     pub(crate) async fn next(&mut self) -> Result<u64> {
         match self {
             Self::Hark(reader) => reader.next().await,
+            Self::Grpc(reader) => reader.next().await,
             Self::Nats(reader) => reader.next().await,
         }
     }

@@ -21,11 +21,7 @@ pub(crate) struct Reader {
 impl Reader {
     /// Returns once the node has fixed where the stream begins.
     pub(super) async fn open(mut connection: Connection, start: Start) -> Result<Self> {
-        let from = match start {
-            Start::Earliest => "earliest",
-            Start::Latest => "latest",
-        };
-        let target = format!("/topics/load/stream?from={from}");
+        let target = format!("/topics/load/stream?from={}", start.word());
         let mut reader = Self {
             body: connection.follow(&target).await?,
             received: BytesMut::new(),

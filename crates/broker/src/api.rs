@@ -1,5 +1,6 @@
 //! The nouns of the API: what is asked, and what is answered.
 
+mod access;
 mod groups;
 mod health;
 mod read;
@@ -18,11 +19,13 @@ pub use catalog::{CopyChanges, CopySettings, TopicChanges, TopicSettings};
 pub use model::Delivered;
 pub use replica::Lag;
 
+pub use self::access::*;
 pub use self::groups::*;
 pub use self::health::{Condition, NodeHealth};
 pub use self::read::*;
 pub use self::settings::check_settings;
 pub use self::share::Share;
+use crate::error::{PublishError, TopicError};
 
 /// What a broker is told at its start.
 #[derive(Debug, Clone)]
@@ -83,6 +86,19 @@ pub struct NewTopic {
     pub kind: TopicKind,
 }
 
+/// Everything that one request may change of a topic. What is `None` or default stays.
+#[derive(Debug, Clone, Default)]
+pub struct Reconfiguration {
+    /// The number of partitions.
+    pub partitions: Option<u32>,
+    /// The copies.
+    pub copies: CopyChanges,
+    /// Whether only the newest record of each key is kept.
+    pub is_compacted: Option<bool>,
+    /// The settings.
+    pub settings: TopicChanges,
+}
+
 /// How a topic treats its batches. It cannot be both compacted and signed: a compacted batch has no signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicKind {
@@ -92,6 +108,19 @@ pub enum TopicKind {
     Compacted,
     /// The publishing node signs them, so that no other node can change them. For gossiped topics only.
     Signed,
+}
+
+impl TopicKind {
+    /// The kind with these properties.
+    pub fn of(is_compacted: bool, is_signed: bool) -> Result<Self, TopicError> {
+        let why = "a topic cannot be both signed and compacted: a compacted batch has no signature";
+        match (is_compacted, is_signed) {
+            (true, true) => Err(TopicError::Setting(why.to_owned())),
+            (true, false) => Ok(Self::Compacted),
+            (false, true) => Ok(Self::Signed),
+            (false, false) => Ok(Self::Plain),
+        }
+    }
 }
 
 impl NewTopic {
@@ -136,6 +165,26 @@ pub struct TopicDescription {
     pub partitions: Vec<PartitionDescription>,
     /// Who has published to it lately, if the other nodes were asked; the last one first.
     pub publishers: Vec<Publisher>,
+}
+
+impl TopicDescription {
+    /// How many copies its partitions have; some may still get theirs.
+    #[must_use]
+    pub fn replication_factor(&self) -> u16 {
+        let placed = self.partitions.iter().map(|it| it.replicas.len()).max();
+        let copies = match self.mode {
+            Mode::Leader => placed.unwrap_or(1),
+            Mode::Gossip => self.homes,
+        };
+        u16::try_from(copies).unwrap_or(u16::MAX)
+    }
+
+    /// How many copies must be in sync. Publishers to a gossiped topic choose for themselves.
+    #[must_use]
+    pub fn effective_in_sync_min(&self) -> Option<u16> {
+        let half = || self.replication_factor().div_ceil(2);
+        (self.mode == Mode::Leader).then(|| self.copies.in_sync_min.unwrap_or_else(half))
+    }
 }
 
 /// A partition as it is.
@@ -229,6 +278,23 @@ pub enum Acks {
     Copies(u16),
 }
 
+impl std::str::FromStr for Acks {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        Ok(match name {
+            "0" => Self::None,
+            "1" | "local" => Self::Leader,
+            "all" | "-1" => Self::All,
+            _ => {
+                let count = name.strip_prefix("copies=").and_then(|it| it.parse().ok());
+                let count = count.filter(|count| *count > 0);
+                Self::Copies(count.ok_or("acks is 'all', 'local', 'copies=N', 1 or 0")?)
+            }
+        })
+    }
+}
+
 /// What an acknowledgement says. One per record (of [`Publish`]) or per batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Receipt {
@@ -246,6 +312,15 @@ pub struct Receipt {
     pub timestamp: Timestamp,
     /// Whether it was there already: a retry recognised by producer and sequence.
     pub duplicate: bool,
+}
+
+/// What became of each record of a [`Publish`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Published {
+    /// In the order of the records; empty with [`Acks::None`].
+    pub receipts: Vec<Option<Receipt>>,
+    /// Why some have no receipt.
+    pub refusal: Option<PublishError>,
 }
 
 /// An idempotent producer's identity.
@@ -350,6 +425,8 @@ pub struct Counters {
     pub bytes_in_flight: u64,
     /// Commits acknowledged.
     pub commits: u64,
+    /// Logins that were refused.
+    pub logins_failed: u64,
     /// Calls between the brokers of nodes.
     pub calls: Calls,
     /// Bytes of batches of gossiped topics that came from other nodes.

@@ -8,8 +8,9 @@ use catalog::Command;
 use futures_util::future::BoxFuture;
 use seglog::Store;
 
-use crate::api::BrokerOptions;
-use crate::client::{AllowAll, Client, Monitor, Policy};
+use crate::access::Principal;
+use crate::api::{BrokerOptions, LoginOptions};
+use crate::client::{Caller, Client, Monitor};
 use crate::error::OpenError;
 use crate::metadata::Metadata;
 use crate::node::Seams;
@@ -48,7 +49,10 @@ impl Broker {
         Box::pin(async {
             let (services, tasks) = Services::start(data, seams, options).await?;
             let tasks = Arc::new(tasks);
-            let owner = Client::new(Arc::clone(&services), Arc::new(AllowAll));
+            let owner = Client::new(Arc::clone(&services), Arc::default()).for_caller(Caller {
+                principal: Principal::OWNER,
+                ..Caller::default()
+            });
             Ok(Self {
                 services,
                 owner,
@@ -128,9 +132,9 @@ impl Broker {
         Rpc(Arc::clone(&self.services))
     }
 
-    /// An anonymous client under `policy`, for a door. It does not keep the broker running.
-    pub fn client(&self, policy: Arc<dyn Policy>) -> Client {
-        Client::new(Arc::clone(&self.services), policy)
+    /// An anonymous client, for a door. It does not keep the broker running.
+    pub fn client(&self, login: LoginOptions) -> Client {
+        Client::new(Arc::clone(&self.services), Arc::new(login))
     }
 
     /// The state and the figures of the node.

@@ -22,8 +22,10 @@ macro_rules! codes {
     };
 }
 
+mod access;
 mod node;
 
+pub use self::access::AccessError;
 pub use self::node::{NodeError, OpenError};
 
 /// Why what needs a fresh catalog cannot be said or done.
@@ -37,8 +39,12 @@ pub(crate) const REPLACED: &str = "it may have been replaced by another one";
 pub enum Fault {
     /// The request can never succeed as it is.
     Caller,
+    /// The caller has to log in.
+    Login,
     /// The caller lacks the right.
     Denied,
+    /// The caller has to wait.
+    TooOften,
     /// The thing named does not exist.
     Missing,
     /// It clashes with what is there.
@@ -51,23 +57,32 @@ pub enum Fault {
     Node,
 }
 
-/// The caller lacks the right for an operation. Nothing was done.
+/// The caller may not do this. Nothing was done.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{0}")]
-pub struct Denied(pub(crate) String);
+pub enum Denied {
+    /// It has not logged in, or its login has ended.
+    #[error("{0}")]
+    Login(String),
+    /// Its user lacks the right.
+    #[error("{0}")]
+    Right(String),
+}
 
 macro_rules! from_denied {
     ($($name:ident as $base:ident),*) => {$(
         impl From<Denied> for $name {
-            fn from(Denied(why): Denied) -> Self {
-                $base::Denied(why).into()
+            fn from(denied: Denied) -> Self {
+                match denied {
+                    Denied::Login(why) => $base::NoLogin(why).into(),
+                    Denied::Right(why) => $base::Denied(why).into(),
+                }
             }
         }
     )*};
 }
 from_denied!(TopicError as TopicError, PublishError as TopicError);
 from_denied!(FetchError as FetchError, GroupError as FetchError);
-from_denied!(NodeError as NodeError);
+from_denied!(NodeError as NodeError, AccessError as AccessError);
 
 /// Why a topic could not be made, changed, described or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -117,11 +132,15 @@ pub enum TopicError {
     /// The store has stopped.
     #[error("the store has stopped: {0}")]
     Stopped(String),
-    /// See [`Denied`].
+    /// See [`Denied::Login`].
+    #[error("{0}")]
+    NoLogin(String),
+    /// See [`Denied::Right`].
     #[error("{0}")]
     Denied(String),
 }
 codes!(TopicError {
+    Self::NoLogin(_) => "not_authenticated", Login;
     Self::Denied(_) => "not_authorized", Denied;
     Self::Unknown(_) => "unknown_topic", Missing;
     Self::Exists(_) => "topic_exists", Conflict;
@@ -290,11 +309,15 @@ pub enum FetchError {
     /// The disk refused.
     #[error("read failed: {0}")]
     Io(String),
-    /// See [`Denied`].
+    /// See [`Denied::Login`].
+    #[error("{0}")]
+    NoLogin(String),
+    /// See [`Denied::Right`].
     #[error("{0}")]
     Denied(String),
 }
 codes!(FetchError {
+    Self::NoLogin(_) => "not_authenticated", Login;
     Self::Denied(_) => "not_authorized", Denied;
     Self::UnknownTopic(_) => "unknown_topic", Missing;
     Self::Partition { .. } => "unknown_partition", Missing;

@@ -8,6 +8,7 @@
 //!
 //! Where to start: [`Broker`] runs it, and [`Client`] has its operations.
 
+mod access;
 mod admin;
 mod ages;
 mod alone;
@@ -45,6 +46,7 @@ mod waiters;
 mod watchdog;
 
 pub use self::groups::reread_progress;
+pub use access::Principal;
 pub use alone::Alone;
 pub use api::*;
 pub use bond::bind;
@@ -55,6 +57,7 @@ pub use error::*;
 
 pub use admin::nodes::NodeChange;
 pub use gossip::interest::quietly;
+pub use login::{Operation, Resource};
 pub use publish::check::check_records;
 #[doc(hidden)]
 pub use remote::reread;

@@ -28,7 +28,7 @@ use self::forward::Forwarded;
 use self::gossiped::{drained, is_drained};
 use self::producer_ids::ProducerIds;
 use self::sources::Publishers;
-use crate::api::{Acks, Publish, Receipt};
+use crate::api::{Acks, Publish, Published, Receipt};
 use crate::error::{PublishError, TopicError};
 use crate::gossip::Gossip;
 use crate::node::Node;
@@ -81,6 +81,26 @@ impl Publishing {
         publish: Publish,
         acks: Acks,
     ) -> Result<Vec<Receipt>, PublishError> {
+        let Published { receipts, refusal } = self.publish_each(publish, acks).await?;
+        let Some(cause) = refusal else {
+            return Ok(receipts.into_iter().flatten().collect());
+        };
+        Err(match receipts.iter().flatten().count() {
+            0 => cause,
+            acknowledged => PublishError::Partial {
+                acknowledged,
+                of: receipts.len(),
+                cause: cause.to_string(),
+            },
+        })
+    }
+
+    /// The same, and says which records have a receipt when others have none.
+    pub(crate) async fn publish_each(
+        &self,
+        publish: Publish,
+        acks: Acks,
+    ) -> Result<Published, PublishError> {
         if publish.records.is_empty() {
             return Err(PublishError::Empty);
         }
@@ -92,9 +112,12 @@ impl Publishing {
         // Kept where another node may know that the topic has just changed its mode.
         let publish = topic.has_copies().then_some(publish);
         let outcomes = self.append_all(checked, batches).await;
-        let refusal = outcomes.iter().find_map(|it| it.as_ref().err());
+        let refusals = outcomes.iter().filter_map(|it| it.as_ref().err());
+        // The first, unless it would hide that records may have been written.
+        let refusal = refusals.min_by_key(|it| !matches!(it, PublishError::OutcomeUnknown(_)));
         if acks == Acks::None {
-            return refusal.cloned().map_or(Ok(Vec::new()), Err);
+            let (receipts, refusal) = (Vec::new(), refusal.cloned());
+            return Ok(Published { receipts, refusal });
         }
         let mut receipts: Vec<_> = entries.iter().map(|it| it.receipt(&outcomes)).collect();
         if let Some(last) = receipts.iter().flatten().next_back() {
@@ -104,24 +127,15 @@ impl Publishing {
                 .flatten()
                 .for_each(|it| it.copies = it.copies.max(copies));
         }
-        match (refusal, publish) {
-            (None, _) => Ok(receipts.into_iter().flatten().collect()),
-            (Some(PublishError::Succeeded), Some(publish)) => {
-                self.topics.successor_of(&topic).await?;
-                Box::pin(self.publish_rest(publish, receipts, acks)).await
+        let refusal = match (refusal, publish) {
+            (Some(cause), Some(rest)) if *cause == PublishError::Succeeded || is_drained(cause) => {
+                let former = (*cause == PublishError::Succeeded).then_some(&topic);
+                let published = Box::pin(self.publish_rest(former, rest, &mut receipts, acks));
+                published.await.err()
             }
-            (Some(cause), Some(publish)) if is_drained(cause) => {
-                Box::pin(self.publish_rest(publish, receipts, acks)).await
-            }
-            (Some(cause), _) => Err(match receipts.iter().flatten().count() {
-                0 => cause.clone(),
-                acknowledged => PublishError::Partial {
-                    acknowledged,
-                    of: receipts.len(),
-                    cause: cause.to_string(),
-                },
-            }),
-        }
+            (refusal, _) => refusal.cloned(),
+        };
+        Ok(Published { receipts, refusal })
     }
 
     pub(crate) async fn append(

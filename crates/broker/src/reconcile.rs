@@ -21,6 +21,7 @@ use catalog::Catalog;
 use model::{NodeId, PartitionIndex, TopicId};
 use tokio::time::sleep;
 
+use crate::access::Access;
 use crate::error::{OpenError, TopicError};
 use crate::gossip::Gossip;
 use crate::groups::{Groups, carry_over, old_log};
@@ -42,6 +43,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Reconciler {
     pub(crate) node: Arc<Node>,
+    pub(crate) access: Arc<Access>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) gossip: Arc<Gossip>,
     pub(crate) groups: Arc<Groups>,
@@ -54,6 +56,7 @@ impl Reconciler {
         let mut has_told = false;
         loop {
             let catalog = Arc::clone(&changes.borrow_and_update());
+            self.access.follow(&catalog);
             let is_reconciled = self.reconcile(&catalog).await;
             // The last changes before a crash are in the catalog once this start is.
             if !has_told && self.node.registration.check().is_ok() {

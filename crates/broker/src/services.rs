@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::access::Access;
 use crate::admin::Admin;
 use crate::api::BrokerOptions;
 use crate::error::OpenError;
@@ -27,6 +28,7 @@ use crate::watchdog::Watchdog;
 #[derive(Debug)]
 pub(crate) struct Services {
     pub(crate) node: Arc<Node>,
+    pub(crate) access: Arc<Access>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) retention: Arc<Retention>,
@@ -49,6 +51,7 @@ impl Services {
         let restored = restore(data, &seams, &options).await?;
         let node = Node::new(seams, options, restored.metadata, restored.registration);
         let remote = Remote::new(node.cluster.clone(), node.counts.clone());
+        let access = Access::new(node.clone(), remote.clone());
         let topics = Topics::new(
             node.clone(),
             remote.clone(),
@@ -93,6 +96,7 @@ impl Services {
         );
         let reconciler = Arc::new(Reconciler {
             node: node.clone(),
+            access: access.clone(),
             topics: topics.clone(),
             gossip: gossip.clone(),
             groups: groups.clone(),
@@ -111,6 +115,7 @@ impl Services {
         reconciler.open_topics().await?;
         let services = Arc::new(Self {
             node,
+            access,
             topics,
             watchdog,
             retention,

@@ -1,26 +1,26 @@
-//! Users, and what they may do.
+//! Users, and rules for what they may do. The crate `login` says what credentials and rules mean.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::Catalog;
-
-/// The principal of rules that are for everybody.
+/// The principal of rules for every user that has logged in.
 pub const EVERYBODY: &str = "*";
+/// The principal of rules for clients that have not logged in.
+pub const ANONYMOUS: &str = "anonymous";
 
-/// Somebody who can prove who they are.
+/// A user of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
     /// The name; see [`model::limits`] for its length.
     pub name: String,
-    /// What proves it, as the door that checks it wrote it. Never a password in clear.
+    /// Keys and hashes that check a login. Never a password or a token.
     pub credential: Vec<u8>,
 }
 
-/// A rule: whether somebody may do something to something.
+/// A rule: whether a principal may apply an operation to a resource.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclEntry {
-    /// Who: a user's name, or `*` for everybody.
+    /// A user's name, [`EVERYBODY`] or [`ANONYMOUS`].
     pub principal: String,
     /// What they do.
     pub operation: Operation,
@@ -30,60 +30,53 @@ pub struct AclEntry {
     pub effect: Effect,
 }
 
-/// What can be done.
+/// What a client does. The names are Kafka's, except for `Admin`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// Read records.
+    /// Read a topic's records; join a group and commit for it.
     Read,
-    /// Publish.
+    /// Publish to a topic, which creates it if the node creates topics automatically.
     Write,
-    /// Make, change and delete.
+    /// In rules only: everything but reading and writing.
     Admin,
+    /// Create a topic. On the cluster: any topic.
+    Create,
+    /// Delete a topic, its records, or a group.
+    Delete,
+    /// Change a topic or reset a group. On the cluster: change nodes, users and rules.
+    Alter,
+    /// See that it exists, and its state.
+    Describe,
+    /// See its settings.
+    DescribeConfigs,
+    /// Change its settings.
+    AlterConfigs,
+    /// Tell a node where other nodes are.
+    ClusterAction,
+    /// Get a producer id without naming a topic.
+    IdempotentWrite,
+    /// In rules only: everything.
+    All,
 }
 
-/// What it is done to.
+/// What a rule is about. A name that ends with `*` stands for all names that begin so; `\*` is a literal star.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {
     /// The cluster itself.
     Cluster,
-    /// The topic of this name, or those that begin so when it ends with `*`.
+    /// Topics.
     Topic(String),
-    /// The group of this name, or those that begin so when it ends with `*`.
+    /// Groups.
     Group(String),
+    /// Ids of transactional producers.
+    TransactionalId(String),
 }
 
-/// Whether a rule allows or forbids. The greater one wins.
+/// Whether a rule allows or forbids. One that forbids wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
     /// They may.
     Allow,
     /// They may not.
     Deny,
-}
-
-impl Catalog {
-    /// Whether somebody may do something to something. A rule that forbids wins; without any rule that
-    /// allows, they may not. Each operation stands for itself: a user who may `Admin` may not thereby read.
-    #[must_use]
-    pub fn authorize(&self, principal: &str, operation: Operation, resource: &Resource) -> bool {
-        let of_them = |rule: &&AclEntry| rule.principal == principal || rule.principal == EVERYBODY;
-        let about_it =
-            |rule: &&AclEntry| rule.operation == operation && rule.resource.covers(resource);
-        let rules = self.acls().filter(of_them).filter(about_it);
-        rules.map(|rule| rule.effect).max() == Some(Effect::Allow)
-    }
-}
-
-impl Resource {
-    /// Whether a rule about this is about `other`, which is one thing with its exact name.
-    fn covers(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Cluster, Self::Cluster) => true,
-            (Self::Topic(pattern), Self::Topic(name))
-            | (Self::Group(pattern), Self::Group(name)) => pattern
-                .strip_suffix('*')
-                .map_or_else(|| pattern == name, |prefix| name.starts_with(prefix)),
-            _ => false,
-        }
-    }
 }

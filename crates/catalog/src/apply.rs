@@ -129,6 +129,8 @@ impl Catalog {
             Command::TakeProducerIds { count } => self.take_producer_ids(*count),
             Command::PutUser(user) => self.put_user(user),
             Command::DeleteUser { name } => self.delete_user(name),
+            Command::SwapUser { user, before } => self.swap_user(user, before.as_deref()),
+            Command::RemoveUser { name, may_be_last } => self.remove_user(name, *may_be_last),
             Command::PutAcl(entry) => self.put_acl(entry),
             Command::DeleteAcl(entry) => self.delete_acl(entry),
         }

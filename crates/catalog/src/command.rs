@@ -193,6 +193,20 @@ pub enum Command {
         /// Whom.
         name: String,
     },
+    /// Adds or changes a user, unless another change came first.
+    SwapUser {
+        /// The user from now on.
+        user: User,
+        /// The credential that was seen; none for a new user.
+        before: Option<Vec<u8>>,
+    },
+    /// Removes a user together with its rules.
+    RemoveUser {
+        /// Whom.
+        name: String,
+        /// Whether the cluster may be left without users, and so open to everybody.
+        may_be_last: bool,
+    },
     /// Adds a rule.
     PutAcl(AclEntry),
     /// Removes a rule.

@@ -32,7 +32,7 @@ use load::Loads;
 use model::{ClusterId, NodeId, Slot, TopicId};
 use touched::Touched;
 
-pub use access::{AclEntry, EVERYBODY, Effect, Operation, Resource, User};
+pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, User};
 pub use admit::Claim;
 pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration};
@@ -44,7 +44,7 @@ pub use topic::{CopyChanges, CopySettings, PartitionState, Topic, TopicChanges, 
 pub use wire::codec::DecodeError;
 
 /// The newest version of commands and messages that this program understands.
-pub const NEWEST_VERSION: u8 = 8;
+pub const NEWEST_VERSION: u8 = 9;
 
 /// Maps and sets that grow with the topics. A clone shares all entries, and a change after it copies only the path to
 /// the entry: making a topic costs the same whether there are ten others or a hundred thousand.

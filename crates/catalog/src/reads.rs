@@ -177,6 +177,12 @@ impl Catalog {
     pub fn acls(&self) -> impl Iterator<Item = &AclEntry> {
         self.acls.iter()
     }
+
+    /// Whether no user and no rule has changed between the two. Compares pointers only, so equal ones may count as changed.
+    #[must_use]
+    pub fn shares_access_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.users, &other.users) && Arc::ptr_eq(&self.acls, &other.acls)
+    }
 }
 
 impl Topic {

@@ -98,6 +98,9 @@ pub enum Refusal {
         "only node {0} has the commits of some consumer groups, which would start again without it. Accept that with --lose-partitions"
     )]
     HoldsGroups(NodeId),
+    /// Without users the cluster is open to everybody.
+    #[error("this is the last user, and without users every client may do everything")]
+    LastUser,
     /// One of that name, or of that identity, is there.
     #[error("topic '{0}' exists already")]
     TopicExists(String),

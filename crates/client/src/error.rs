@@ -29,6 +29,9 @@ pub enum CallError {
         /// The server's words.
         message: String,
     },
+    /// TLS has refused a certificate, or a secret would travel in clear. Nothing was done.
+    #[error("{0}")]
+    Insecure(String),
     /// An answer that no Hark node gives.
     #[error("the server's answer is invalid: {0}\nIs it a Hark node of the same version?")]
     Strange(String),
@@ -59,8 +62,13 @@ impl CallError {
             Self::Refused { .. } => {
                 self.is_passing() && (request.repeatable || !self.may_be_done())
             }
-            Self::Strange(_) => false,
+            Self::Strange(_) | Self::Insecure(_) => false,
         }
+    }
+
+    /// Whether the client has to log in, or lacks a right.
+    pub fn is_about_login(&self) -> bool {
+        matches!(self.code(), Some("not_authenticated" | "not_authorized"))
     }
 
     /// Whether the trouble may be over soon.
@@ -68,7 +76,7 @@ impl CallError {
         match self {
             Self::Unreachable(_) | Self::Lost(_) => true,
             Self::Refused { status, .. } => is_busy(*status),
-            Self::Strange(_) => false,
+            Self::Strange(_) | Self::Insecure(_) => false,
         }
     }
 
@@ -88,7 +96,7 @@ impl CallError {
     /// Whether the server may have done what it was asked.
     pub fn may_be_done(&self) -> bool {
         match self {
-            Self::Unreachable(_) => false,
+            Self::Unreachable(_) | Self::Insecure(_) => false,
             Self::Lost(_) | Self::Strange(_) => true,
             Self::Refused { status, code, .. } => {
                 let is_uncertain = UNCERTAIN.contains(&code.as_str());
@@ -114,6 +122,8 @@ impl CallError {
     pub fn ended(error: ErrorBody) -> Self {
         let status = match &*error.code {
             code if PASSING.contains(&code) => StatusCode::SERVICE_UNAVAILABLE,
+            "not_authenticated" => StatusCode::UNAUTHORIZED,
+            "not_authorized" => StatusCode::FORBIDDEN,
             code if code.starts_with("unknown_") => StatusCode::NOT_FOUND,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
@@ -121,6 +131,9 @@ impl CallError {
     }
 
     pub(super) fn from_transport(server: &ServerUrl, error: &reqwest::Error) -> Self {
+        if let Some(why) = tls::explain(error) {
+            return Self::Insecure(format!("{server}: {why}"));
+        }
         if error.is_connect() {
             return Self::Unreachable(format!("{server}: {}", innermost(error)));
         }

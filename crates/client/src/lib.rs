@@ -4,6 +4,7 @@
 //! pause. One whose answer was lost is sent again only when doing it twice is harmless. Any node answers
 //! anything, so a request that failed goes to the next server.
 
+mod access;
 mod backoff;
 pub mod batcher;
 mod error;
@@ -13,6 +14,7 @@ mod liveness;
 pub mod producer;
 pub mod ranges;
 mod request;
+mod send;
 mod servers;
 pub mod sse;
 pub mod url;
@@ -22,18 +24,20 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
-use http_api::StatusAnswer;
+use http_api::{StatusAnswer, WhoamiAnswer};
 use parking_lot::Mutex;
 use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use self::hedge::Hedging;
 use self::servers::{Server, Servers};
 use crate::url::{ServerUrl, UrlText};
+pub use access::{Access, Login, plain_http};
 pub use backoff::Backoff;
 pub use error::{CallError, InvalidServer};
 pub use request::Request;
+pub use tls::Identity;
 
 /// A server that does not take the connection within this time counts as not there.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,19 +65,38 @@ pub struct Client {
     http: reqwest::Client,
     servers: Arc<Mutex<Servers>>,
     hedging: Arc<Hedging>,
+    access: Arc<Access>,
+}
+
+/// What every client may know of a cluster.
+#[derive(Debug, Clone)]
+pub struct Overview {
+    /// Its identity, once it has one.
+    pub cluster: Option<String>,
+    /// Where clients reach its nodes, as `host:port`.
+    pub servers: Vec<String>,
+    /// Its time in milliseconds since 1970. The first release does not say it.
+    pub time: Option<i64>,
 }
 
 impl Client {
-    /// A client of the servers in a text, separated by commas.
+    /// A client of the servers in a text, separated by commas, without a login.
     pub fn new(servers: &UrlText) -> Result<Self, InvalidServer> {
-        let servers = parse_servers(servers)?;
-        let http = reqwest::Client::builder()
+        Self::with_access(servers, Access::default())
+    }
+
+    /// The same with a login and certificates.
+    pub fn with_access(servers: &UrlText, access: Access) -> Result<Self, InvalidServer> {
+        let servers = parse_servers(servers, access.default_scheme())?;
+        let uses_tls = servers.iter().any(|it| it.exposed().scheme() == "https");
+        let http = access
+            .http(uses_tls)
+            .map_err(|error| InvalidServer(error.to_string()))?;
+        let http = http
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             // Servers answer commands that name none as the first release understood it.
             .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
-            // A broker is reached directly; a proxy would hold back long polls.
-            .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .build()
             .map_err(|error| InvalidServer(format!("cannot start the HTTP client: {error}")))?;
@@ -81,7 +104,18 @@ impl Client {
             http,
             servers: Arc::new(Mutex::new(Servers::new(servers))),
             hedging: Arc::default(),
+            access: Arc::new(access),
         })
+    }
+
+    /// A client of these nodes of the same cluster, as `host:port`, with the same login and scheme.
+    pub fn of_nodes(&self, nodes: &[&str]) -> Result<Self, InvalidServer> {
+        let first = self.servers.lock().in_turn().into_iter().next();
+        let scheme = first
+            .as_ref()
+            .map_or("http", |it| it.url.exposed().scheme());
+        let urls = Vec::from_iter(nodes.iter().map(|node| format!("{scheme}://{node}")));
+        Self::with_access(&urls.join(",").into(), Access::clone(&self.access))
     }
 
     /// The answer to a request, decoded. Tries again as a command at a terminal should: briefly.
@@ -141,7 +175,7 @@ impl Client {
         request: &Request,
         servers: Vec<Server>,
     ) -> Result<Response, CallError> {
-        let mut unreachable = Vec::new();
+        let (mut unreachable, mut insecure) = (Vec::new(), Vec::new());
         for server in servers {
             let outcome = match self.check(&server).await {
                 Ok(()) => self.send(&server.url, request).await,
@@ -150,10 +184,14 @@ impl Client {
             self.note(&server.url, outcome.as_ref().err());
             match outcome {
                 Err(CallError::Unreachable(why)) => unreachable.push(why),
+                Err(CallError::Insecure(why)) => insecure.push(why),
                 outcome => return outcome,
             }
         }
-        Err(CallError::Unreachable(unreachable.join("; ")))
+        Err(match unreachable.is_empty() {
+            true => CallError::Insecure(insecure.join("; ")),
+            false => CallError::Unreachable([unreachable, insecure].concat().join("; ")),
+        })
     }
 
     /// An answer that had begun well did not go on: the next request goes to another server.
@@ -175,11 +213,13 @@ impl Client {
         if self.check(&server).await.is_err() {
             return self.servers.lock().failed(&server.url);
         }
-        match self.status(&server.url).await {
-            Ok(status) => {
-                let others = status.cluster.nodes.iter().map(|node| node.http.as_str());
-                let cluster = status.cluster.cluster.as_deref();
-                self.servers.lock().learn(cluster, others);
+        match self.overview_at(&server.url).await {
+            Ok(Overview {
+                cluster, servers, ..
+            }) => {
+                let (scheme, others) = (server.url.exposed().scheme(), servers.iter());
+                let others = others.map(|node| format!("{scheme}://{node}"));
+                self.servers.lock().learn(cluster.as_deref(), others);
             }
             Err(_) => self.servers.lock().failed(&server.url),
         }
@@ -206,51 +246,70 @@ impl Client {
         if !server.is_doubtful {
             return Ok(());
         }
-        let status = self.status(&server.url).await?;
-        let cluster = status.cluster.cluster.as_deref();
-        if self.servers.lock().has_said(&server.url, cluster) {
+        let cluster = self.overview_at(&server.url).await?.cluster;
+        if self
+            .servers
+            .lock()
+            .has_said(&server.url, cluster.as_deref())
+        {
             return Ok(());
         }
         let why = format!("{}: it is of another cluster", server.url);
         Err(CallError::Unreachable(why))
     }
 
-    /// What a server says of itself, if it does so soon; else it is as if it were not there.
-    async fn status(&self, server: &ServerUrl) -> Result<StatusAnswer, CallError> {
-        let request = Request::get(&["status"]).answers_within(LEARN_TIMEOUT);
-        let absent = |error: CallError| match error {
-            CallError::Unreachable(why) => CallError::Unreachable(why),
-            error => CallError::Unreachable(format!("{server}: {error}")),
+    /// What every client may know of the cluster, from the server whose turn it is.
+    pub async fn overview(&self) -> Result<Overview, CallError> {
+        let first = self.servers.lock().in_turn().into_iter().next();
+        let none = || CallError::Unreachable("no server is named".to_owned());
+        self.overview_at(&first.ok_or_else(none)?.url).await
+    }
+
+    /// What a server says of its cluster, if it does so soon; else it is as if it were not there.
+    async fn overview_at(&self, server: &ServerUrl) -> Result<Overview, CallError> {
+        let ask = async |path| {
+            let request = Request::get(&[path]).answers_within(LEARN_TIMEOUT);
+            read_body(self.send(server, &request).await?).await
         };
-        let response = self.send(server, &request).await.map_err(absent)?;
-        let body = read_body(response).await.map_err(absent)?;
-        decode(&body).map_err(absent)
+        // Earlier releases have only the status, and not every user may see it.
+        let overview = match ask("status").await {
+            Ok(body) => decode::<StatusAnswer>(&body).map(|status| Overview {
+                servers: status
+                    .cluster
+                    .nodes
+                    .into_iter()
+                    .map(|node| node.http)
+                    .collect(),
+                cluster: status.cluster.cluster,
+                time: status.time,
+            }),
+            Err(error) if error.is_about_login() => {
+                let answer = ask("whoami")
+                    .await
+                    .and_then(|body| decode::<WhoamiAnswer>(&body));
+                answer.map(|it| Overview {
+                    servers: it.servers,
+                    cluster: it.cluster,
+                    time: Some(it.time),
+                })
+            }
+            Err(error) => Err(error),
+        };
+        overview.map_err(|error| match error {
+            CallError::Unreachable(why) | CallError::Insecure(why) => CallError::Unreachable(why),
+            error => CallError::Unreachable(format!("{server}: {error}")),
+        })
     }
 
     /// Takes note of what became of a request. A server that cannot now is not asked next.
     fn note(&self, server: &ServerUrl, error: Option<&CallError>) {
         let mut servers = self.servers.lock();
         match error {
-            Some(error) if error.may_pass() => servers.failed(server),
+            Some(error) if error.may_pass() || matches!(error, CallError::Insecure(_)) => {
+                servers.failed(server);
+            }
             _ => servers.answered(server),
         }
-    }
-
-    async fn send(&self, server: &ServerUrl, request: &Request) -> Result<Response, CallError> {
-        let sent = request.build(&self.http, server).send();
-        let sent = self.while_alive(server, sent);
-        let late = |_| CallError::Lost(format!("{server}: no answer in time"));
-        let sent = match request.is_stream() {
-            true => timeout(STREAM_TIMEOUT, sent).await.map_err(late)??,
-            false => sent.await?,
-        };
-        let response = sent.map_err(|error| CallError::from_transport(server, &error))?;
-        if response.status().is_success() {
-            return Ok(response);
-        }
-        let status = response.status();
-        let body = read_body(response).await.unwrap_or_default();
-        Err(CallError::refusal(server, status, &body))
     }
 }
 
@@ -278,7 +337,7 @@ async fn read_body(mut response: Response) -> Result<Bytes, CallError> {
     Ok(body.freeze())
 }
 
-fn parse_servers(text: &UrlText) -> Result<Vec<ServerUrl>, InvalidServer> {
+fn parse_servers(text: &UrlText, scheme: &str) -> Result<Vec<ServerUrl>, InvalidServer> {
     // Without their passwords they have the same commas.
     let shown = text.to_string();
     let names = text.exposed().split(',').zip(shown.split(','));
@@ -286,7 +345,7 @@ fn parse_servers(text: &UrlText) -> Result<Vec<ServerUrl>, InvalidServer> {
     let servers: Vec<ServerUrl> = names
         .filter(|(name, _)| !name.is_empty())
         .take(SERVERS_MAX)
-        .map(|(name, shown)| parse_server(name, shown))
+        .map(|(name, shown)| parse_server(name, shown, scheme))
         .collect::<Result<_, _>>()?;
     if servers.is_empty() {
         return Err(InvalidServer(
@@ -296,24 +355,26 @@ fn parse_servers(text: &UrlText) -> Result<Vec<ServerUrl>, InvalidServer> {
     Ok(servers)
 }
 
-fn parse_server(name: &str, shown: &str) -> Result<ServerUrl, InvalidServer> {
+fn parse_server(name: &str, shown: &str, scheme: &str) -> Result<ServerUrl, InvalidServer> {
     let wrong = |why: &str| InvalidServer(format!("server '{shown}': {why}"));
     let text = if name.contains("://") {
         name.to_owned()
     } else {
-        format!("http://{name}")
+        format!("{scheme}://{name}")
     };
     if !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit()) {
         // It would be taken for an address, and not for the port that is meant.
         return Err(wrong("write HOST:PORT, as in 127.0.0.1:7070"));
     }
     let mut url = Url::parse(&text).map_err(|error| wrong(&error.to_string()))?;
-    match url.scheme() {
-        "http" => {}
-        "https" => return Err(wrong("this version speaks plain http only")),
-        _ => return Err(wrong("write http://HOST:PORT")),
-    }
-    if !name.contains("://") && !name.trim_end_matches('/').ends_with(":80") && url.port().is_none()
+    let implied = match url.scheme() {
+        "http" => ":80",
+        "https" => ":443",
+        _ => return Err(wrong("write http://HOST:PORT or https://HOST:PORT")),
+    };
+    if !name.contains("://")
+        && !name.trim_end_matches('/').ends_with(implied)
+        && url.port().is_none()
     {
         url.set_port(Some(PORT_DEFAULT))
             .map_err(|()| wrong("it has no host"))?;
@@ -334,19 +395,22 @@ mod tests {
             ("127.0.0.1:9", Ok("http://127.0.0.1:9/")),
             ("[::1]:9", Ok("http://[::1]:9/")),
             ("http://a/base", Ok("http://a/base")),
-            ("https://a", Err(())),
+            ("https://a", Ok("https://a/")),
             ("ftp://a", Err(())),
             ("http://", Err(())),
             ("a b", Err(())),
             ("7070", Err(())),
         ];
         for (text, expected) in cases {
-            let parsed = parse_servers(&text.into())
+            let parsed = parse_servers(&text.into(), "http")
                 .map(|urls| urls[0].to_string())
                 .map_err(|_| ());
             assert_eq!(parsed, expected.map(str::to_owned), "{text:?}");
         }
-        assert_eq!(parse_servers(&"a, b ,,c".into()).unwrap().len(), 3);
-        assert!(parse_servers(&" , ".into()).is_err());
+        assert_eq!(parse_servers(&"a, b ,,c".into(), "http").unwrap().len(), 3);
+        let secure = parse_servers(&"a,b:443,c:80".into(), "https").unwrap();
+        let secure = Vec::from_iter(secure.iter().map(ToString::to_string));
+        assert_eq!(secure, ["https://a:7070/", "https://b/", "https://c:80/"]);
+        assert!(parse_servers(&" , ".into(), "http").is_err());
     }
 }

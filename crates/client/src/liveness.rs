@@ -44,7 +44,7 @@ impl Client {
 
     /// Any answer is a sign of life, and so is a refusal: only silence is none.
     async fn is_alive(&self, server: &ServerUrl) -> bool {
-        let mut url = server.exposed().clone();
+        let mut url = server.without_login().exposed().clone();
         url.set_path("/healthz");
         url.set_query(None);
         let asked = self.http.get(url).timeout(SIGN_TIMEOUT).send().await;

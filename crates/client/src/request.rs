@@ -31,6 +31,8 @@ pub struct Request {
     timeout: Option<Duration>,
     /// Whether doing it twice is the same as doing it once.
     pub repeatable: bool,
+    /// Whether it or its answer holds a password or a token.
+    pub(crate) has_secret: bool,
 }
 
 impl Request {
@@ -64,6 +66,7 @@ impl Request {
             body: Bytes::new(),
             timeout: Some(ANSWER_TIMEOUT),
             repeatable,
+            has_secret: false,
         }
     }
 
@@ -123,6 +126,12 @@ impl Request {
     /// Doing it twice is the same as doing it once.
     pub const fn harmless(mut self) -> Self {
         self.repeatable = true;
+        self
+    }
+
+    /// With a password or a token in it or in its answer, so that it never travels in clear to another machine.
+    pub const fn secret(mut self) -> Self {
+        self.has_secret = true;
         self
     }
 
@@ -204,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_query_that_is_too_long_goes_in_the_body() {
-        let (http, server) = (reqwest::Client::new(), server("http://h:1"));
+        let (http, server) = (crate::plain_http().build().unwrap(), server("http://h:1"));
         let build = |cursor: &str| {
             let request = Request::get(&["poll"]).query("max", 5).query("group", 7);
             let request = request.query("cursor", cursor).or_post(&["fetch"]);

@@ -86,13 +86,9 @@ impl Servers {
         is_ours
     }
 
-    /// A server that was asked has told which there are, as `host:port`. Those learned before and not
+    /// A server that was asked has told which there are, as URLs. Those learned before and not
     /// told again are gone.
-    pub(super) fn learn<'a>(
-        &mut self,
-        cluster: Option<&str>,
-        told: impl IntoIterator<Item = &'a str>,
-    ) {
+    pub(super) fn learn(&mut self, cluster: Option<&str>, told: impl IntoIterator<Item = String>) {
         self.is_stale = false;
         if self.cluster.is_some() && self.cluster.as_deref() != cluster {
             // Somebody named servers of two clusters. Each is asked, and none brings others along.
@@ -100,7 +96,7 @@ impl Servers {
         }
         self.cluster = cluster.map(str::to_owned);
         let current = self.list.get(self.current).cloned();
-        let told: Vec<ServerUrl> = told.into_iter().filter_map(url).collect();
+        let told: Vec<ServerUrl> = told.into_iter().filter_map(|text| url(&text)).collect();
         self.list
             .retain(|server| server.is_named || told.contains(&server.url));
         for url in told {
@@ -138,7 +134,7 @@ impl Servers {
 }
 
 fn url(told: &str) -> Option<ServerUrl> {
-    let url = Url::parse(&format!("http://{told}")).ok()?;
+    let url = Url::parse(told).ok()?;
     // Whatever else stands there was not meant as an address.
     (url.path() == "/" && url.query().is_none() && url.username().is_empty()).then(|| url.into())
 }
@@ -150,7 +146,14 @@ mod tests {
     const CLUSTER: Option<&str> = Some("c1");
 
     fn at(host: &str) -> ServerUrl {
-        url(host).unwrap()
+        url(&format!("http://{host}")).unwrap()
+    }
+
+    fn plain<'a>(hosts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+        hosts
+            .into_iter()
+            .map(|host| format!("http://{host}"))
+            .collect()
     }
 
     fn servers(named: &[&str]) -> Servers {
@@ -203,15 +206,15 @@ mod tests {
         let mut servers = servers(&["a:1", "b:1"]);
         assert!(servers.is_stale());
         servers.answered(&at("b:1"));
-        servers.learn(CLUSTER, ["b:1", "c:1", "d:1"]);
+        servers.learn(CLUSTER, plain(["b:1", "c:1", "d:1"]));
         assert_eq!(turns(&servers), "b c? d? a");
         assert!(!servers.is_stale());
         servers.failed(&at("b:1"));
         assert!(servers.is_stale());
         assert_eq!(turns(&servers), "c? d? a b");
-        servers.learn(CLUSTER, ["c:1", "e:1"]);
+        servers.learn(CLUSTER, plain(["c:1", "e:1"]));
         assert_eq!(turns(&servers), "c? e? a b");
-        servers.learn(CLUSTER, []);
+        servers.learn(CLUSTER, plain([]));
         assert_eq!(turns(&servers), "a b");
     }
 
@@ -221,14 +224,14 @@ mod tests {
         let told = [
             "", ":1", "x y:1", "h:1/path", "u@h:1", "h:99999", "h:1?q", "b:1",
         ];
-        servers.learn(CLUSTER, told);
+        servers.learn(CLUSTER, plain(told));
         assert_eq!(turns(&servers), "a b?");
     }
 
     #[test]
     fn a_learned_server_must_be_of_the_same_cluster() {
         let mut servers = servers(&["a:1"]);
-        servers.learn(CLUSTER, ["b:1", "c:1"]);
+        servers.learn(CLUSTER, plain(["b:1", "c:1"]));
         assert!(servers.has_said(&at("b:1"), CLUSTER));
         assert!(!servers.has_said(&at("c:1"), Some("c2")));
         assert!(!servers.has_said(&at("c:1"), None));
@@ -241,9 +244,9 @@ mod tests {
     #[test]
     fn servers_of_another_cluster_are_not_learned() {
         let mut servers = servers(&["a:1", "b:1"]);
-        servers.learn(CLUSTER, ["c:1"]);
-        servers.learn(Some("c2"), ["d:1"]);
-        servers.learn(None, ["e:1"]);
+        servers.learn(CLUSTER, plain(["c:1"]));
+        servers.learn(Some("c2"), plain(["d:1"]));
+        servers.learn(None, plain(["e:1"]));
         assert_eq!(turns(&servers), "a b c?");
     }
 
@@ -263,7 +266,7 @@ mod tests {
     fn a_list_has_an_end() {
         let mut servers = servers(&["a:1"]);
         let told: Vec<String> = (0..5000).map(|n| format!("h{n}:1")).collect();
-        servers.learn(CLUSTER, told.iter().map(String::as_str));
+        servers.learn(CLUSTER, plain(told.iter().map(String::as_str)));
         assert_eq!(servers.in_turn().len(), SERVERS_MAX);
     }
 }

@@ -56,6 +56,18 @@ impl ServerUrl {
         &self.0
     }
 
+    /// Whether it holds a name or a password.
+    pub(crate) fn has_login(&self) -> bool {
+        !self.0.username().is_empty() || self.0.password().is_some()
+    }
+
+    pub(crate) fn without_login(&self) -> Self {
+        let mut url = self.0.clone();
+        // These fail only for URLs without a host.
+        let _ = (url.set_username(""), url.set_password(None));
+        Self(url)
+    }
+
     /// Its host and port.
     pub fn place(&self) -> &str {
         let authority = self.0.authority();

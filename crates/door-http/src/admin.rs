@@ -2,18 +2,17 @@
 
 use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
-use broker::{CopyChanges, TopicSettings, check_settings};
 use http_api::{
-    CleanupName, ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer,
-    LastAnswer, ModeName, ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicsAnswer, record_answer,
+    ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer, LastAnswer, ModeName,
+    ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicsAnswer, record_answer,
 };
 use listener::UNCOUNTED_BYTES;
 use model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
 use crate::convert::{
-    changes, copy_changes, followers, mode_name, mode_of, new_topic, numbers, partition_answer,
-    publishers, topic_answer, topic_summary,
+    changes, followers, mode_name, mode_of, new_topic, numbers, partition_answer, publishers,
+    topic_answer, topic_summary,
 };
 use crate::door::Door;
 use crate::error::{Code, Refusal};
@@ -98,20 +97,7 @@ pub(crate) async fn configure(
     client: OfFirstRelease,
     Json(request, _memory): Json<ConfigRequest>,
 ) -> Reply {
-    let (copies, changes) = (copy_changes(&request), changes(&request));
-    // Before the copies are changed, so that a refusal changes nothing.
-    check_settings(&TopicSettings::default().with(&changes))?;
-    if let Some(partitions) = request.partitions {
-        door.client().repartition(&topic, partitions).await?;
-    }
-    if copies != CopyChanges::default() {
-        door.client().configure_copies(&topic, copies).await?;
-    }
-    if let Some(cleanup) = request.cleanup {
-        let is_on = cleanup == Some(CleanupName::Compact);
-        door.client().set_compaction(&topic, is_on).await?;
-    }
-    let topic = door.client().configure_topic(&topic, changes).await?;
+    let topic = door.client().reconfigure(&topic, changes(&request)).await?;
     reply::ok(&client.shown(topic_answer(&topic, &door.client().addresses())))
 }
 

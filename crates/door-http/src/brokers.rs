@@ -30,7 +30,8 @@ impl fmt::Debug for BrokerMapListener {
 
 /// `POST /internal/brokers`
 pub(crate) async fn receive(door: Door, _: NoQuery, Json(map, _memory): Json<BrokerMap>) -> Reply {
-    door.client().check(Operation::Alter, Resource::Cluster)?;
+    door.client()
+        .check(Operation::ClusterAction, Resource::Cluster)?;
     if let Some(BrokerMapListener(listener)) = &door.options().on_broker_map {
         listener(map);
     }

@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse};
+use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse, Tls};
 use model::limits::{BROKER_MAP_BYTES_MAX, DISCOVERY_CONNECTIONS_MAX};
 use serde::de::DeserializeOwned;
 use textfile::decoded;
@@ -66,7 +66,7 @@ pub async fn serve_discovery(
     shutdown: impl Future<Output = ()>,
 ) {
     tokio::select! {
-        () = serve_short_requests(&listener, router(registry, names)) => {}
+        () = serve_short_requests(&listener, None, router(registry, names)) => {}
         () = shutdown => {}
     }
 }
@@ -94,11 +94,12 @@ async fn guard(State(hosts): State<Arc<Hosts>>, request: Request, next: Next) ->
 }
 
 /// Serves small requests, one for each connection.
-pub(crate) async fn serve_short_requests(port: &TcpListener, router: Router) {
-    let listener = Listener::new(Limits {
+pub(crate) async fn serve_short_requests(port: &TcpListener, tls: Option<Tls>, router: Router) {
+    let limits = Limits {
         connections_max: DISCOVERY_CONNECTIONS_MAX,
         ..Limits::default()
-    });
+    };
+    let listener = Listener::new(limits, tls);
     let handler = Arc::new(Plain(TowerToHyperService::new(router)));
     listener.accept(port, handler, Reuse::SingleRequest).await;
 }

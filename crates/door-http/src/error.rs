@@ -5,12 +5,20 @@ use std::sync::Arc;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use broker::{Denied, Fault, FetchError, GroupError, NodeError, PublishError, TopicError};
+use broker::{
+    AccessError, Denied, Fault, FetchError, GroupError, NodeError, PublishError, TopicError,
+};
 use http_api::{ErrorAnswer, ErrorBody};
 use listener::LimitError;
 
 /// Longest message, so that no answer repeats a large input.
 const MESSAGE_CHARS_MAX: usize = 400;
+
+/// How a client can log in.
+const CHALLENGES: [&str; 2] = [
+    r#"Basic realm="hark", charset="UTF-8""#,
+    r#"Bearer realm="hark""#,
+];
 
 /// A request that was refused or has failed: a status and a stable code. Boxed, because handlers
 /// reserve its size while they wait.
@@ -87,6 +95,8 @@ door_codes! {
     TransferCoding = "unsupported_transfer_coding", NOT_IMPLEMENTED;
     /// The node is called by a name that is not its own.
     ForbiddenHost = "forbidden_host", FORBIDDEN;
+    /// The port takes TLS only.
+    TlsRequired = "tls_required", FORBIDDEN;
     /// The route wants a WebSocket handshake.
     NotAWebSocket = "websocket_required", UPGRADE_REQUIRED;
     /// The node is going down.
@@ -198,7 +208,15 @@ impl IntoResponse for Refusal {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         match status {
-            StatusCode::SERVICE_UNAVAILABLE => {
+            StatusCode::UNAUTHORIZED => {
+                for challenge in CHALLENGES {
+                    headers.append(
+                        header::WWW_AUTHENTICATE,
+                        HeaderValue::from_static(challenge),
+                    );
+                }
+            }
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
                 headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
             }
             StatusCode::UPGRADE_REQUIRED => {
@@ -229,6 +247,7 @@ impl From<LimitError> for Refusal {
             BodyTooLarge(_) | ExpandsTooMuch(_) => Code::BodyTooLarge,
             DecompressionFailed => Code::Internal,
             Connections(_) | Readers(_) | Descriptors => Code::TooManyConnections,
+            PlainText => Code::TlsRequired,
             Closing => Code::ShuttingDown,
         };
         Self::new(code, error.to_string())
@@ -238,6 +257,12 @@ impl From<LimitError> for Refusal {
 impl From<Denied> for Refusal {
     fn from(denied: Denied) -> Self {
         NodeError::from(denied).into()
+    }
+}
+
+impl From<AccessError> for Refusal {
+    fn from(error: AccessError) -> Self {
+        Self::of_broker(error.fault(), error.code(), error.to_string())
     }
 }
 
@@ -294,6 +319,8 @@ impl From<GroupError> for Refusal {
 const fn status_of(fault: Fault) -> StatusCode {
     match fault {
         Fault::Caller => StatusCode::BAD_REQUEST,
+        Fault::Login => StatusCode::UNAUTHORIZED,
+        Fault::TooOften => StatusCode::TOO_MANY_REQUESTS,
         Fault::Denied => StatusCode::FORBIDDEN,
         Fault::Missing => StatusCode::NOT_FOUND,
         Fault::Conflict => StatusCode::CONFLICT,

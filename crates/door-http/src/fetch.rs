@@ -5,6 +5,7 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use broker::{Batches, Part, Poll};
+use door::ReadOptions;
 use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
 use serde::Deserialize;
@@ -14,7 +15,7 @@ use crate::door::Door;
 use crate::error::{Code, Refusal};
 use crate::input::{Params, Reader, Topic};
 use crate::paced::{Item, Paced};
-use crate::poll::{ReadOptions, partitions, start, wait_time};
+use crate::poll::{partitions, start, wait_time};
 use crate::reply::{self, Reply};
 
 const OCTETS: &str = "application/octet-stream";

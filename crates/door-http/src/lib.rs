@@ -2,9 +2,10 @@
 //!
 //! It converts requests into calls of the broker and the answers back, and decides nothing itself.
 //!
-//! Where to start: [`serve`] runs the door; [`http_api`] has every JSON shape; the table of routes is in
+//! Where to start: [`handler`] answers requests; [`http_api`] has every JSON shape; the table of routes is in
 //! `route.rs`, and each family of routes has its own file.
 
+mod access;
 mod admin;
 mod batches;
 mod brokers;
@@ -18,6 +19,7 @@ mod follow;
 mod groups;
 mod hosts;
 mod input;
+mod log_in;
 mod metrics;
 mod nodes;
 mod origins;
@@ -42,5 +44,5 @@ pub use discovery::{Registry, RegistryError, serve_discovery};
 pub use hosts::HostName;
 pub use listener::Limits;
 pub use origins::Origin;
-pub use serve::{ServerOptions, serve};
+pub use serve::{ServerOptions, handler};
 pub use waiting::serve_waiting;

@@ -5,46 +5,29 @@ mod format;
 mod groups;
 mod page;
 
-use std::collections::BTreeMap;
-
 use axum::http::{HeaderMap, StatusCode};
-use broker::{Counters, Health, NodeStatus, Waits};
+use broker::{Counters, Health, LoginMode, NodeStatus, Waits};
 use memory::{Memory, Pool, expanded};
-use parking_lot::Mutex;
 
+pub(crate) use self::groups::Lags;
 use self::page::Page;
 use crate::door::Door;
 use crate::input::NoQuery;
 use crate::reply::{self, Reply};
 
-/// What the door counts.
-#[derive(Debug, Default)]
-pub(crate) struct Metrics {
-    /// By route and status.
-    requests: Mutex<BTreeMap<(&'static str, u16), u64>>,
-    lags: groups::Lags,
-}
-
-impl Metrics {
-    /// Counts an answer. `route` is one of the table, so labels are bounded.
-    pub(crate) fn answered(&self, route: &'static str, status: StatusCode) {
-        let mut requests = self.requests.lock();
-        *requests.entry((route, status.as_u16())).or_default() += 1;
-    }
-}
-
 /// `GET /metrics`
 pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
-    door.metrics().lags.refresh(&monitor).await;
+    door.lags().refresh(&monitor).await;
     let (counters, memory) = (monitor.counters(), door.budget().memory());
     let format = format::wanted(&headers);
     let mut page = Page::new(format != format::PLAIN);
     clients(&mut page, &door);
+    logins(&mut page, &door, &counters);
     cluster::write(&mut page, &monitor);
     store_waits(&mut page, &monitor.waits());
     memory_use(&mut page, &counters, memory);
-    door.metrics().lags.write(&mut page);
+    door.lags().write(&mut page);
     totals(&mut page, &counters, memory);
     gauges(&mut page, &counters, memory, &monitor.status());
     Ok(reply::plain(StatusCode::OK, format, page.finish()))
@@ -52,15 +35,33 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
 
 fn clients(page: &mut Page, door: &Door) {
     page.counter("http_requests", "Requests answered");
-    let requests = door.metrics().requests.lock().clone();
-    for ((route, status), count) in requests {
+    for ((route, status), count) in door.http_requests().all() {
         page.labelled(&[("route", &route), ("status", &status)], count);
+    }
+    page.counter("grpc_calls", "Calls of gRPC that have ended");
+    for ((method, code), count) in door.grpc_calls().all() {
+        page.labelled(&[("method", &method), ("code", &code)], count);
     }
     let help = "Clients that were disconnected because they did not take their answers";
     page.counter("http_clients_cut_off", help)
         .value(door.listener().clients_cut_off());
     page.gauge("http_connections", "Connections open")
         .value(door.listener().connections());
+}
+
+fn logins(page: &mut Page, door: &Door, counters: &Counters) {
+    page.gauge(
+        "login_off",
+        "1 while there is no user, and every client may do everything",
+    )
+    .value(u8::from(door.client().login_mode() == LoginMode::Off));
+    page.counter("logins_failed", "Logins that were refused")
+        .value(counters.logins_failed);
+    if let Some(tls) = door.listener().tls() {
+        let help = "When the certificate for clients expires, in seconds since 1970";
+        page.gauge("tls_certificate_expiry_timestamp_seconds", help)
+            .value(tls.server.expires().as_millis() / 1000);
+    }
 }
 
 fn store_waits(page: &mut Page, waits: &Waits) {

@@ -11,11 +11,12 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use broker::{Delivered, FetchError, Part, Poll, ReadRequest, Share, Start};
 use bytes::Bytes;
+use door::cost;
 use futures_util::stream;
 use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Kept;
-use model::limits::{BATCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
+use model::limits::HTTP_ANSWER_SHARE_MIN;
 use model::{Offset, PartitionIndex, TopicId, TopicName};
 use wire::Batch;
 use wire::cursor::Cursor;
@@ -27,8 +28,6 @@ use crate::reply::{self, Reply};
 
 /// After this many bytes others are served, however fast this client is.
 const TURN_BYTES: usize = 64 * 1024;
-/// What a record takes besides its own bytes, about.
-const BYTES_BESIDE: usize = 128;
 /// How long a leader is waited for that has to be asked again.
 const AGAIN_WAIT: Duration = Duration::from_secs(5);
 
@@ -333,16 +332,6 @@ impl Items {
             is_begun: false,
         }
     }
-}
-
-/// What items of these sizes take in memory. Those larger than any batch are parts of decompressed ones, whose memory is
-/// counted already. It is enough that they can be forgotten.
-pub(crate) fn cost(sizes: impl Iterator<Item = usize>) -> usize {
-    let cost = |bytes| match bytes {
-        ..=BATCH_BYTES_MAX => bytes + BYTES_BESIDE,
-        _ => UNCOUNTED_BYTES + 1,
-    };
-    sizes.map(cost).sum()
 }
 
 async fn read_items(door: &Door, poll: Poll, as_batches: bool) -> Result<Vec<Item>, FetchError> {

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use broker::{GroupPoll, Poll, Polled, ReadRequest, Start};
+use broker::{GroupPoll, Poll, Polled, Start};
+use door::ReadOptions;
 use http_api::{
     Partitions, PollAnswer, list_text_or_null, owned_text_or_null, record_answer, too_many,
 };
@@ -53,31 +54,12 @@ pub(crate) enum Order {
     Hlc,
 }
 
-/// From which copy, and in which order, a reader without a group reads.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct ReadOptions {
-    copy: Option<NodeId>,
-    by_time: bool,
-}
-
-impl ReadOptions {
-    pub(crate) fn new(prefer: Option<u16>, order: Option<Order>) -> Result<Self, Refusal> {
-        match (prefer.map(NodeId), order == Some(Order::Hlc)) {
-            (Some(_), true) => Err(invalid("give 'prefer' or 'order=hlc', not both".into())),
-            (copy, by_time) => Ok(Self { copy, by_time }),
-        }
-    }
-
-    pub(crate) fn request(self, door: &Door, poll: Poll) -> ReadRequest {
-        let mut request = ReadRequest::from(poll);
-        request.copy = self.copy;
-        match self.by_time {
-            // Sorting needs a record of each partition, however small the door's share is.
-            true => request.order = broker::Order::Time,
-            false => request.max_bytes = door.share().clone(),
-        }
-        request
-    }
+pub(crate) fn read_options(
+    prefer: Option<u16>,
+    order: Option<Order>,
+) -> Result<ReadOptions, Refusal> {
+    let options = ReadOptions::new(prefer.map(NodeId), order == Some(Order::Hlc));
+    options.map_err(|why| invalid(why.to_owned()))
 }
 
 /// Waits for something to deliver. Without a cursor it begins at `from`, or else at the latest
@@ -93,7 +75,7 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
         }
         Box::pin(wait_in_group(&door, &reader, poll, after)).await
     } else {
-        let options = ReadOptions::new(query.prefer, query.order)?;
+        let options = read_options(query.prefer, query.order)?;
         let poll = plain_poll(query, door.client().now())?;
         if reader.is_head() {
             return head(&door, &poll.topic).await;

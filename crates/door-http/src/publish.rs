@@ -43,17 +43,7 @@ impl TryFrom<String> for AcksName {
     type Error = &'static str;
 
     fn try_from(name: String) -> Result<Self, Self::Error> {
-        let acks = match name.as_str() {
-            "0" => Acks::None,
-            "1" | "local" => Acks::Leader,
-            "all" | "-1" => Acks::All,
-            _ => {
-                let count = name.strip_prefix("copies=").and_then(|it| it.parse().ok());
-                let count = count.filter(|count| *count > 0);
-                Acks::Copies(count.ok_or("acks is 'all', 'local', 'copies=N', 1 or 0")?)
-            }
-        };
-        Ok(Self(acks))
+        name.parse().map(Self)
     }
 }
 

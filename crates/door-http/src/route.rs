@@ -10,8 +10,8 @@ use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::origins::Origin;
 use crate::{
-    admin, batches, brokers, fetch, groups, metrics, nodes, origins, poll, publish, status, stream,
-    subscriptions, ws,
+    access, admin, batches, brokers, fetch, groups, metrics, nodes, origins, poll, publish, status,
+    stream, subscriptions, ws,
 };
 
 /// One method of one path.
@@ -70,6 +70,24 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/admin/nodes/{node}/replace", || {
         post(nodes::replace)
     }),
+    route("GET", "/admin/users", || get(access::users)),
+    route("POST", "/admin/users", || post(access::add_user)),
+    route("PATCH", "/admin/users/{user}", || {
+        patch(access::change_user)
+    }),
+    route("DELETE", "/admin/users/{user}", || {
+        delete(access::delete_user)
+    }),
+    route("POST", "/admin/users/{user}/tokens", || {
+        post(access::add_token)
+    }),
+    route("DELETE", "/admin/users/{user}/tokens", || {
+        delete(access::revoke_token)
+    }),
+    route("GET", "/admin/acls", || get(access::rules)),
+    route("POST", "/admin/acls", || post(access::add_rule)),
+    route("DELETE", "/admin/acls", || delete(access::remove_rule)),
+    route("GET", "/whoami", || get(access::whoami)),
     route("GET", "/replicas/{topic}", || get(admin::replicas)),
     route("POST", "/internal/brokers", || post(brokers::receive)),
     route("GET", "/status", || get(status::status)),
@@ -135,8 +153,12 @@ pub(crate) fn not_allowed(method: &Method, path: &str, message: &str) -> Refusal
 }
 
 /// What holds for every request: refuses what no route may see.
-pub(crate) fn check(request: &Parts, hosts: &Hosts, allowed: &[Origin]) -> Result<(), Refusal> {
-    hosts.check(request)?;
+pub(crate) fn check(
+    request: &Parts,
+    hosts: Option<&Hosts>,
+    allowed: &[Origin],
+) -> Result<(), Refusal> {
+    hosts.map_or(Ok(()), |hosts| hosts.check(request))?;
     check_transfer(&request.headers)?;
     check_path(&request.uri)?;
     check_query(&request.uri)?;

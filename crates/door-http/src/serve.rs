@@ -1,36 +1,30 @@
-//! The door on its listener: what happens to every request before and after its route.
+//! What happens to every request before and after its route.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::HttpBody as _;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, header};
 use axum::response::{IntoResponse as _, Response};
-use broker::{Caller, Client};
 use futures_util::future::{BoxFuture, ready};
 use http_body_util::BodyExt as _;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use listener::{Budget, Connection, Handler, LimitError, Limits, Reuse, UNCOUNTED_BYTES};
-use tokio::net::TcpListener;
+use listener::{Budget, Connection, Handler, LimitError, UNCOUNTED_BYTES};
 
 use crate::door::Door;
 use crate::error::{Code, Refusal};
 use crate::event_source::{as_retry_event, takes_only_events};
 use crate::hosts::Hosts;
 use crate::origins::{self, is_by_link};
-use crate::{BrokerMapListener, HostName, Origin, quiet, route};
+use crate::{BrokerMapListener, HostName, Origin, log_in, quiet, route};
 
 /// The door's settings. The defaults are those of a node.
 #[derive(Debug, Clone)]
 pub struct ServerOptions {
-    /// The node's name in answers.
-    pub node: String,
-    /// Time, memory and connections for clients.
-    pub limits: Limits,
     /// How often a quiet stream sends a heartbeat.
     pub heartbeat: Duration,
     /// Names with a dot by which clients call the node.
@@ -41,11 +35,9 @@ pub struct ServerOptions {
     pub on_broker_map: Option<BrokerMapListener>,
 }
 
-impl From<Limits> for ServerOptions {
-    fn from(limits: Limits) -> Self {
+impl Default for ServerOptions {
+    fn default() -> Self {
         Self {
-            node: "hark".to_owned(),
-            limits,
             heartbeat: Duration::from_secs(15),
             hosts: Vec::new(),
             origins: Vec::new(),
@@ -54,70 +46,68 @@ impl From<Limits> for ServerOptions {
     }
 }
 
-impl Default for ServerOptions {
-    fn default() -> Self {
-        Limits::default().into()
-    }
+/// What answers the requests of HTTP at a door.
+pub fn handler(door: door::Door, options: ServerOptions) -> Arc<dyn Handler> {
+    Arc::new(Routes {
+        hosts: Hosts::new(&options.hosts),
+        router: TowerToHyperService::new(route::router(&options.origins)),
+        door: Door::new(door, options),
+    })
 }
 
-/// Serves the broker behind `client` on `port` until `shutdown` completes.
-///
-/// Then the port closes, waiting reads are answered with `shutting_down`, streams end, and requests under way may finish
-/// within the drain timeout. The broker stays open.
-///
-/// # Errors
-/// When the port has no local address. A failing accept is retried, never returned.
-pub async fn serve(
-    port: TcpListener,
-    client: Client,
-    options: ServerOptions,
-    shutdown: impl Future<Output = ()>,
-) -> io::Result<()> {
-    let address = port.local_addr()?;
-    tracing::info!(%address, "the HTTP door is open");
-    let door = Door::new(client, options);
-    tokio::select! {
-        () = door.listener().accept(&port, handler(&door), Reuse::KeepAlive) => {}
-        () = shutdown => {}
-    }
-    drop(port);
-    door.listener().close().await;
-    Ok(())
-}
-
+#[derive(Clone)]
 struct Routes {
+    /// That of an anonymous client.
     door: Door,
     hosts: Hosts,
     router: TowerToHyperService<Router>,
-}
-
-fn handler(door: &Door) -> Arc<dyn Handler> {
-    Arc::new(Routes {
-        door: door.clone(),
-        hosts: Hosts::new(&door.options().hosts),
-        router: TowerToHyperService::new(route::router(&door.options().origins)),
-    })
 }
 
 impl Handler for Routes {
     fn answer(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
         let (mut parts, body) = request.into_parts();
         let label = route::label(parts.uri.path());
-        let origins = &self.door.options().origins;
-        if let Err(refusal) = route::check(&parts, &self.hosts, origins) {
-            self.door.metrics().answered(label, refusal.status());
-            return Box::pin(ready(refused(refusal, &parts.headers, origins)));
+        // A browser sends nothing over TLS to a name that is not in the certificate.
+        let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);
+        if let Err(refusal) = route::check(&parts, hosts, &self.door.options().origins) {
+            return Box::pin(ready(self.refused(label, refusal, &parts.headers)));
         }
+        parts.extensions.insert(Arc::clone(from));
+        let Some(visitor) = log_in::visitor(&mut parts, label, from) else {
+            return self.route(self.door.clone(), label, parts, body);
+        };
+        if let Some(entered) = self.door.enter_now(&visitor) {
+            return self.route(self.door.with(entered), label, parts, body);
+        }
+        let routes = self.clone();
+        Box::pin(async move {
+            match routes.door.enter(&visitor).await {
+                Ok(entered) => {
+                    routes
+                        .route(routes.door.with(entered), label, parts, body)
+                        .await
+                }
+                Err(error) => routes.refused(label, error.into(), &parts.headers),
+            }
+        })
+    }
+
+    fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response {
+        refused(why.into(), headers, &self.door.options().origins)
+    }
+}
+
+impl Routes {
+    fn route(
+        &self,
+        door: Door,
+        label: &'static str,
+        mut parts: Parts,
+        body: Body,
+    ) -> BoxFuture<'static, Response> {
         let takes_only_events = takes_only_events(&parts.headers);
         let by_link = is_by_link(&parts.method, &parts.headers);
-        let agent = parts.headers.get(header::USER_AGENT);
-        let door = self.door.for_caller(Caller {
-            address: Some(from.client),
-            agent: agent.and_then(|it| it.to_str().ok()).map(Arc::from),
-            ..Caller::default()
-        });
         parts.extensions.insert(door.clone());
-        parts.extensions.insert(Arc::clone(from));
         let answer = self.router.call(Request::from_parts(parts, body));
         // Rare steps are boxed: every waiting request has the size of this future.
         Box::pin(async move {
@@ -129,7 +119,7 @@ impl Handler for Routes {
             if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
                 response = Box::pin(counted(door.budget(), response)).await;
             }
-            door.metrics().answered(label, response.status());
+            door.http_requests().add(label, response.status().as_u16());
             match takes_only_events {
                 true => as_retry_event(response),
                 false => response,
@@ -137,8 +127,11 @@ impl Handler for Routes {
         })
     }
 
-    fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response {
-        refused(why.into(), headers, &self.door.options().origins)
+    fn refused(&self, label: &'static str, refusal: Refusal, asked: &HeaderMap) -> Response {
+        self.door
+            .http_requests()
+            .add(label, refusal.status().as_u16());
+        refused(refusal, asked, &self.door.options().origins)
     }
 }
 

@@ -7,7 +7,7 @@ use broker::{Condition, Counters, Health};
 use http_api::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
 use model::NodeId;
 
-use crate::convert::{cluster_answer, condition};
+use crate::convert::cluster_answer;
 use crate::door::Door;
 use crate::error::Refusal;
 use crate::input::NoQuery;
@@ -24,7 +24,7 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let status = monitor.status();
     let (health, reason) = health(&status.store.health);
     reply::ok(&StatusAnswer {
-        node: door.options().node.clone(),
+        node: door.name().to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         storage_id: status.store.id,
         store: status.store.engine.to_owned(),
@@ -34,6 +34,13 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         subscriptions: names(status.subscriptions),
         time: Some(door.client().now().as_millis()),
         clocks_off: status.clocks_off.into_iter().map(clock).collect(),
+        login: Some(door.client().login_mode().as_str().to_owned()),
+        tls: Some(door.tls_mode().to_owned()),
+        certificate_expires: door
+            .listener()
+            .tls()
+            .map(|tls| tls.server.expires().as_millis()),
+        warnings: door.warnings(),
         started: status.started.as_millis(),
         uptime_ms: u64::try_from(status.uptime.as_millis()).unwrap_or(u64::MAX),
         topics: status.topics as u64,
@@ -97,7 +104,7 @@ fn health(health: &Health) -> (&'static str, Option<String>) {
         Health::Failed(why) => Some(why.clone()),
         Health::Ok | Health::Full => None,
     };
-    (condition(Condition::from(health)), reason)
+    (Condition::from(health).as_str(), reason)
 }
 
 const fn clock((node, ahead_ms): (NodeId, i64)) -> ClockAnswer {

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use broker::FetchError;
+use broker::GroupError;
 use bytes::Bytes;
+use door::{Follower, Item};
 use futures_util::stream;
 use http_api::SocketFrame;
 use listener::Connection;
@@ -20,7 +21,7 @@ use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::{Code, Refusal};
 use crate::event_source::EVENTS;
-use crate::follow::{FollowQuery, Follower, Item};
+use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, Topic};
 use crate::paced::{self, Lost, Paced};
 use crate::reply::{self, Reply};
@@ -50,7 +51,7 @@ pub(crate) async fn stream(
         reply::head(EVENTS)
     } else {
         reader.check_kept(&door, &topic)?;
-        let follower = Follower::new(&door, topic, query).await?;
+        let follower = follow(&door, topic, query).await?;
         let connection = reader.connection;
         let begin = Step::Begin(Client { door, connection }, follower);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
@@ -81,7 +82,7 @@ struct Client {
 impl Client {
     /// Waits for something to tell; false when it is time for a sign of life. One that has closed its side gets one at once,
     /// which tells whether it is there.
-    async fn wait(&self, follower: &mut Follower) -> Result<bool, FetchError> {
+    async fn wait(&self, follower: &mut Follower) -> Result<bool, GroupError> {
         tokio::select! {
             biased;
             filled = follower.fill(self.door.options().heartbeat) => filled,
@@ -138,7 +139,7 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, Lost>, Step)> {
 fn burst(door: &Door, follower: &mut Follower) -> Paced {
     let topic = follower.cursor().topic();
     let (mut records, mut between, mut text) = (VecDeque::new(), Vec::new(), Vec::new());
-    while let Some((item, id)) = follower.pop() {
+    while let Some((item, id)) = follower.pop_with_cursor() {
         match item {
             Item::Record(record) => {
                 begin_event(&mut text, "", id.as_deref());

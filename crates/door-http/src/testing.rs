@@ -14,7 +14,7 @@ use crate::input::{
 };
 use crate::publish::{Chunk, LineBuffer, PublishQuery, RecordsQuery};
 use crate::ws::Decoder;
-use crate::{admin, batches, convert, fetch, follow, nodes, poll, route};
+use crate::{access, admin, batches, convert, fetch, follow, log_in, nodes, poll, route};
 
 /// A JSON body of any route; nothing when it is refused.
 #[must_use]
@@ -95,10 +95,11 @@ pub fn read_head(uri: &[u8], headers: &[(&[u8], &[u8])]) -> Option<Vec<String>> 
         let value = HeaderValue::from_bytes(value).ok()?;
         request.headers_mut().try_append(name, value).ok()?;
     }
-    let (parts, ()) = request.into_parts();
+    let (mut parts, ()) = request.into_parts();
+    drop(log_in::take_token(&mut parts.uri));
     let hosts = Hosts::new(&["node-3.example", "*.test"].map(|name| name.parse().unwrap()));
     let allowed = ["https://app.example".parse().ok()?];
-    route::check(&parts, &hosts, &allowed).ok()?;
+    route::check(&parts, Some(&hosts), &allowed).ok()?;
     Some([of_headers(&parts.headers), parameters(&parts.uri)].concat())
 }
 
@@ -122,6 +123,9 @@ fn parameters(uri: &Uri) -> Vec<String> {
         shown(read_query::<admin::CreateQuery>(uri)),
         shown(read_query::<admin::LastQuery>(uri)),
         shown(read_query::<nodes::LossQuery>(uri)),
+        shown(read_query::<access::DeleteUserQuery>(uri)),
+        shown(read_query::<access::TokenQuery>(uri)),
+        shown(read_query::<http_api::Acl>(uri)),
         shown(read_query::<NoQuery>(uri)),
     ];
     let read = read.into_iter().flatten();

@@ -2,6 +2,7 @@
 
 use axum::Router;
 use axum::http::HeaderMap;
+use listener::Tls;
 use tokio::net::TcpListener;
 
 use crate::Origin;
@@ -14,6 +15,7 @@ use crate::serve::refused;
 /// when the node's own door opens there.
 pub async fn serve_waiting(
     listener: &TcpListener,
+    tls: Option<Tls>,
     origins: Vec<Origin>,
     waits_for: impl Fn() -> String + Clone + Send + Sync + 'static,
 ) {
@@ -21,5 +23,5 @@ pub async fn serve_waiting(
         let response = refused(Refusal::not_registered(&waits_for()), &asked, &origins);
         async { response }
     };
-    serve_short_requests(listener, Router::new().fallback(answer)).await;
+    serve_short_requests(listener, tls, Router::new().fallback(answer)).await;
 }

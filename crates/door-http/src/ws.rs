@@ -15,15 +15,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Extension;
-use broker::Delivered;
+use broker::{Delivered, GroupError, Operation, Resource};
 use bytes::Bytes;
+use door::{Follower, Item};
 use http_api::{Receipt, SocketFrame, record_answer};
 use listener::{Connection, LimitError};
+use model::TopicName;
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::follow::{FollowQuery, Follower, Item};
+use crate::follow::{FollowQuery, follow};
 use crate::input::{Query, Topic};
 use crate::paced::{self, Paced};
 use crate::reply::Reply;
@@ -58,8 +60,12 @@ pub(crate) async fn socket(
     handshake: Handshake,
 ) -> Reply {
     let follower = match (&query.cursor, query.from.as_deref()) {
-        (None, Some(NOWHERE)) => None,
-        _ => Some(Follower::new(&door, topic.clone(), query).await?),
+        (None, Some(NOWHERE)) => {
+            door.client()
+                .check(Operation::Write, Resource::Topic(&topic))?;
+            None
+        }
+        _ => Some(follow(&door, topic.clone(), query).await?),
     };
     let (accept, upgraded) = handshake.into_parts();
     tokio::spawn(async move {
@@ -69,8 +75,9 @@ pub(crate) async fn socket(
         };
         let conversation = Conversation {
             socket: Socket::new(upgraded, &door),
-            publishes: Publishes::new(door.clone(), topic),
+            publishes: Publishes::new(door.clone(), topic.clone()),
             door,
+            topic,
             follower,
             heard: Instant::now(),
             connection,
@@ -82,6 +89,7 @@ pub(crate) async fn socket(
 
 struct Conversation {
     door: Door,
+    topic: TopicName,
     /// Absent when the client only publishes.
     follower: Option<Follower>,
     socket: Socket,
@@ -96,7 +104,7 @@ struct Conversation {
 enum Event {
     Received(Result<Message, End>),
     Published(Progress),
-    Followed(Result<bool, broker::FetchError>),
+    Followed(Result<bool, GroupError>),
     Closing,
 }
 
@@ -127,8 +135,14 @@ impl Conversation {
             Event::Followed(Ok(true)) => self.feed_records().await?,
             Event::Followed(Ok(false)) => self.on_silence().await?,
             Event::Followed(Err(error)) => {
+                let (code, why) = match error.fault() {
+                    broker::Fault::Login | broker::Fault::Denied => {
+                        (code::POLICY, "the right has ended")
+                    }
+                    _ => (code::ERROR, "reading cannot go on"),
+                };
                 self.feed_error(error.into()).await?;
-                return self.close(code::ERROR, "reading cannot go on").await;
+                return self.close(code, why).await;
             }
             Event::Closing => {
                 return self.close(code::AWAY, "the node is shutting down").await;
@@ -147,7 +161,7 @@ impl Conversation {
         tokio::select! {
             message = self.socket.receive(), if may_read => Event::Received(message),
             Some(progress) = self.publishes.next() => Event::Published(progress),
-            followed = fill(&mut self.follower, heartbeat) => Event::Followed(followed),
+            followed = fill(&mut self.follower, &self.door, &self.topic, heartbeat) => Event::Followed(followed),
             () = self.door.listener().closing() => Event::Closing,
         }
     }
@@ -212,7 +226,8 @@ impl Conversation {
 
     async fn feed_records(&mut self) -> Result<(), Over> {
         for _ in 0..RECORDS_PER_TURN {
-            let Some((item, cursor)) = self.follower.as_mut().and_then(Follower::pop) else {
+            let Some((item, cursor)) = self.follower.as_mut().and_then(Follower::pop_with_cursor)
+            else {
                 break;
             };
             let frame = match item {
@@ -315,14 +330,24 @@ impl Conversation {
     }
 }
 
-/// Waits for something to send; false when the wait is over first.
-async fn fill(follower: &mut Option<Follower>, wait: Duration) -> Result<bool, broker::FetchError> {
-    match follower {
-        Some(follower) => follower.fill(wait).await,
-        None => {
-            tokio::time::sleep(wait).await;
-            Ok(false)
-        }
+/// Waits for something to send; false when the wait is over first. Fails when the client may no longer read or, if it only
+/// publishes, write.
+async fn fill(
+    follower: &mut Option<Follower>,
+    door: &Door,
+    topic: &TopicName,
+    wait: Duration,
+) -> Result<bool, GroupError> {
+    if let Some(follower) = follower {
+        return follower.fill(wait).await;
+    }
+    let may_write = || {
+        door.client()
+            .check(Operation::Write, Resource::Topic(topic))
+    };
+    match tokio::time::timeout(wait, door.client().until_denied(may_write)).await {
+        Ok(denied) => Err(denied.into()),
+        Err(_) => Ok(false),
     }
 }
 
@@ -332,6 +357,7 @@ mod code {
     pub(super) const AWAY: u16 = 1001;
     pub(super) const PROTOCOL: u16 = 1002;
     pub(super) const INVALID: u16 = 1007;
+    pub(super) const POLICY: u16 = 1008;
     pub(super) const SIZE: u16 = 1009;
     pub(super) const ERROR: u16 = 1011;
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use reqwest::{Client, StatusCode};
+use reqwest::StatusCode;
 use serde_json::Value;
 
 /// How long a subscriber waits before it tries a node again that did not answer.
@@ -73,7 +73,7 @@ pub async fn by_group(
     consumer: &str,
     seen: Seen,
 ) -> Result<()> {
-    let client = Client::new();
+    let client = client::plain_http().build()?;
     let mut done: Option<String> = None;
     loop {
         let mut request = client.get(format!("{url}/poll")).query(&[
@@ -123,7 +123,7 @@ pub async fn by_group(
 /// Follows a topic from its beginning by server-sent events until cancelled; after a cut it goes
 /// on behind the last event it saw.
 pub async fn by_sse(url: String, topic: &str, seen: Seen) -> Result<()> {
-    let client = Client::new();
+    let client = client::plain_http().build()?;
     let mut last_id: Option<String> = None;
     loop {
         let mut request = client

@@ -1,7 +1,7 @@
 //! The command line.
 //!
-//! Every option has a variable of the environment, `HARK_…`, written beside it; an empty one is like none. Only `--yes` and
-//! `--lose-partitions` have none: a confirmation that was given yesterday is no confirmation.
+//! Every option has a variable of the environment, `HARK_…`, written beside it; an empty one is like none. Only `--yes`,
+//! `--lose-partitions`, `--last` and `--admin` have none: a confirmation that was given yesterday is no confirmation.
 
 mod empty;
 #[cfg(test)]
@@ -16,7 +16,9 @@ use measure::{bench, simulate, verify};
 use pubsub::{export, last, publish, subscribe};
 use terminal::exit::{CODES_HELP, Outcome};
 
-use crate::commands::{completions, discovery, group, init, node, subscription, topic};
+use crate::commands::{
+    acl, completions, discovery, group, init, node, subscription, token, topic, user,
+};
 use crate::config::CommonOptions;
 
 /// Publish and subscribe: durable topics in one program, the node and its command line.
@@ -36,7 +38,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a node.
     Serve(Box<::node::ServeOptions>),
-    /// Make the certificates and the key that protect a cluster.
+    /// Make the certificates and the key that protect a cluster and its clients.
     Init(init::InitArgs),
     /// Run a service that helps nodes find each other.
     Discovery(discovery::DiscoveryArgs),
@@ -61,6 +63,15 @@ pub(crate) enum Command {
     /// List, add, drain, replace, remove and recover nodes of the cluster.
     #[command(subcommand)]
     Node(node::NodeCommand),
+    /// Add, list, change and delete users.
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// Add, list and revoke tokens, with which programs log in.
+    #[command(subcommand)]
+    Token(token::TokenCommand),
+    /// Say what users may do.
+    #[command(subcommand)]
+    Acl(acl::AclCommand),
     /// Print or publish the messages in the data directory of a stopped node.
     Export(export::ExportArgs),
     /// Show the state of a node and of its cluster.
@@ -124,7 +135,7 @@ mod tests {
         for option in command.get_arguments() {
             let long = option.get_long().unwrap_or_default();
             let exempt = option.is_positional()
-                || ["help", "version", "yes", "lose-partitions"].contains(&long);
+                || ["help", "version", "yes", "lose-partitions", "last", "admin"].contains(&long);
             let named = option
                 .get_env()
                 .is_some_and(|name| name.to_str().unwrap().starts_with("HARK_"));

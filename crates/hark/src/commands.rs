@@ -1,5 +1,6 @@
 //! One file per command.
 
+pub(crate) mod acl;
 pub(crate) mod completions;
 pub(crate) mod discovery;
 pub(crate) mod group;
@@ -7,7 +8,9 @@ pub(crate) mod init;
 pub(crate) mod node;
 pub(crate) mod status;
 pub(crate) mod subscription;
+pub(crate) mod token;
 pub(crate) mod topic;
+pub(crate) mod user;
 
 use measure::{bench, simulate, verify};
 use pubsub::{export, last, publish, subscribe};
@@ -35,6 +38,9 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOpti
         Command::Subscribers => with_client(&settings, subscription::list),
         Command::Group(command) => with_client(&settings, |context| group::run(command, context)),
         Command::Node(command) => node::run(command, &settings, serve.data),
+        Command::User(command) => with_client(&settings, |context| user::run(command, context)),
+        Command::Token(command) => with_client(&settings, |context| token::run(command, context)),
+        Command::Acl(command) => with_client(&settings, |context| acl::run(command, context)),
         Command::Export(args) => export::run(args, &settings, serve),
         Command::Status => with_client(&settings, status::run),
         Command::Local(command) => local::run(command, &settings),

@@ -6,7 +6,8 @@ use clap::Args;
 use client::url::UrlText;
 use node::{ServeOptions, hand_written};
 use serde::{Deserialize, Deserializer};
-use terminal::context::{SERVER_DEFAULT, Settings};
+use terminal::access::AccessOptions;
+use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::Format;
 
@@ -16,7 +17,7 @@ const EVERYWHERE: &str = "Options of every command";
 /// What every command takes.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct CommonOptions {
-    /// Settings file (TOML, tables [serve] and [client] with the long options as keys).
+    /// Settings file (TOML, tables [serve], [client] and [login] with the long options as keys).
     #[arg(
         long,
         global = true,
@@ -28,6 +29,9 @@ pub(crate) struct CommonOptions {
     /// How to reach a node.
     #[command(flatten)]
     pub client: ClientOptions,
+    /// How to log in.
+    #[command(flatten)]
+    pub login: AccessOptions,
     /// Whether the server stands on the command line itself.
     #[arg(skip)]
     pub names_server: bool,
@@ -67,6 +71,7 @@ pub(crate) struct ClientOptions {
 struct ConfigFile {
     serve: ServeOptions,
     client: ClientOptions,
+    login: AccessOptions,
 }
 
 /// Reads the file, if one is named, and lays the options over it. Also returns its table `[serve]`.
@@ -85,8 +90,14 @@ pub(crate) fn load(common: CommonOptions) -> Outcome<(Settings, ServeOptions)> {
         None => of_file.clone(),
     };
     let server = given.or(of_file);
+    let access = common.login.over(file.login);
+    let default = match access.prefers_tls() {
+        true => SERVER_DEFAULT_WITH_TLS,
+        false => SERVER_DEFAULT,
+    };
     let settings = Settings {
-        server: server.unwrap_or_else(|| SERVER_DEFAULT.into()),
+        server: server.unwrap_or_else(|| default.into()),
+        access,
         server_on_command_line,
         server_to_repeat,
         format: common
@@ -147,7 +158,7 @@ mod tests {
         super::load(CommonOptions {
             config: Some(file.path().to_owned()),
             client,
-            names_server: false,
+            ..CommonOptions::default()
         })
         .map(|(settings, _)| settings)
     }
@@ -181,6 +192,7 @@ mod tests {
                 config: Some(file.path().to_owned()),
                 client,
                 names_server,
+                ..CommonOptions::default()
             };
             super::load(common).unwrap().0.server_to_repeat
         };
@@ -220,6 +232,6 @@ mod tests {
               |
             2 | retnetion = '7d'
               | ^^^^^^^^^
-            unknown field `retnetion`, expected one of `data`, `http`, `allow-host`, `allow-origin`, `store`, `node-name`, `encryption-key-file`, `no-auto-create-topics`, `default-partitions`, `default-mode`, `default-replication-factor`, `retention`, `retention-bytes`, `segment-bytes`, `max-message-bytes`, `retention-interval`, `commit-retention`, `rebalance-delay`, `id`, `site`, `peers`, `peers-file`, `discovery`, `bootstrap`, `peer-address`, `advertise`, `rack`, `cluster-dir`, `log-level`"#]].assert_eq(after_path);
+            unknown field `retnetion`, expected one of `data`, `http`, `allow-host`, `allow-origin`, `store`, `node-name`, `encryption-key-file`, `tls-cert`, `tls-key`, `tls-client-ca`, `tls-only`, `require-login`, `first-user-file`, `no-auto-create-topics`, `default-partitions`, `default-mode`, `default-replication-factor`, `retention`, `retention-bytes`, `segment-bytes`, `max-message-bytes`, `retention-interval`, `commit-retention`, `rebalance-delay`, `id`, `site`, `peers`, `peers-file`, `discovery`, `bootstrap`, `peer-address`, `advertise`, `rack`, `cluster-dir`, `log-level`"#]].assert_eq(after_path);
     }
 }

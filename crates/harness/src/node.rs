@@ -41,7 +41,7 @@ pub struct Node {
 impl Node {
     /// A node that does not run yet.
     pub fn new(program: Program, data: &Path, http: SocketAddr, peer: SocketAddr) -> Outcome<Self> {
-        let client = Client::builder().no_proxy().timeout(ANSWER_TIMEOUT).build();
+        let client = client::plain_http().timeout(ANSWER_TIMEOUT).build();
         Ok(Self {
             program,
             data: data.to_owned(),

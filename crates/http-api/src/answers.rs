@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::admin::known_settings;
 use crate::lists::{
     AllPartitions, AllTopics, Away, ClocksOff, Followers, Homes, InSync, Nodes, Publishers,
-    Replicas, Subscriptions, assignment, list,
+    Replicas, Subscriptions, Warnings, assignment, list,
 };
 use crate::{ClusterAnswer, ModeName, TopicConfig, UnavailableAnswer};
 
@@ -319,6 +319,19 @@ pub struct StatusAnswer {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<ClocksOff, _, _>")]
     pub clocks_off: Vec<ClockAnswer>,
+    /// Whether clients have to log in: `off`, `optional` or `required`. Earlier releases do not say it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<String>,
+    /// Whether they have to use TLS, in the same words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<String>,
+    /// When the node's certificate for clients expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_expires: Option<i64>,
+    /// What the operator should know about the protection of the node, for people.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<Warnings, _, _>")]
+    pub warnings: Vec<String>,
     /// Since when it runs.
     pub started: i64,
     /// For how long, in milliseconds.

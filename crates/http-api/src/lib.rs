@@ -7,6 +7,7 @@
 //! Keys, messages and header values are bytes inside Hark and text in JSON. Bytes that are not UTF-8
 //! travel as base64 (standard alphabet, padded) and an `…_encoding` field beside them says so.
 
+mod access;
 mod admin;
 mod answers;
 mod brokers;
@@ -21,6 +22,7 @@ mod start;
 mod text;
 mod unavailable;
 
+pub use access::*;
 pub use admin::*;
 pub use answers::*;
 pub use brokers::*;

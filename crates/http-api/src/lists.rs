@@ -57,6 +57,10 @@ list_fields! {
     Publishers, "publishers", PUBLISHERS_REMEMBERED_MAX;
     Groups, "groups", GROUPS_MAX * NODES;
     Members, "members", NODES;
+    Users, "users", 1 << 20;
+    Tokens, "tokens", 1 << 16;
+    Acls, "acls", 1 << 20;
+    Warnings, "warnings", 1 << 10;
     Nodes, "nodes", NODES;
     Homes, "homes", NODES;
     Neighbours, "neighbours", NODES;

@@ -14,8 +14,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::socket::Socket;
-use crate::{Connection, Handler, LimitError, Limits, http1};
+use crate::serve::{serve, serve_health_check};
+use crate::{Connection, Handler, LimitError, Limits, Tls, http1};
 
 /// Pause after an accept that failed for lack of a resource.
 const BACK_OFF: Duration = Duration::from_millis(50);
@@ -34,6 +34,7 @@ pub struct Listener(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     limits: Limits,
+    tls: Option<Tls>,
     slots: Arc<Semaphore>,
     /// For connections beyond the limit, which may only send a health check.
     reserve: Arc<Semaphore>,
@@ -63,9 +64,10 @@ enum Trouble {
 
 impl Listener {
     /// A listener without connections.
-    pub fn new(limits: Limits) -> Self {
+    pub fn new(limits: Limits, tls: Option<Tls>) -> Self {
         Self(Arc::new(Shared {
             limits,
+            tls,
             slots: Arc::new(Semaphore::new(limits.connections_max)),
             reserve: Arc::new(Semaphore::new(HTTP_CONNECTIONS_RESERVED)),
             closing: watch::Sender::new(false),
@@ -120,6 +122,11 @@ impl Listener {
         &self.0.limits
     }
 
+    /// Its certificates, if it has any.
+    pub fn tls(&self) -> Option<&Tls> {
+        self.0.tls.as_ref()
+    }
+
     /// Connections that are open now.
     pub fn connections(&self) -> u64 {
         (self.limits().connections_max - self.0.slots.available_permits()) as u64
@@ -141,16 +148,16 @@ impl Listener {
         handler: Arc<dyn Handler>,
         reuse: Reuse,
     ) {
-        let open = |stream, slot| Socket::new(stream, Connection::new(self.clone(), client, slot));
+        let open = |slot| Box::new(Connection::new(self.clone(), client, slot));
         let full = LimitError::Connections(self.limits().connections_max);
         if let Ok(slot) = Arc::clone(&self.0.slots).try_acquire_owned() {
-            let served = http1::serve(open(stream, slot), handler, reuse);
+            let served = serve(stream, open(slot), handler, reuse);
             match reuse {
                 Reuse::KeepAlive => drop(tokio::spawn(served)),
                 Reuse::SingleRequest => drop(tokio::spawn(timeout(SINGLE_REQUEST_TIMEOUT, served))),
             }
         } else if let Ok(slot) = Arc::clone(&self.0.reserve).try_acquire_owned() {
-            tokio::spawn(http1::serve_health_check(open(stream, slot), handler, full));
+            tokio::spawn(serve_health_check(stream, open(slot), handler, full));
         } else {
             refuse(&stream, &*handler, full);
         }

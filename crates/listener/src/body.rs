@@ -73,7 +73,8 @@ impl<'a> BodyReader<'a> {
         Ok(Self::new(Body::from_stream(stream::iter(pieces)), budget))
     }
 
-    fn new(body: Body, budget: &'a Budget) -> Self {
+    /// Reads a body that is not compressed as a whole.
+    pub fn new(body: Body, budget: &'a Budget) -> Self {
         Self {
             body,
             memory: budget.upload(),
@@ -92,6 +93,11 @@ impl<'a> BodyReader<'a> {
         Ok(self.waiting.take())
     }
 
+    /// Returns once others need the memory of what has come and is not served yet.
+    pub fn is_wanted(&self) -> impl Future<Output = ()> + Send {
+        self.memory.is_wanted()
+    }
+
     /// Nothing more is read. The connection learns of it at once.
     pub fn end(&mut self) {
         self.body = Body::empty();
@@ -99,7 +105,12 @@ impl<'a> BodyReader<'a> {
 
     /// The memory of what is served now. What is left begins to count as new.
     pub fn serve(&mut self, bytes: usize) -> Hold {
-        self.memory.serve(bytes)
+        let served = self.memory.serve(bytes);
+        if self.memory.bytes() == 0 {
+            // A client that holds nothing must not be asked to give way.
+            self.memory = self.budget.upload();
+        }
+        served
     }
 
     async fn all(mut self, limit: usize) -> Result<(Bytes, Hold), LimitError> {
@@ -167,7 +178,8 @@ impl<'a> BodyReader<'a> {
     }
 }
 
-async fn gunzip(
+/// Decompresses bytes that came in this memory, to at most `limit` bytes.
+pub async fn gunzip(
     (packed, packed_memory): (Bytes, Hold),
     budget: &Budget,
     limit: usize,

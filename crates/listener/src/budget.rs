@@ -127,10 +127,30 @@ impl Budget {
         {
             memory = pool.take_within(length, ANSWER_TIMEOUT).await.ok();
         }
-        let memory = memory.ok_or(LimitError::AnswerMemory)?;
+        let pieces = self.pieces(answer, memory.ok_or(LimitError::AnswerMemory)?);
+        Ok(Body::from_stream(stream::iter(pieces)))
+    }
+
+    /// The same in pieces, for an answer whose content was counted until now. It is never refused.
+    pub fn counted_anyway(&self, answer: Bytes) -> impl Iterator<Item = io::Result<Bytes>> + use<> {
+        let memory = self.memory.answers.take_anyway(answer.len());
+        self.pieces(answer, memory)
+    }
+
+    /// Its limits.
+    pub fn limits(&self) -> &Limits {
+        self.listener.limits()
+    }
+
+    fn pieces(
+        &self,
+        answer: Bytes,
+        memory: Hold,
+    ) -> impl Iterator<Item = io::Result<Bytes>> + use<> {
+        let (pool, length) = (&self.memory.answers, answer.len());
         let kept = pool.keep(answer, memory, self.limits().slow_timeout);
         let listener = self.listener.clone();
-        let pieces = (0..length).step_by(PIECE_BYTES).map(move |start| {
+        (0..length).step_by(PIECE_BYTES).map(move |start| {
             let range = start..length.min(start + PIECE_BYTES);
             // A copy: a piece that waits for its client must not keep the whole.
             let piece = kept.with(|whole| Bytes::copy_from_slice(&whole.slice(range)));
@@ -139,12 +159,7 @@ impl Budget {
                 listener.count_cut_off();
                 io::Error::from(io::ErrorKind::TimedOut)
             })
-        });
-        Ok(Body::from_stream(stream::iter(pieces)))
-    }
-
-    pub(crate) fn limits(&self) -> &Limits {
-        self.listener.limits()
+        })
     }
 
     pub(crate) fn exhausted(&self) -> LimitError {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use hyper::Version;
+use tls::Subject;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::Listener;
@@ -14,6 +15,10 @@ pub struct Connection {
     pub(crate) listener: Listener,
     /// Where the connection comes from.
     pub client: SocketAddr,
+    /// Whether it uses TLS.
+    pub is_encrypted: bool,
+    /// The certificate that the client has shown, and TLS has verified.
+    pub certificate: Option<Subject>,
     phase: AtomicU8,
     /// Whether the request is of HTTP/1.0, which knows no interim answers.
     pub(crate) is_old: AtomicBool,
@@ -53,6 +58,8 @@ impl Connection {
         Self {
             listener,
             client,
+            is_encrypted: false,
+            certificate: None,
             phase: AtomicU8::new(Phase::Head as u8),
             is_old: AtomicBool::new(false),
             is_flushed: AtomicBool::new(true),

@@ -12,11 +12,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::ReadBuf;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use crate::connection::{Connection, Phase};
+use crate::stream::Stream;
 
 const INTERIM: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 /// An answer that comes within this time needs no interim one.
@@ -44,13 +43,13 @@ impl HalfClosed {
     pub(crate) fn poll_gone(
         &mut self,
         cx: &mut Context<'_>,
-        stream: &TcpStream,
+        stream: &mut Stream,
         connection: &Connection,
     ) -> Poll<io::Error> {
         let since = match &mut self.0 {
             Some(since) => since,
             None => {
-                if let Err(error) = ready!(poll_end(cx, stream)) {
+                if let Err(error) = ready!(stream.poll_end(cx)) {
                     return Poll::Ready(error);
                 }
                 connection.half_closed.notify_one();
@@ -64,12 +63,12 @@ impl HalfClosed {
         loop {
             ready!(since.timer.as_mut().poll(cx));
             // A reset is all that can go wrong now.
-            if let Ok(Some(error)) | Err(error) = stream.take_error() {
+            if let Ok(Some(error)) | Err(error) = stream.tcp().take_error() {
                 return Poll::Ready(error);
             }
             if matches!(connection.phase(), Phase::Serving | Phase::Waiting)
                 && !std::mem::replace(&mut since.is_asked, true)
-                && let Err(error) = ask(stream, connection.is_old.load(Ordering::Acquire))
+                && let Err(error) = ask(cx, stream, connection.is_old.load(Ordering::Acquire))
             {
                 return Poll::Ready(error);
             }
@@ -79,28 +78,16 @@ impl HalfClosed {
     }
 }
 
-/// Ready once the client has closed its side. What it has sent before stays where it is.
-fn poll_end(cx: &mut Context<'_>, stream: &TcpStream) -> Poll<io::Result<()>> {
-    let mut first = [0];
-    match ready!(stream.poll_peek(cx, &mut ReadBuf::new(&mut first))) {
-        Ok(0) => Poll::Ready(Ok(())),
-        // The next request, or the rest of this one: it will be read later.
-        Ok(_) => Poll::Pending,
-        Err(error) => Poll::Ready(Err(error)),
-    }
-}
-
 /// Sends something that changes nothing for a client that is there.
-fn ask(stream: &TcpStream, is_old: bool) -> io::Result<()> {
+fn ask(cx: &mut Context<'_>, stream: &mut Stream, is_old: bool) -> io::Result<()> {
     if is_old {
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
-        return SockRef::from(stream).set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE));
+        return SockRef::from(&*stream.tcp())
+            .set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE));
     }
-    match stream.try_write(INTERIM) {
-        Ok(written) if written == INTERIM.len() => Ok(()),
-        Ok(_) => Err(io::ErrorKind::WriteZero.into()),
-        // It has yet to take an earlier answer.
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
-        Err(error) => Err(error),
+    match stream.io().poll_write(cx, INTERIM)? {
+        Poll::Ready(written) if written < INTERIM.len() => Err(io::ErrorKind::WriteZero.into()),
+        // If it is not sent, the client has yet to take an earlier answer.
+        _ => Ok(()),
     }
 }

@@ -5,12 +5,10 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use axum_core::body::Body;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt as _, Collected};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
@@ -19,53 +17,18 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use model::limits::HTTP_HEAD_BYTES_MAX;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::timeout;
+use tokio::io::AsyncWriteExt as _;
 
 use crate::connection::Phase;
 use crate::parking::Exchange;
-use crate::protocol::starts_with_any;
 use crate::socket::Socket;
-use crate::{Connection, LimitError, Protocol, Reuse};
+use crate::{Connection, Handler, LimitError, Reuse};
 
 /// Largest read buffer of a connection: a head must fit, and large bodies come in such pieces.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
-/// What a connection beyond the limit may ask, and how soon.
-const HEALTH_CHECKS: [&[u8]; 4] = [
-    b"GET /healthz",
-    b"GET /readyz",
-    b"HEAD /healthz",
-    b"HEAD /readyz",
-];
-const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// What is read of any other request, so that the client gets the refusal instead of a reset.
-const REFUSED_BYTES: usize = 16 * 1024;
 
-/// A door's side of HTTP.
-pub trait Handler: Send + Sync {
-    /// Answers a request.
-    fn answer(
-        &self,
-        request: Request<Body>,
-        from: &Arc<Connection>,
-    ) -> BoxFuture<'static, Response<Body>>;
-
-    /// The answer to a connection that cannot be served, given the headers that have arrived. Its body must be complete.
-    fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response<Body>;
-}
-
-/// Serves a connection to its end. Other protocols than HTTP/1 are refused.
+/// Serves a connection to its end.
 pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
-    let Some(protocol) = socket.look_ahead(Protocol::of).await else {
-        return;
-    };
-    if let Some(refusal) = protocol.refusal() {
-        tracing::debug!(?protocol, "refused a protocol that is not served");
-        // Best effort: the connection ends either way.
-        let _ = socket.write_all(refusal).await;
-        let _ = socket.shutdown().await;
-        return;
-    }
     let exchange = Arc::new(Exchange::default());
     // Boxed, so that a parked connection does not keep the memory of hyper's.
     while let Some(parked) = Box::pin(run_hyper(socket, &exchange, &handler, reuse)).await {
@@ -124,25 +87,6 @@ async fn run_hyper(
         Some(Err(error)) => tracing::debug!(%error, "a connection ended"),
     }
     None
-}
-
-/// Refuses a connection beyond the limit, but answers its health check: a monitor must not take a busy node for a dead one.
-pub(crate) async fn serve_health_check(
-    mut socket: Box<Socket>,
-    handler: Arc<dyn Handler>,
-    full: LimitError,
-) {
-    let is_check = socket.look_ahead(|first| starts_with_any(first, &HEALTH_CHECKS));
-    if timeout(HEALTH_CHECK_TIMEOUT, is_check).await == Ok(Some(true)) {
-        return serve(socket, handler, Reuse::SingleRequest).await;
-    }
-    let mut head = Vec::with_capacity(REFUSED_BYTES);
-    let _ = socket.read_buf(&mut head).now_or_never();
-    let answer = match Protocol::of(&head).and_then(Protocol::refusal) {
-        Some(refusal) => refusal.to_vec(),
-        None => refusal(&*handler, full, &head),
-    };
-    let _ = socket.write_all(&answer).await;
 }
 
 fn builder(keeps_alive: bool) -> Builder {

@@ -6,6 +6,8 @@ use memory::Plan;
 use model::limits::{HTTP_BODY_BYTES_MAX, HTTP_CONNECTIONS_MAX, HTTP_HEADER_TIMEOUT};
 use thiserror::Error;
 
+use crate::UNCOUNTED_BYTES;
+
 /// How much time, memory and how many connections clients may take. The defaults are those of a node.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
@@ -84,9 +86,19 @@ pub enum LimitError {
          (`ulimit -n`) and restart the node"
     )]
     Descriptors,
+    /// The port takes TLS only.
+    #[error("this node takes encrypted connections only; use https://")]
+    PlainText,
     /// The listener is closing.
     #[error("the node is shutting down; ask another one, or try again")]
     Closing,
+}
+
+impl Limits {
+    /// How much a client of HTTP/2 may send on one stream before the door has read it.
+    pub fn stream_window(&self) -> usize {
+        self.memory.unsent.max(UNCOUNTED_BYTES)
+    }
 }
 
 impl Default for Limits {

@@ -2,17 +2,17 @@
 
 /// How an HTTP/2 client begins (RFC 9113, section 3.4).
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// An empty SETTINGS frame, then GOAWAY with last stream 0 and `HTTP_1_1_REQUIRED` (sections 6.5, 6.8 and 7).
-const HTTP2_REFUSAL: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0d";
+/// The type of the first record of TLS.
+pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 /// The fatal alert `handshake_failure` (RFC 8446, section 6).
-const TLS_REFUSAL: &[u8] = b"\x15\x03\x03\0\x02\x02\x28";
+pub(crate) const TLS_REFUSAL: &[u8] = b"\x15\x03\x03\0\x02\x02\x28";
 
 /// What a client speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP/1, or anything unknown: its parser answers that with status 400.
     Http1,
-    /// HTTP/2 without TLS.
+    /// HTTP/2, which gRPC uses too.
     Http2,
     /// TLS.
     Tls,
@@ -26,21 +26,12 @@ impl Protocol {
     pub fn of(first: &[u8]) -> Option<Self> {
         match first {
             // A handshake record, its version and length, and the type of a ClientHello.
-            [0x16, 3, _, _, _, 1, ..] => Some(Self::Tls),
-            [0x16] | [0x16, 3, ..] if first.len() < 6 => None,
+            [TLS_HANDSHAKE, 3, _, _, _, 1, ..] => Some(Self::Tls),
+            [TLS_HANDSHAKE] | [TLS_HANDSHAKE, 3, ..] if first.len() < 6 => None,
             _ => match starts_with_any(first, &[HTTP2_PREFACE])? {
                 true => Some(Self::Http2),
                 false => Some(Self::Http1),
             },
-        }
-    }
-
-    /// The answer, in its own terms, to a protocol that is not served.
-    pub(crate) const fn refusal(self) -> Option<&'static [u8]> {
-        match self {
-            Self::Http1 => None,
-            Self::Http2 => Some(HTTP2_REFUSAL),
-            Self::Tls => Some(TLS_REFUSAL),
         }
     }
 }

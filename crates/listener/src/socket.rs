@@ -18,12 +18,13 @@ use std::time::Duration;
 
 use model::limits::HTTP_BODY_BYTES_MAX;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use crate::connection::{Connection, Phase};
 use crate::half_closed::HalfClosed;
+use crate::stream::Stream;
 use crate::{Limits, Protocol};
 
 /// How long, and how much, a closing connection still listens: many clients read why a body was refused only once they have
@@ -33,7 +34,7 @@ const LINGER_BYTES_MAX: usize = 2 * HTTP_BODY_BYTES_MAX;
 const LINGER_READ_BYTES: usize = 4096;
 
 pub(crate) struct Socket {
-    stream: TcpStream,
+    stream: Stream,
     pub(crate) connection: Arc<Connection>,
     /// Bytes that were looked at, and are still to be read.
     ahead: Vec<u8>,
@@ -52,12 +53,12 @@ struct Linger {
 
 impl Socket {
     /// Boxed, because the task of a connection would hold several copies.
-    pub(crate) fn new(stream: TcpStream, connection: Connection) -> Box<Self> {
-        // If this fails, small answers only wait a little.
-        let _ = stream.set_nodelay(true);
+    pub(crate) fn new(mut stream: Stream, mut connection: Connection) -> Box<Self> {
+        connection.is_encrypted = stream.is_encrypted();
+        connection.certificate = stream.certificate();
         // The system would buffer megabytes for a slow client. Bytes in flight do not count.
         let unsent = u32::try_from(connection.listener.limits().memory.unsent).unwrap_or(u32::MAX);
-        let _ = SockRef::from(&stream).set_tcp_notsent_lowat(unsent);
+        let _ = SockRef::from(&*stream.tcp()).set_tcp_notsent_lowat(unsent);
         let mut read_timer = Timer::default();
         read_timer.start(connection.listener.limits().header_timeout);
         let write_timer = Timer::default();
@@ -81,9 +82,10 @@ impl Socket {
                 return Some(decision);
             }
             self.ahead.reserve(Protocol::BYTES_MAX);
+            let mut stream = self.stream.io();
             tokio::select! {
                 biased;
-                read = self.stream.read_buf(&mut self.ahead) => read.ok().filter(|it| *it > 0)?,
+                read = stream.read_buf(&mut self.ahead) => read.ok().filter(|it| *it > 0)?,
                 _ = poll_fn(|cx| self.read_timer.poll(cx)) => return None,
                 () = self.connection.listener.closing() => return None,
             };
@@ -134,17 +136,37 @@ impl Socket {
         Poll::Pending
     }
 
-    /// Reads and drops what still comes. Errors are an end like any other here.
-    fn poll_linger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let linger = self.linger.get_or_insert_with(|| Linger {
+    /// Hands on what TLS has buffered.
+    fn poll_unsent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.stream.has_unsent() {
+            return Poll::Ready(Ok(()));
+        }
+        let flushed = self.stream.io().poll_flush(cx);
+        self.or_stalled(cx, flushed)
+    }
+}
+
+/// Closes a connection that has no [`Socket`].
+pub(crate) async fn linger(mut tcp: TcpStream) {
+    let (_, mut linger) = (tcp.shutdown().await, Linger::new());
+    poll_fn(|cx| linger.poll(cx, &mut tcp)).await;
+}
+
+impl Linger {
+    fn new() -> Self {
+        Self {
             timer: Box::pin(tokio::time::sleep(LINGER)),
             bytes: 0,
-        });
+        }
+    }
+
+    /// Reads and drops what still comes. Errors are an end like any other here.
+    fn poll(&mut self, cx: &mut Context<'_>, tcp: &mut TcpStream) -> Poll<()> {
         let mut scratch = [0_u8; LINGER_READ_BYTES];
-        while linger.bytes < LINGER_BYTES_MAX && linger.timer.as_mut().poll(cx).is_pending() {
+        while self.bytes < LINGER_BYTES_MAX && self.timer.as_mut().poll(cx).is_pending() {
             let mut buf = ReadBuf::new(&mut scratch);
-            match ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buf)) {
-                Ok(()) if !buf.filled().is_empty() => linger.bytes += buf.filled().len(),
+            match ready!(Pin::new(&mut *tcp).poll_read(cx, &mut buf)) {
+                Ok(()) if !buf.filled().is_empty() => self.bytes += buf.filled().len(),
                 _ => break,
             }
         }
@@ -166,11 +188,11 @@ impl AsyncRead for Socket {
             buf.put_slice(this.ahead.drain(..count).as_slice());
             // The rest of the head comes in the same read, or hyper would double its buffer.
             if buf.remaining() > 0 {
-                let _ = Pin::new(&mut this.stream).poll_read(cx, buf)?;
+                let _ = this.stream.io().poll_read(cx, buf)?;
             }
             return Poll::Ready(Ok(()));
         }
-        match Pin::new(&mut this.stream).poll_read(cx, buf) {
+        match this.stream.io().poll_read(cx, buf) {
             Poll::Ready(result) => {
                 if buf.filled().len() > filled {
                     this.begin_head();
@@ -189,7 +211,7 @@ impl AsyncWrite for Socket {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let written = Pin::new(&mut this.stream).poll_write(cx, buf);
+        let written = this.stream.io().poll_write(cx, buf);
         this.or_stalled(cx, written)
     }
 
@@ -199,12 +221,12 @@ impl AsyncWrite for Socket {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let written = Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
+        let written = this.stream.io().poll_write_vectored(cx, bufs);
         this.or_stalled(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
+        true
     }
 
     /// The last thing that hyper does after an answer: it does not read again before there is
@@ -212,24 +234,23 @@ impl AsyncWrite for Socket {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.follow_phase();
+        ready!(this.poll_unsent(cx))?;
         this.connection.set_flushed(true);
         if this.timed == Phase::Closing {
             return Pin::new(this).poll_shutdown(cx);
         }
         if this.timed == Phase::Idle {
-            ready!(Pin::new(&mut this.stream).poll_flush(cx))?;
             return match this.poll_silence(cx) {
                 Poll::Ready(silent) => Poll::Ready(silent),
                 Poll::Pending => Poll::Ready(Ok(())),
             };
         }
-        ready!(Pin::new(&mut this.stream).poll_flush(cx))?;
         if matches!(
             this.timed,
             Phase::Serving | Phase::Waiting | Phase::Answering
         ) && let Poll::Ready(gone) =
             this.half_closed
-                .poll_gone(cx, &this.stream, &this.connection)
+                .poll_gone(cx, &mut this.stream, &this.connection)
         {
             return Poll::Ready(Err(gone));
         }
@@ -240,18 +261,20 @@ impl AsyncWrite for Socket {
         let this = self.get_mut();
         if this.linger.is_none() {
             this.connection.enter(Phase::Closing);
-            ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
+            let closed = this.stream.io().poll_shutdown(cx);
+            ready!(this.or_stalled(cx, closed))?;
         }
-        this.poll_linger(cx).map(Ok)
+        let linger = this.linger.get_or_insert_with(Linger::new);
+        linger.poll(cx, this.stream.tcp()).map(Ok)
     }
 }
 
 impl Socket {
-    fn or_stalled(
+    fn or_stalled<T: Default>(
         &mut self,
         cx: &mut Context<'_>,
-        written: Poll<io::Result<usize>>,
-    ) -> Poll<io::Result<usize>> {
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         self.connection.set_flushed(false);
         if written.is_ready() {
             self.write_timer.stop();
@@ -265,7 +288,7 @@ impl Socket {
         let (client, time) = (self.connection.client, self.limits().write_timeout);
         tracing::info!(%client, ?time, "a client that took nothing of its answer is disconnected");
         self.connection.listener.count_cut_off();
-        Poll::Ready(stalled.map(|()| 0))
+        Poll::Ready(stalled.map(|()| T::default()))
     }
 }
 

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use client::{Client, Request};
+use client::{Access, Client, Login, Request};
 use http_api::{NodeAnswer, StatusAnswer};
 use model::NodeId;
 use serde::Serialize;
+use terminal::access::read_secret;
 use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::{Format, Out, Table};
 use terminal::text::counted;
@@ -81,7 +82,7 @@ async fn registered(
 ) -> Outcome<Option<String>> {
     let begun = Instant::now();
     loop {
-        match ask(node).await {
+        match ask(roster, node).await {
             Some(status) if status.waits_for.is_none() => return Ok(None),
             Some(status) if begun.elapsed() >= REGISTRATION => return Ok(status.waits_for),
             None if !node.is_running() => return Err(ended(roster, node)),
@@ -176,13 +177,19 @@ fn newest_log(roster: &Roster, node: &LocalNode) -> Outcome<Option<std::path::Pa
 /// What all that run and answer say, by id.
 pub(crate) async fn ask_all(roster: &Roster) -> BTreeMap<u16, StatusAnswer> {
     let asked = roster.nodes().filter(|node| node.is_running());
-    let asked = asked.map(async |node| Some((node.id().0, ask(node).await?)));
+    let asked = asked.map(async |node| Some((node.id().0, ask(roster, node).await?)));
     let answers = futures_util::future::join_all(asked).await;
     answers.into_iter().flatten().collect()
 }
 
-async fn ask(node: &LocalNode) -> Option<StatusAnswer> {
-    let client = Client::new(&format!("http://{}", node.http).into()).ok()?;
+/// With the node's own token, so that it works whatever users there are.
+async fn ask(roster: &Roster, node: &LocalNode) -> Option<StatusAnswer> {
+    let token = read_secret(&roster.data(node).join(::node::ADMIN_TOKEN));
+    let access = Access {
+        login: token.ok().map(Login::Token),
+        ..Access::default()
+    };
+    let client = Client::with_access(&format!("http://{}", node.http).into(), access).ok()?;
     let request = Request::get(&["status"]);
     let answer = tokio::time::timeout(ANSWER, client.ask(&request)).await;
     answer.ok()?.ok()

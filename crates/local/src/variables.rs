@@ -5,8 +5,10 @@ use std::ffi::OsString;
 use clap::Args as _;
 use node::{KEY_VARIABLE, ServeOptions};
 
-/// Variables of `hark serve` that say who one node is, where it is, and whom it knows. The local cluster says this itself.
-const OF_ONE_NODE: [&str; 13] = [
+/// Variables of `hark serve` that say who one node is, where it is, and whom it knows. The local cluster says this itself,
+/// and speaks plain HTTP to its nodes.
+const OF_ONE_NODE: [&str; 14] = [
+    "HARK_TLS_ONLY",
     "HARK_DATA",
     "HARK_HTTP",
     "HARK_NODE_NAME",

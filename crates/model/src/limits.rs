@@ -179,6 +179,8 @@ pub const JSON_DEPTH_MAX: usize = 64;
 pub const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest request head.
 pub const HTTP_HEAD_BYTES_MAX: usize = 16 * KIB;
+/// Most requests and streams at once on one connection of HTTP/2.
+pub const HTTP2_STREAMS_MAX: u32 = 128;
 /// Most connections at once.
 pub const HTTP_CONNECTIONS_MAX: usize = 16_000;
 /// Connections beyond those that may only ask whether the node is healthy.
@@ -225,8 +227,18 @@ pub const REPLICAS_MAX: usize = 16;
 pub const USERS_MAX: usize = 10_000;
 /// Longest name of a user.
 pub const USER_NAME_BYTES_MAX: usize = 249;
-/// Longest credential of a user.
-pub const CREDENTIAL_BYTES_MAX: usize = KIB;
+/// Longest credential of a user: the keys of its password, and its tokens.
+pub const CREDENTIAL_BYTES_MAX: usize = 16 * KIB;
+/// Longest password.
+pub const PASSWORD_BYTES_MAX: usize = KIB;
+/// Most tokens of one user.
+pub const TOKENS_PER_USER_MAX: usize = 128;
+/// Longest name of a token.
+pub const TOKEN_NAME_BYTES_MAX: usize = 64;
+/// Most successful logins, and most clients with failed ones, that a node remembers.
+pub const LOGINS_REMEMBERED_MAX: usize = 65_536;
+/// Largest file with certificates or a key for clients.
+pub const TLS_FILE_BYTES_MAX: usize = MIB;
 /// Most rules about who may do what.
 pub const ACLS_MAX: usize = 10_000;
 /// Longest encoding of one command.

@@ -4,12 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use control::Member;
+use listener::Tls;
 use model::NodeId;
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Exit, Outcome};
 use terminal::output::{self, Format, Out};
-use terminal::text::ID_DIGITS_MIN;
+use terminal::text::{ID_DIGITS_MIN, quoted};
 
+use crate::ADMIN_TOKEN;
 use crate::plan::{NODE_NAME_DEFAULT, NodePlan};
 use crate::ports::Own;
 
@@ -27,6 +29,12 @@ pub struct Banner {
     pub address: SocketAddr,
     /// Where a program on this machine finds it.
     pub http: String,
+    /// Whether clients have to use TLS: `off`, `optional` or `required`.
+    #[serde(default)]
+    pub tls: String,
+    /// Whether they have to log in, in the same words.
+    #[serde(default)]
+    pub login: String,
     /// Where its data is.
     pub data: PathBuf,
     /// `log` or `sqlite`.
@@ -60,13 +68,15 @@ pub enum Entry {
 }
 
 impl Banner {
-    /// The banner of a node whose start may not be registered yet: `entry` and `nodes` are only known afterwards.
+    /// The banner of a node whose start may not be registered yet: `entry`, `nodes` and `login` are only known afterwards.
     pub(crate) fn new(plan: &NodePlan, own: &Own, member: Member) -> Self {
         Self {
             node: plan.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             address: own.http,
-            http: local_url(own.http),
+            http: local_url(own.http, plan.access.tls.is_some()),
+            tls: Tls::mode(plan.access.tls.as_ref()).to_owned(),
+            login: String::new(),
             data: std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone()),
             store: plan.engine.name().to_owned(),
             encrypted: plan.sealer.is_some(),
@@ -80,17 +90,14 @@ impl Banner {
     }
 
     /// Prints it to standard output.
-    pub(crate) fn show(&self, format: Format) -> Outcome {
+    pub(crate) fn show(&self, format: Format, warnings: &[String]) -> Outcome {
         let mut out = Out::new(format)?;
         match out.format {
             Format::Json => out.json(self)?,
             Format::Table => out.line(&self.text())?,
         }
-        if !self.address.ip().is_loopback() {
-            output::note(
-                "warning: other machines can reach this address, and there is no login: all of them \
-                 can read and write everything",
-            );
+        for warning in warnings {
+            output::note(&format!("warning: {warning}"));
         }
         match out.flush() {
             // Standard output may be a file on the full disk on which the node is to serve.
@@ -123,14 +130,19 @@ impl Banner {
             "\
 Hark {version}{name}
   listens on  {everywhere}{http}
+  clients     HTTP and gRPC, TLS {tls}, login {login}
   data in     {data} ({store}, {encrypted})
   node        {id} ({binary}) of cluster {cluster}, {entry}
   peers       {peer} ({protected})
 
-Try it from another terminal:
-  publish     curl {http}/publish -d '{{\"topic\":\"hello\",\"message\":\"world\"}}'
-  follow      curl -N '{http}/topics/hello/stream?from=earliest'
-  look        curl {http}/status",
+{advice}Try it from another terminal:
+  publish     {curl} {http}/publish -d '{{\"topic\":\"hello\",\"message\":\"world\"}}'
+  follow      {curl} -N '{http}/topics/hello/stream?from=earliest'
+  look        {curl} {http}/status",
+            tls = self.tls,
+            login = self.login,
+            advice = self.advice(),
+            curl = self.curl(),
             version = self.version,
             http = self.http,
             data = self.data.display(),
@@ -148,6 +160,33 @@ Try it from another terminal:
         )
     }
 
+    /// How to get in, where that takes a login.
+    fn advice(&self) -> String {
+        if self.login != "required" {
+            return String::new();
+        }
+        let token = quoted(&self.data.join(ADMIN_TOKEN).to_string_lossy());
+        let ca = if self.tls == "off" { "" } else { " --ca FILE" };
+        format!(
+            "On this machine you can always add a user:\n  hark --server {}{ca} --token-file {token} user add NAME --admin\n\n",
+            self.http
+        )
+    }
+
+    fn curl(&self) -> String {
+        let ca = if self.tls == "off" {
+            ""
+        } else {
+            " --cacert FILE"
+        };
+        let user = if self.login == "required" {
+            " -u NAME"
+        } else {
+            ""
+        };
+        format!("curl{ca}{user}")
+    }
+
     fn entry_text(&self) -> String {
         let nodes = match self.nodes {
             0 | 1 => "alone".to_owned(),
@@ -163,13 +202,14 @@ Try it from another terminal:
 }
 
 /// The URL under which a program on this machine reaches a listener.
-fn local_url(address: SocketAddr) -> String {
+fn local_url(address: SocketAddr, has_tls: bool) -> String {
     let ip = match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
         IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
         ip => ip,
     };
-    format!("http://{}", SocketAddr::new(ip, address.port()))
+    let scheme = if has_tls { "https" } else { "http" };
+    format!("{scheme}://{}", SocketAddr::new(ip, address.port()))
 }
 
 #[cfg(test)]
@@ -184,7 +224,9 @@ mod tests {
             node: node.to_owned(),
             version: "1.2.3".to_owned(),
             address,
-            http: local_url(address),
+            http: local_url(address, false),
+            tls: "off".to_owned(),
+            login: "off".to_owned(),
             data: "/data".into(),
             store: "log".to_owned(),
             encrypted: false,
@@ -202,6 +244,7 @@ mod tests {
         expect![[r#"
             Hark 1.2.3
               listens on  http://127.0.0.1:7070
+              clients     HTTP and gRPC, TLS off, login off
               data in     /data (log, not encrypted)
               node        3 (011) of cluster 01234567, founded now, alone
               peers       127.0.0.1:7946 (not protected: this machine only)
@@ -231,7 +274,7 @@ mod tests {
             ("192.0.2.1:7070", "http://192.0.2.1:7070"),
         ];
         for (address, url) in cases {
-            assert_eq!(local_url(address.parse().unwrap()), url);
+            assert_eq!(local_url(address.parse().unwrap(), false), url);
         }
     }
 }

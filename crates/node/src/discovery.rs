@@ -46,8 +46,7 @@ pub fn serve(
         })?;
         let registry = Arc::new(FileRegistry::open(file.to_owned())?);
         ready(listener.local_addr()?, registry.map().brokers.len())?;
-        let http = reqwest::Client::builder()
-            .no_proxy()
+        let http = ::client::plain_http()
             .redirect(reqwest::redirect::Policy::none())
             .build()
             .while_doing("start the HTTP client")?;

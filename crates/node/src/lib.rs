@@ -6,6 +6,7 @@
 //! The entry points are not generic and return no unboxed futures, so that the crates above do not compile a node
 //! again.
 
+mod access;
 mod banner;
 mod cluster;
 pub mod discovery;
@@ -23,6 +24,7 @@ mod serve;
 mod storage;
 mod transport;
 
+pub use access::ADMIN_TOKEN;
 pub use banner::Banner;
 pub use options::{ServeOptions, http_address};
 pub use plan::{KEY_VARIABLE, read_keys};

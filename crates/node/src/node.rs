@@ -1,12 +1,16 @@
 //! The parts of a node. Each one is made from those before it, and they close in reverse order.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{AllowAll, Broker};
+use broker::{Broker, Client};
 use control::{Control, Loaded, Seams};
-use door_http::{BrokerMapListener, Limits, ServerOptions};
+use door::Door;
+use door_http::{BrokerMapListener, ServerOptions};
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
+use http_api::BrokerMap;
+use listener::{Handler, Limits, Listener};
 use model::NodeId;
 use peer::membership::Gossip;
 use system::{OsEntropy, SystemClock};
@@ -16,6 +20,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::access;
 use crate::banner::{Banner, Entry};
 use crate::cluster::{NodeCluster, notices};
 use crate::files::Shares;
@@ -42,8 +47,9 @@ pub(crate) struct Node {
     control: Control,
     registered: Registered,
     broker: Broker,
-    listener: TcpListener,
-    door: ServerOptions,
+    port: TcpListener,
+    door: Door,
+    handler: Arc<dyn Handler>,
     banner: Banner,
     tasks: JoinSet<()>,
 }
@@ -81,9 +87,7 @@ impl Node {
         let registered = register(Arc::clone(&join), membership);
         tasks.spawn(membership::watch_name(own.peer.clone()));
         let readable = unless_refused(&registered, join.progress.may_be_read());
-        let waiting = ports
-            .http
-            .until(plan.origins.clone(), join.waits_for(), readable);
+        let waiting = ports.http.until(&plan, join.waits_for(), readable);
         let (readable, http) = waiting.await?;
         readable?;
 
@@ -101,22 +105,31 @@ impl Node {
         drop(opened.send(broker.rpc()));
 
         // The door, and what runs in the background.
-        let listener = http.listen()?;
+        let door = door(&plan, own.http, &broker);
+        let hear = hearing(&control, &links);
+        let port = http.listen()?;
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
-            tasks.spawn(discovery.keep_registered(control.clone(), cluster.me));
+            tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, hear.clone()));
+        }
+        if let Some(tls) = &plan.access.tls {
+            tasks.spawn(access::watch_certificates(tls.server.clone()));
+        }
+        if let Some(user) = plan.access.first_user.take() {
+            tasks.spawn(access::add_first_user(Client::clone(&broker), user));
         }
         tasks.spawn(notices::run(cluster));
         tasks.spawn(membership::follow_roster(control.clone(), links.clone()));
         tasks.spawn(async move { join.look_for_others().await });
         Ok(Self {
             banner: Banner::new(&plan, &own, member),
-            door: door_options(plan, &control, links.clone()),
+            handler: handler(plan, &door, hear),
+            door,
             links,
             control,
             registered,
             broker,
-            listener,
+            port,
             tasks,
         })
     }
@@ -132,7 +145,14 @@ impl Node {
         format: Format,
     ) -> Outcome {
         let (broker, control, links) = (&self.broker, &self.control, &self.links);
-        let announced = announce(self.registered, broker, control, self.banner, format);
+        let announced = announce(
+            self.registered,
+            broker,
+            control,
+            self.door.clone(),
+            self.banner,
+            format,
+        );
         let mut outcome = Ok(());
         let until = async {
             tokio::select! {
@@ -142,15 +162,13 @@ impl Node {
                 Err(failure) = announced => outcome = Err(failure),
             }
         };
-        let client = broker.client(Arc::new(AllowAll));
-        let served = door_http::serve(self.listener, client, self.door, until).await;
+        self.door.serve(self.port, self.handler, until).await;
         control.hand_over(HAND_OVER_TIMEOUT).await;
         broker.close().await;
         links.close().await;
         control.close().await;
         self.tasks.shutdown().await;
-        outcome?;
-        served.while_doing("serve HTTP")
+        outcome
     }
 }
 
@@ -188,27 +206,42 @@ async fn unless_refused<T>(registered: &Registered, step: impl Future<Output = T
     }
 }
 
-fn door_options(plan: NodePlan, control: &Control, links: Links) -> ServerOptions {
-    let (catalogs, memory) = (control.watch(), plan.broker.memory);
-    // A map from the discovery service says where nodes may be.
-    let on_broker_map = BrokerMapListener::new(move |map| {
+fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
+    let memory = plan.broker.memory;
+    let limits = Limits {
+        connections_max: Shares::now().clients.min(memory.connections),
+        memory,
+        ..Limits::default()
+    };
+    let client = broker.client(plan.access.login_options(&plan.data));
+    let listener = Listener::new(limits, plan.access.tls.clone());
+    Door::new(plan.name.clone(), address, client, listener)
+}
+
+/// gRPC in front of HTTP.
+fn handler(
+    plan: NodePlan,
+    door: &Door,
+    hear: impl Fn(BrokerMap) + Send + Sync + 'static,
+) -> Arc<dyn Handler> {
+    let options = ServerOptions {
+        on_broker_map: Some(BrokerMapListener::new(hear)),
+        hosts: plan.hosts,
+        origins: plan.origins,
+        ..ServerOptions::default()
+    };
+    door_grpc::handler(door.clone(), door_http::handler(door.clone(), options))
+}
+
+/// Takes a map of the discovery service, which says where nodes may be.
+fn hearing(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone + use<> {
+    let (catalogs, links) = (control.watch(), links.clone());
+    move |map| {
         for broker in map.brokers {
             if let (Some(id), Ok(address)) = (broker.id, broker.peer.parse()) {
                 links.book().hear(NodeId(id), address, &catalogs.borrow());
             }
         }
-    });
-    ServerOptions {
-        limits: Limits {
-            connections_max: Shares::now().clients.min(memory.connections),
-            memory,
-            ..Limits::default()
-        },
-        node: plan.name,
-        on_broker_map: Some(on_broker_map),
-        hosts: plan.hosts,
-        origins: plan.origins,
-        ..ServerOptions::default()
     }
 }
 
@@ -217,6 +250,7 @@ async fn announce(
     registered: Registered,
     broker: &Broker,
     control: &Control,
+    door: Door,
     mut banner: Banner,
     format: Format,
 ) -> Outcome {
@@ -230,7 +264,8 @@ async fn announce(
     }
     banner.entry = registered.await?;
     banner.nodes = control.view().nodes().count();
-    banner.show(format)
+    banner.login = door.client().login_mode().as_str().to_owned();
+    banner.show(format, &door.warnings())
 }
 
 /// Returns when this process must end. The catalog decides that, or a member that refuses its calls; gossip does not.

@@ -15,6 +15,8 @@ use terminal::units::{Size, Span};
 use crate::Engine;
 use crate::join::PeerAddress;
 
+/// Over the options that protect the port for clients.
+const SECURITY: &str = "TLS and users";
 /// Over the options for what clients make.
 const TOPICS: &str = "Topics and groups";
 /// Over the options that concern other nodes.
@@ -28,7 +30,7 @@ pub struct ServeOptions {
     /// [default: ./hark-data].
     #[arg(long, env = "HARK_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Address for clients (HTTP); port 0 chooses a free port [default: 127.0.0.1:7070].
+    /// Address for clients (HTTP and gRPC); port 0 chooses a free port [default: 127.0.0.1:7070].
     #[arg(long, env = "HARK_HTTP", value_name = "ADDR", value_parser = http_address)]
     pub http: Option<SocketAddr>,
     /// Host name that clients may use for this node besides names without a dot, IP addresses and
@@ -59,6 +61,26 @@ pub struct ServeOptions {
     /// as `ID:64 hexadecimal digits`). HARK_STORAGE_KEY can hold the same text instead.
     #[arg(long, env = "HARK_ENCRYPTION_KEY_FILE", value_name = "FILE")]
     pub encryption_key_file: Option<PathBuf>,
+    /// Certificate for clients (PEM, followed by intermediate ones). The files for TLS are read again
+    /// when they change.
+    #[arg(help_heading = SECURITY, long, env = "HARK_TLS_CERT", value_name = "FILE")]
+    pub tls_cert: Option<PathBuf>,
+    /// Its private key (PEM, not readable for other users).
+    #[arg(help_heading = SECURITY, long, env = "HARK_TLS_KEY", value_name = "FILE")]
+    pub tls_key: Option<PathBuf>,
+    /// Let clients log in with certificates that the authorities in this file have signed; the common
+    /// name is the user.
+    #[arg(help_heading = SECURITY, long, env = "HARK_TLS_CLIENT_CA", value_name = "FILE")]
+    pub tls_client_ca: Option<PathBuf>,
+    /// Refuse clients that do not use TLS; otherwise both share the port.
+    #[arg(help_heading = SECURITY, long, env = "HARK_TLS_ONLY", value_parser = BoolishValueParser::new())]
+    pub tls_only: bool,
+    /// Refuse clients that do not log in, also before the first user is added.
+    #[arg(help_heading = SECURITY, long, env = "HARK_REQUIRE_LOGIN", value_parser = BoolishValueParser::new())]
+    pub require_login: bool,
+    /// Add the administrator in this file (NAME:PASSWORD) if the cluster has no user.
+    #[arg(help_heading = SECURITY, long, env = "HARK_FIRST_USER_FILE", value_name = "FILE")]
+    pub first_user_file: Option<PathBuf>,
     /// Refuse messages for topics that do not exist, instead of making them.
     #[arg(help_heading = TOPICS, long, env = "HARK_NO_AUTO_CREATE_TOPICS", value_parser = BoolishValueParser::new())]
     pub no_auto_create_topics: bool,
@@ -158,6 +180,12 @@ impl ServeOptions {
             store: self.store.or(below.store),
             node_name: self.node_name.or(below.node_name),
             encryption_key_file: self.encryption_key_file.or(below.encryption_key_file),
+            tls_cert: self.tls_cert.or(below.tls_cert),
+            tls_key: self.tls_key.or(below.tls_key),
+            tls_client_ca: self.tls_client_ca.or(below.tls_client_ca),
+            tls_only: self.tls_only || below.tls_only,
+            require_login: self.require_login || below.require_login,
+            first_user_file: self.first_user_file.or(below.first_user_file),
             no_auto_create_topics: self.no_auto_create_topics || below.no_auto_create_topics,
             default_partitions: self.default_partitions.or(below.default_partitions),
             default_mode: self.default_mode.or(below.default_mode),

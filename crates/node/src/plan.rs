@@ -20,6 +20,7 @@ use terminal::units::Span;
 use zeroize::Zeroizing;
 
 pub(crate) use self::cluster::ClusterPlan;
+use crate::access::AccessPlan;
 use crate::{Engine, ServeOptions};
 
 /// Copies of each partition, as far as there are nodes.
@@ -43,6 +44,8 @@ pub(crate) struct NodePlan {
     pub hosts: Vec<HostName>,
     /// Other sites whose pages may use it.
     pub origins: Vec<Origin>,
+    /// Its certificates, and who may come in.
+    pub access: AccessPlan,
     /// What keeps the records.
     pub engine: Engine,
     /// Its name.
@@ -59,6 +62,7 @@ pub(crate) struct NodePlan {
 pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
     let topic_defaults = topic_defaults(&options)?;
     let cluster = cluster::plan(&options)?;
+    let access = AccessPlan::new(&options)?;
     // The mark of a decimal number is no part of a name.
     let id = options.id.map(|id| match id.strip_prefix("0d") {
         Some(digits) => digits.to_owned(),
@@ -80,6 +84,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
             .unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7070))),
         hosts: options.allow_host.into_iter().chain(advertised).collect(),
         origins: options.allow_origin,
+        access,
         engine: options.store.unwrap_or_default(),
         name,
         sealer,

@@ -5,7 +5,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use catalog::Addresses;
-use door_http::Origin;
 use terminal::exit::{Exit, Failure, Outcome};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use tokio::time::timeout;
@@ -73,7 +72,7 @@ impl HttpPort {
     /// Waits for `ready`. When that takes long, clients are told what the node waits for.
     pub(crate) async fn until<T>(
         self,
-        origins: Vec<Origin>,
+        plan: &NodePlan,
         waits_for: impl Fn() -> String + Clone + Send + Sync + 'static,
         ready: impl Future<Output = T>,
     ) -> Outcome<(T, Self)> {
@@ -82,9 +81,10 @@ impl HttpPort {
             return Ok((done, self));
         }
         let listener = self.listen()?;
+        let (tls, origins) = (plan.access.tls.clone(), plan.origins.clone());
         let done = tokio::select! {
             done = &mut ready => done,
-            () = door_http::serve_waiting(&listener, origins, waits_for) => ready.await,
+            () = door_http::serve_waiting(&listener, tls, origins, waits_for) => ready.await,
         };
         Ok((done, Self::Listening(listener)))
     }

@@ -5,11 +5,16 @@
 //! node-3/                         all that node 3 needs, to be copied to it
 //!     ca.crt  node.crt  node.key  cluster.key
 //! node-any/                       the same, good for any id
+//! server-HOST/                    what a node shows to clients
+//!     ca.crt  server.crt  server.key
+//! client-NAME/                    what the user of this name logs in with
+//!     ca.crt  client.crt  client.key
 //! ```
 //!
 //! Files that hold a secret are readable by their owner alone, and so is a new or empty directory. Nothing is ever
 //! written over. What a full disk has stopped can be done again.
 
+mod clients;
 pub(crate) mod files;
 
 use std::path::{Path, PathBuf};
@@ -23,6 +28,7 @@ use rcgen::{
 
 use textfile::OpenDirectory;
 
+pub use self::clients::{ClientSide, make_for_clients};
 use self::files::Readers;
 
 use crate::ClusterKey;
@@ -83,6 +89,20 @@ pub fn make(dir: &Path, holders: &[Holder]) -> Result<Made, SecurityError> {
     if let Some((_, taken)) = nodes.iter().find(|(_, path)| path.exists()) {
         return Err(SecurityError::Exists(taken.clone()));
     }
+    let (authority, authority_is_new, is_open) = open_authority(dir)?;
+    let keys = files::read_secret(&dir.join(CLUSTER_KEY))?;
+    make_dirs(&nodes, |holder, draft| {
+        make_node(&authority, &keys, *holder, draft)
+    })?;
+    Ok(Made {
+        authority_is_new,
+        nodes,
+        is_open,
+    })
+}
+
+/// The authority in `dir`, whether it is new, and whether other users can look into the directory.
+fn open_authority(dir: &Path) -> Result<(Authority, bool, Option<OpenDirectory>), SecurityError> {
     let authority_is_new = !files::is_there(&dir.join(AUTHORITY_KEY));
     if authority_is_new {
         check_no_other_authority(dir)?;
@@ -95,20 +115,13 @@ pub fn make(dir: &Path, holders: &[Holder]) -> Result<Made, SecurityError> {
         finish_authority(dir)?;
         Authority::load(dir)?
     };
-    let keys = files::read_secret(&dir.join(CLUSTER_KEY))?;
-    make_nodes(&authority, &keys, &nodes)?;
-    Ok(Made {
-        authority_is_new,
-        nodes,
-        is_open,
-    })
+    Ok((authority, authority_is_new, is_open))
 }
 
-/// Makes the directories of all nodes, or of none.
-fn make_nodes(
-    authority: &Authority,
-    keys: &str,
-    nodes: &[(Holder, PathBuf)],
+/// Fills the directories of all holders, or of none.
+fn make_dirs<H>(
+    nodes: &[(H, PathBuf)],
+    fill: impl Fn(&H, &Path) -> Result<(), SecurityError>,
 ) -> Result<(), SecurityError> {
     let drafts = nodes.iter().map(|(_, path)| {
         let mut draft = path.clone();
@@ -120,7 +133,7 @@ fn make_nodes(
     let made = holders.try_for_each(|((holder, _), (draft, _))| {
         // An earlier run may have ended in the middle.
         files::remove_dir(draft);
-        make_node(authority, keys, *holder, draft)
+        fill(holder, draft)
     });
     let made = made.and_then(|()| files::name_dirs(&drafts));
     if made.is_err() {
@@ -208,20 +221,31 @@ impl Authority {
         holder: Holder,
         years: (i32, i32),
     ) -> Result<Identity, SecurityError> {
-        let key = KeyPair::generate().map_err(making)?;
         let names = vec![security::NODE_NAME.to_owned(), holder.dns_name()];
+        let purposes = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        self.sign(&holder.dns_name(), names, purposes, years)
+    }
+
+    fn sign(
+        &self,
+        common_name: &str,
+        names: Vec<String>,
+        purposes: Vec<ExtendedKeyUsagePurpose>,
+        years: (i32, i32),
+    ) -> Result<Identity, SecurityError> {
+        let key = KeyPair::generate().map_err(making)?;
         let mut params = CertificateParams::new(names).map_err(making)?;
         set_validity(&mut params, years);
         params
             .distinguished_name
-            .push(DnType::CommonName, holder.dns_name());
+            .push(DnType::CommonName, common_name);
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        params.extended_key_usages = purposes;
         let authority = authority_params();
         let issuer = Issuer::from_params(&authority, &self.key);
         let certificate = params.signed_by(&key, &issuer).map_err(making)?;

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use broker::{Delivered, StoredTopic, stored_topics};
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use client::Client;
 use http_api::PublishLine;
 use http_api::record_answer;
 use model::TopicName;
@@ -78,7 +77,7 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
     let store = open_stopped(&data, disk, keys)?;
     let topics = stored_topics(&data).map_err(|error| Failure::failed(error.to_string()))?;
     let topics = chosen(topics, &args.topics)?;
-    let client = Client::new(&settings.server)?;
+    let client = settings.client()?;
     let mut out = Out::new(settings.format)?;
     let mut is_any = false;
     // Those of one name follow each other.

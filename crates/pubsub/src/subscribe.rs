@@ -25,7 +25,7 @@ use std::io::{IsTerminal as _, stdin};
 use std::time::Duration;
 
 use client::{Backoff, CallError, Request};
-use http_api::{StatusAnswer, TopicsAnswer};
+use http_api::TopicsAnswer;
 use model::{NodeId, Timestamp, TopicName};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Exit, Failure, Outcome};
@@ -151,13 +151,11 @@ async fn subscribe(mut args: SubscribeArgs, mut context: Context) -> Outcome {
 
 /// The clock of this machine may be wrong. It counts if no server says what time it is.
 async fn time_of_cluster(context: &Context) -> Timestamp {
-    let request = Request::get(&["status"]);
-    let status = context.client.ask::<StatusAnswer>(&request);
-    let told = timeout(TIME_PATIENCE, status).await;
+    let told = timeout(TIME_PATIENCE, context.client.overview()).await;
     let told = told
         .ok()
         .and_then(Result::ok)
-        .and_then(|status| status.time);
+        .and_then(|overview| overview.time);
     Timestamp::from_millis(told.unwrap_or_else(now)).unwrap_or_default()
 }
 

@@ -4,12 +4,15 @@ use client::Client;
 use client::url::UrlText;
 use futures_util::future::LocalBoxFuture;
 
+use crate::access::AccessOptions;
 use crate::exit::{Outcome, While as _};
 use crate::output::{Format, Out};
 use crate::text::quoted;
 
 /// The server that commands talk to when nobody names one.
 pub const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";
+/// The same for a command that was given certificates.
+pub const SERVER_DEFAULT_WITH_TLS: &str = "https://127.0.0.1:7070";
 
 /// What the options, the environment and the file say together.
 #[derive(Debug, Default)]
@@ -22,6 +25,8 @@ pub struct Settings {
     /// The same for a command that a person is to type next: the environment stays as it is, the command line and the
     /// file may not be given again.
     pub server_to_repeat: Option<UrlText>,
+    /// How to log in.
+    pub access: AccessOptions,
     /// How to show.
     pub format: Format,
 }
@@ -38,10 +43,15 @@ pub struct Context {
 }
 
 impl Settings {
+    /// A client of the servers. It may ask for a password.
+    pub fn client(&self) -> Outcome<Client> {
+        Ok(Client::with_access(&self.server, self.access.resolve()?)?)
+    }
+
     /// A client of the servers, and standard output.
     pub fn context(&self) -> Outcome<Context> {
         Ok(Context {
-            client: Client::new(&self.server)?,
+            client: self.client()?,
             out: Out::new(self.format)?,
             program: program(self.server_to_repeat.as_ref()),
         })

@@ -18,7 +18,7 @@ pub enum Exit {
     Usage = 2,
     /// No server answered.
     Unreachable = 3,
-    /// The topic, partition, group or node does not exist.
+    /// The topic, partition, group, node or user does not exist.
     NotFound = 4,
     /// Refused: it clashes with what is there, or it can never be taken as it is.
     Refused = 5,
@@ -28,6 +28,8 @@ pub enum Exit {
     Timeout = 7,
     /// `hark status`: no majority of the voters answers the node.
     NoMajority = 8,
+    /// The login has failed, a right is lacking, or the connection cannot be trusted.
+    Denied = 77,
     /// The configuration is wrong: file, key or setting.
     Config = 78,
     /// Ended by Ctrl-C before the work was done.
@@ -41,13 +43,17 @@ Exit codes:
     1  failed
     2  the command line is invalid
     3  no server answered
-    4  the topic, partition, group or node does not exist
+    4  the topic, partition, group, node or user does not exist
     5  refused: a conflict, or an invalid request
     6  the server cannot do this now (disk full, limit reached); try again later
     7  the time given with --timeout ran out
     8  no majority of the voters answers (hark status)
+   77  the login has failed, a right is lacking, or TLS is refused or missing
    78  the configuration is invalid
   130  interrupted with Ctrl-C";
+
+const LOGIN_ADVICE: &str = "\nLog in with HARK_USER and HARK_PASSWORD, or with HARK_TOKEN. On a node's machine, \
+    --token-file with admin.token from its data directory gives all rights.";
 
 /// Why a command failed: what its process answers, and what it tells the person.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -121,12 +127,18 @@ impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
         let exit = match &error {
             CallError::Unreachable(_) => Exit::Unreachable,
+            CallError::Insecure(_) => Exit::Denied,
+            _ if error.is_about_login() || error.code() == Some("tls_required") => Exit::Denied,
             CallError::Refused { status, .. } if *status == 404 => Exit::NotFound,
             CallError::Refused { .. } if error.is_passing() => Exit::Busy,
             CallError::Refused { status, .. } if status.is_client_error() => Exit::Refused,
             _ => Exit::Failed,
         };
-        Self::new(exit, error.to_string())
+        let advice = match error.code() {
+            Some("not_authenticated") => LOGIN_ADVICE,
+            _ => "",
+        };
+        Self::new(exit, format!("{error}{advice}"))
     }
 }
 

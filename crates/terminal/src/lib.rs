@@ -1,5 +1,6 @@
 //! What all commands share: exit codes, output, units and signals.
 
+pub mod access;
 pub mod context;
 pub mod exit;
 pub mod mode;

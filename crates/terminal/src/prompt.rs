@@ -1,5 +1,6 @@
 //! Questions at the terminal.
 
+use http_api::SecretText;
 use inquire::InquireError;
 use model::TopicName;
 
@@ -11,7 +12,18 @@ pub fn prompt(question: &str) -> Outcome<String> {
     answered(inquire::Text::new(&harmless(question)).prompt())
 }
 
-/// The same for the name of a topic.
+/// Asks for a password, which is not shown. A new one is typed twice.
+pub fn prompt_password(question: &str, is_new: bool) -> Outcome<SecretText> {
+    let question = harmless(question);
+    let prompt = inquire::Password::new(&question);
+    let prompt = match is_new {
+        true => prompt.with_custom_confirmation_message("Once more:"),
+        false => prompt.without_confirmation(),
+    };
+    answered(prompt.prompt()).map(SecretText)
+}
+
+/// Asks for the name of a topic.
 pub fn prompt_topic() -> Outcome<TopicName> {
     let name = prompt("Topic:")?;
     name.trim()

@@ -38,3 +38,15 @@ impl From<&Health> for Condition {
         }
     }
 }
+
+impl Condition {
+    /// The word for it in every API.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::DiskFull => "disk_full",
+            Self::Stopped => "stopped",
+        }
+    }
+}

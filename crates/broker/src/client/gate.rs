@@ -1,23 +1,28 @@
 //! The only way from a client to the services, and the few facts that need no right.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use model::{Mode, NodeId, Timestamp};
+use login::{AclEntry, EVERYBODY, Proof};
+use model::{ClusterId, Mode, NodeId, Timestamp};
 use seglog::Health;
 use wire::cursor::Cursor;
 
-use super::{Caller, Operation, Policy, Resource};
-use crate::api::{GroupList, TopicDescription, TopicSubscribers};
-use crate::error::Denied;
+use super::{Call, Caller, Operation, Resource};
+use crate::access::{Access, Principal};
+use crate::api::{
+    GroupList, LoginMode, LoginOptions, TopicDescription, TopicSubscribers, UserDescription,
+};
+use crate::error::{AccessError, Denied};
 use crate::services::Services;
 
 /// The broker as one caller may use it. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Client {
     services: Arc<Services>,
-    policy: Arc<dyn Policy>,
+    login: Arc<LoginOptions>,
     caller: Caller,
 }
 
@@ -32,21 +37,29 @@ pub struct Readiness {
     pub has_majority: bool,
 }
 
+impl Readiness {
+    /// Whether clients should use this node. One with a full disk still serves readers.
+    #[must_use]
+    pub const fn is_ready(&self) -> bool {
+        !matches!(self.health, Health::Failed(_)) && self.waits_for.is_none() && self.has_majority
+    }
+}
+
 impl Client {
-    pub(crate) fn new(services: Arc<Services>, policy: Arc<dyn Policy>) -> Self {
+    pub(crate) fn new(services: Arc<Services>, login: Arc<LoginOptions>) -> Self {
         Self {
             services,
-            policy,
+            login,
             caller: Caller::default(),
         }
     }
 
-    /// A client for another caller, under the same policy.
+    /// A client for another caller.
     #[must_use]
     pub fn for_caller(&self, caller: Caller) -> Self {
         Self {
             caller,
-            ..Self::new(Arc::clone(&self.services), Arc::clone(&self.policy))
+            ..Self::new(Arc::clone(&self.services), Arc::clone(&self.login))
         }
     }
 
@@ -66,13 +79,41 @@ impl Client {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<&Arc<Services>, Denied> {
-        let principal = &self.caller.principal;
-        match self.policy.allows(principal, operation, resource) {
-            true => Ok(&self.services),
-            false => Err(Denied(format!(
-                "{principal} may not {operation} {resource}"
-            ))),
+        let (access, principal) = (&self.services.access, &self.caller.principal);
+        access.check(&self.login, principal, operation, resource)?;
+        Ok(&self.services)
+    }
+
+    /// What changes a user: for the user itself if `is_own_business`, and for those who may alter the cluster.
+    pub(super) fn authorize_for_user(
+        &self,
+        user: &str,
+        is_own_business: bool,
+    ) -> Result<&Access, Denied> {
+        match is_own_business && self.caller.principal.user() == Some(user) {
+            true => self.has_all_rights().map(drop)?,
+            false => self.check(Operation::Alter, Resource::Cluster)?,
         }
+        Ok(&self.services.access)
+    }
+
+    /// The result of a read that may wait, unless `check` fails before it is there.
+    pub(super) async fn while_allowed<T, E: From<Denied>>(
+        &self,
+        read: Call<'_, T, E>,
+        check: impl Fn() -> Result<(), Denied>,
+    ) -> Result<T, E> {
+        tokio::select! {
+            biased;
+            result = read => check().map_or_else(|denied| Err(denied.into()), |()| result),
+            denied = self.until_denied(&check) => Err(denied.into()),
+        }
+    }
+
+    /// Returns once `check` fails, for what a door keeps open. It is asked whenever the caller's rights may have changed.
+    pub async fn until_denied(&self, check: impl Fn() -> Result<(), Denied>) -> Denied {
+        let access = &self.services.access;
+        access.until_denied(&self.caller.principal, check).await
     }
 
     /// Drops the entries of a list that the caller may not describe.
@@ -82,8 +123,61 @@ impl Client {
     }
 }
 
+/// Logging in.
+impl Client {
+    /// The principal of a client that [`log_in`](Self::log_in) would let in at once.
+    pub fn recognise(&self, proof: &Proof, client: Option<IpAddr>) -> Option<Principal> {
+        self.services.access.recognise(&self.login, proof, client)
+    }
+
+    /// Checks who a client is. Without a proof it is anonymous, if the node lets such clients in.
+    pub fn log_in<'a>(
+        &'a self,
+        proof: &'a Proof,
+        client: Option<IpAddr>,
+    ) -> Call<'a, Principal, AccessError> {
+        Box::pin(self.services.access.log_in(&self.login, proof, client))
+    }
+
+    /// Whether the caller may do everything; an error if it has to log in, or to do so again.
+    pub fn has_all_rights(&self) -> Result<bool, Denied> {
+        let (services, principal) = (&self.services, &self.caller.principal);
+        let catalog = services.node.catalog();
+        services
+            .access
+            .has_all_rights(&self.login, principal, &catalog)
+    }
+
+    /// Whether clients have to log in.
+    pub fn login_mode(&self) -> LoginMode {
+        let catalog = self.services.node.catalog();
+        self.services.access.mode(&self.login, &catalog)
+    }
+}
+
 /// Lists are never refused. They leave out what the caller may not describe.
 impl Client {
+    /// The users, by name: all for those who may change them, and else the caller's own.
+    pub fn users(&self) -> Vec<UserDescription> {
+        let (access, own) = (&self.services.access, self.caller.principal.user());
+        match self.check(Operation::Alter, Resource::Cluster) {
+            Ok(()) => access.users(),
+            Err(_) => Vec::from_iter(own.and_then(|name| access.user(name))),
+        }
+    }
+
+    /// The rules: all for those who may change them, and else those that apply to the caller.
+    pub fn rules(&self) -> Vec<AclEntry> {
+        let sees_all = self.check(Operation::Alter, Resource::Cluster).is_ok();
+        let applies = |rule: &&AclEntry| match self.caller.principal.user() {
+            Some(user) => rule.principal == user || rule.principal == EVERYBODY,
+            None => rule.principal == login::ANONYMOUS,
+        };
+        let catalog = self.services.node.catalog();
+        let visible = catalog.acls().filter(|rule| sees_all || applies(rule));
+        visible.cloned().collect()
+    }
+
     /// The topics of users, by name, as far as this node knows them.
     pub fn topics(&self) -> Vec<TopicDescription> {
         let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
@@ -128,6 +222,11 @@ impl Client {
     /// The id of this node.
     pub fn node(&self) -> NodeId {
         self.services.node.id()
+    }
+
+    /// The id of its cluster.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.services.node.catalog().cluster()
     }
 
     /// The mode of a new topic, unless set.

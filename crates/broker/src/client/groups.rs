@@ -44,12 +44,16 @@ impl Client {
         after: Option<Cursor>,
     ) -> GroupCall<'_, GroupPolled> {
         poll.wait = self.caller().limit(poll.wait);
-        let readable = self.check(Read, Topic(&poll.topic));
-        let granted = readable.and_then(|()| self.authorize(Read, Group(&poll.group)));
+        let (topic, group) = (poll.topic.clone(), poll.group.clone());
+        let granted = move || {
+            self.check(Read, Topic(&topic))?;
+            self.authorize(Read, Group(&group))
+        };
         let address = self.caller().address;
-        call(granted, |services| {
+        let read = call(granted(), |services| {
             services.groups.group_poll_of(address, poll, after)
-        })
+        });
+        Box::pin(self.while_allowed(read, move || granted().map(drop)))
     }
 
     /// Records progress, durably.

@@ -3,10 +3,10 @@
 use model::{Mode, PartitionIndex, ProducerId, TopicId, TopicName};
 use wire::Batch;
 
-use super::Operation::Write;
+use super::Operation::{IdempotentWrite, Write};
 use super::Resource::{Cluster, Topic};
 use super::{Call, Client, call};
-use crate::api::{Acks, ProducerGrant, Publish, Receipt, TopicDescription};
+use crate::api::{Acks, ProducerGrant, Publish, Published, Receipt, TopicDescription};
 use crate::error::PublishError;
 use crate::publish::sources::Source;
 use crate::services::Services;
@@ -32,6 +32,24 @@ impl<'a> Client {
                 let receipts = services.publish.publish(publish, acks).await?;
                 self.note(services, &topic, None, count as u64);
                 Ok(receipts)
+            },
+        )
+    }
+
+    /// The same for records of several publishers: it says which have a receipt when others have none.
+    pub fn publish_each(
+        &'a self,
+        publish: Publish,
+        acks: Acks,
+    ) -> Call<'a, Published, PublishError> {
+        let topic = publish.topic.clone();
+        call(
+            self.authorize(Write, Topic(&topic)),
+            |services| async move {
+                let published = services.publish.publish_each(publish, acks).await?;
+                let count = published.receipts.iter().flatten().count();
+                self.note(services, &topic, None, count as u64);
+                Ok(published)
             },
         )
     }
@@ -62,7 +80,7 @@ impl<'a> Client {
 
     /// A new idempotent producer.
     pub fn new_producer(&'a self) -> Call<'a, ProducerGrant, PublishError> {
-        call(self.authorize(Write, Cluster), |services| {
+        call(self.authorize(IdempotentWrite, Cluster), |services| {
             services.publish.new_producer()
         })
     }

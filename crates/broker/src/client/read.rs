@@ -1,4 +1,4 @@
-//! Reading topics. Streams ask again for each read, so they end when the right does.
+//! Reading topics. A read that waits ends when the right does.
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, join_all};
@@ -24,10 +24,11 @@ impl<'a> Client {
         let shared = SharedAnswer::default();
         let reads = requests.into_iter().map(|mut request| {
             request.wait = self.caller().limit(request.wait);
-            let granted = self.authorize(Read, Topic(&request.topic));
-            let read = call(granted, |services| {
+            let topic = request.topic.clone();
+            let read = call(self.authorize(Read, Topic(&topic)), |services| {
                 services.read.read(request, shared.clone())
             });
+            let read = self.while_allowed(read, move || self.check(Read, Topic(&topic)));
             let shared = shared.clone();
             read.inspect(move |_| shared.end_waits())
         });
@@ -39,8 +40,10 @@ impl<'a> Client {
         // Not generic, so that the future is compiled in this crate.
         fn poll(client: &Client, mut request: ReadRequest) -> Reading<'_, Polled> {
             request.wait = client.caller().limit(request.wait);
-            let granted = client.authorize(Read, Topic(&request.topic));
-            call(granted, |services| services.read.poll(request))
+            let topic = request.topic.clone();
+            let granted = client.authorize(Read, Topic(&topic));
+            let read = call(granted, |services| services.read.poll(request));
+            Box::pin(client.while_allowed(read, move || client.check(Read, Topic(&topic))))
         }
         poll(self, request.into())
     }

@@ -2,11 +2,12 @@
 
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
 
-use super::Operation::{Alter, Create, Delete, Describe};
+use super::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
 use super::Resource::Topic;
 use super::{Call, Client, call};
 use crate::api::{
-    CopyChanges, NewTopic, PartitionDescription, TopicChanges, TopicDescription, TopicKind,
+    CopyChanges, NewTopic, PartitionDescription, Reconfiguration, TopicChanges, TopicDescription,
+    TopicKind, TopicSettings, check_settings,
 };
 use crate::error::{FetchError, TopicError};
 
@@ -38,9 +39,27 @@ impl<'a> Client {
         call(granted, |services| services.admin.topic_detailed(name))
     }
 
+    /// Makes several changes, one after the other.
+    pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> Described<'a> {
+        call(self.authorize(AlterConfigs, Topic(name)), |_| async move {
+            // First, so that a refusal changes nothing.
+            check_settings(&TopicSettings::default().with(&changes.settings))?;
+            if let Some(partitions) = changes.partitions {
+                self.repartition(name, partitions).await?;
+            }
+            if changes.copies != CopyChanges::default() {
+                self.configure_copies(name, changes.copies).await?;
+            }
+            if let Some(is_on) = changes.is_compacted {
+                self.set_compaction(name, is_on).await?;
+            }
+            self.configure_topic(name, changes.settings).await
+        })
+    }
+
     /// Changes settings.
     pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> Described<'a> {
-        let granted = self.authorize(Alter, Topic(name));
+        let granted = self.authorize(AlterConfigs, Topic(name));
         call(granted, |services| {
             services.topics.configure_topic(name, changes)
         })
@@ -56,7 +75,7 @@ impl<'a> Client {
 
     /// Lets a topic keep only the newest record of each key, or all from now on.
     pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> Described<'a> {
-        let granted = self.authorize(Alter, Topic(name));
+        let granted = self.authorize(AlterConfigs, Topic(name));
         call(granted, |services| {
             services.topics.set_compaction(name, is_on)
         })

@@ -42,11 +42,15 @@ pub enum NodeError {
     /// The cluster has not registered this start of the node yet. Nothing was taken.
     #[error("{}", not_registered(.0))]
     NotRegistered(String),
-    /// See [`Denied`](super::Denied).
+    /// See [`Denied::Login`](super::Denied::Login).
+    #[error("{0}")]
+    NoLogin(String),
+    /// See [`Denied::Right`](super::Denied::Right).
     #[error("{0}")]
     Denied(String),
 }
 codes!(NodeError {
+    Self::NoLogin(_) => "not_authenticated", Login;
     Self::Denied(_) => "not_authorized", Denied;
     Self::Unknown(_) => "unknown_node", Missing;
     Self::Running(_) => "node_in_use", Conflict;

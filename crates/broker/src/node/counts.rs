@@ -30,6 +30,7 @@ pub(crate) struct Counts {
     pub(crate) delivered: TrafficCount,
     pub(crate) polls_waiting: Count,
     pub(crate) commits: Count,
+    pub(crate) logins_failed: Count,
     pub(crate) calls: CallCounts,
     pub(crate) bytes_copied: Count,
     pub(crate) bytes_copied_again: Count,
@@ -58,6 +59,7 @@ impl Counts {
             polls_waiting: self.polls_waiting.get(),
             bytes_in_flight,
             commits: self.commits.get(),
+            logins_failed: self.logins_failed.get(),
             calls: Calls {
                 sent: self.calls.sent.get(),
                 failed: self.calls.failed.get(),

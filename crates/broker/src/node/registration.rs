@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use model::{BootId, StorageId};
 use thiserror::Error;
 
-use crate::error::{FetchError, GroupError, NodeError, PublishError, TopicError};
+use crate::error::{AccessError, FetchError, GroupError, NodeError, PublishError, TopicError};
 use crate::seams::Cluster;
 
 /// Whether the cluster has registered this start.
@@ -92,6 +92,12 @@ impl From<NotRegistered> for FetchError {
 impl From<NotRegistered> for GroupError {
     fn from(why: NotRegistered) -> Self {
         FetchError::from(why).into()
+    }
+}
+
+impl From<NotRegistered> for AccessError {
+    fn from(NotRegistered(why): NotRegistered) -> Self {
+        Self::NotRegistered(why)
     }
 }
 

@@ -34,18 +34,23 @@ impl Publishing {
         }
     }
 
-    /// Publishes the records that have no receipt yet: another topic or another node takes them now.
+    /// Publishes the records that have no receipt yet: the successor of a `former` topic or another node takes them now.
     pub(super) async fn publish_rest(
         &self,
+        former: Option<&Arc<Topic>>,
         mut publish: Publish,
-        receipts: Vec<Option<Receipt>>,
+        receipts: &mut [Option<Receipt>],
         acks: Acks,
-    ) -> Result<Vec<Receipt>, PublishError> {
+    ) -> Result<(), PublishError> {
+        if let Some(topic) = former {
+            self.topics.successor_of(topic).await?;
+        }
         let mut of_record = receipts.iter();
         publish.records.retain(|_| of_record.next() == Some(&None));
-        let mut rest = self.publish(publish, acks).await?.into_iter();
-        let all = receipts.into_iter();
-        Ok(all.filter_map(|it| it.or_else(|| rest.next())).collect())
+        let rest = self.publish_each(publish, acks).await?;
+        let lacking = receipts.iter_mut().filter(|it| it.is_none());
+        lacking.zip(rest.receipts).for_each(|(it, new)| *it = new);
+        rest.refusal.map_or(Ok(()), Err)
     }
 
     /// Appends a batch that was meant for a topic from before a change of its mode. Each topic that came after is asked in turn, for

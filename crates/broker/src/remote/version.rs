@@ -26,6 +26,8 @@ pub(crate) const VERSION_OF_SIGNING: u8 = 6;
 pub(crate) const VERSION_OF_REPARTITIONING: u8 = 7;
 /// The first in which nodes take messages for gossiped topics for others that are drained.
 pub(crate) const VERSION_OF_DRAINING: u8 = 8;
+/// The first with users and rules. An older node would let everybody in.
+pub(crate) const VERSION_OF_USERS: u8 = 9;
 
 /// Nodes understand the question for the time from this version of messages on.
 pub(crate) const VERSION_OF_CLOCKS: u8 = 8;

@@ -42,6 +42,34 @@ impl Catalog {
         Ok(Outcome::Done)
     }
 
+    pub(super) fn swap_user(
+        &mut self,
+        user: &User,
+        before: Option<&[u8]>,
+    ) -> Result<Outcome, Refusal> {
+        let present = self.user(&user.name).map(|it| it.credential.as_slice());
+        if present != before && present != Some(&user.credential) {
+            return Err(Refusal::Stale);
+        }
+        self.put_user(user)
+    }
+
+    pub(super) fn remove_user(
+        &mut self,
+        name: &str,
+        may_be_last: bool,
+    ) -> Result<Outcome, Refusal> {
+        if !self.users.contains_key(name) {
+            return Ok(Outcome::Done);
+        }
+        if self.users.len() == 1 && !may_be_last {
+            return Err(Refusal::LastUser);
+        }
+        // A later user of the same name must not inherit them.
+        Arc::make_mut(&mut self.acls).retain(|rule| rule.principal != name);
+        self.delete_user(name)
+    }
+
     pub(super) fn put_acl(&mut self, entry: &AclEntry) -> Result<Outcome, Refusal> {
         check_name(
             "the principal of a rule",
@@ -54,8 +82,8 @@ impl Catalog {
             Resource::Topic(name) => {
                 check_name("the topic of a rule", name, TOPIC_NAME_BYTES_MAX + 1)
             }
-            Resource::Group(name) => {
-                check_name("the group of a rule", name, GROUP_NAME_BYTES_MAX + 1)
+            Resource::Group(name) | Resource::TransactionalId(name) => {
+                check_name("the name in a rule", name, GROUP_NAME_BYTES_MAX + 1)
             }
         }?;
         if !self.acls.contains(entry) {

@@ -41,6 +41,8 @@ coded! { Compact:
         22 => Compact { id, is_on },
         23 => Sign { id, is_on },
         24 => AddKey { id, key },
+        25 => SwapUser { user, before },
+        26 => RemoveUser { name, may_be_last },
     }
     struct Succession { next, since, partitions, ends }
     struct PartitionChange { partition, expected_epoch, replicas, isr, leader }
@@ -56,8 +58,11 @@ coded! { Compact:
     struct CopyChanges { copies, in_sync_min }
     struct User { name, credential }
     struct AclEntry { principal, operation, resource, effect }
-    enum Operation { 0 => Read, 1 => Write, 2 => Admin }
-    enum Resource { 0 => Cluster, 1 => Topic(name), 2 => Group(name) }
+    enum Operation {
+        0 => Read, 1 => Write, 2 => Admin, 3 => Create, 4 => Delete, 5 => Alter, 6 => Describe,
+        7 => DescribeConfigs, 8 => AlterConfigs, 9 => ClusterAction, 10 => IdempotentWrite, 11 => All,
+    }
+    enum Resource { 0 => Cluster, 1 => Topic(name), 2 => Group(name), 3 => TransactionalId(name) }
     enum Effect { 0 => Allow, 1 => Deny }
     enum Outcome {
         0 => Done,
@@ -91,6 +96,7 @@ coded! { Compact:
         23 => Invalid(message),
         24 => Limit(message),
         25 => HoldsGroups(id),
+        26 => LastUser,
     }
     struct RaftId { 0 }
     struct PartitionState { replicas, isr, leader, leader_epoch, epoch => Self::is_sound }

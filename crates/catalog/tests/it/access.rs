@@ -1,4 +1,4 @@
-//! Users, rules, and who may do what.
+//! Users and rules.
 
 use catalog::{AclEntry, Catalog, Command, Effect, Operation, Refusal, Resource, User};
 
@@ -43,44 +43,6 @@ fn rules() -> Catalog {
 }
 
 #[test]
-fn who_may_do_what() {
-    use Operation::{Admin, Read, Write};
-    let cases = [
-        ("ann", Write, topic("orders"), true),
-        ("ann", Write, topic("orders2"), false),
-        ("ann", Admin, topic("orders"), false),
-        ("ann", Read, topic("orders"), true),
-        ("ann", Read, topic("secret"), true),
-        ("ann", Read, topic("secret."), false),
-        ("ann", Read, topic("secret.plans"), false),
-        ("ann", Read, group("orders"), false),
-        ("ann", Read, Resource::Cluster, false),
-        ("bob", Read, topic("secret.plans"), true),
-        ("bob", Read, topic("secret.plans2"), false),
-        ("bob", Read, group("g"), true),
-        ("bob", Read, group("g1"), true),
-        ("bob", Read, group("h"), false),
-        ("root", Admin, Resource::Cluster, true),
-        ("root", Admin, topic("orders"), false),
-        ("root", Read, Resource::Cluster, false),
-        ("nobody", Read, topic("public"), true),
-        ("nobody", Write, topic("public"), false),
-        ("bob", Write, topic("public"), false),
-        ("*", Read, topic("orders"), false),
-        ("", Read, topic("public"), true),
-        // What is asked for is a name, never a pattern.
-        ("bob", Read, topic("secret.*"), false),
-        ("bob", Read, topic("*"), false),
-    ];
-    let catalog = rules();
-    for (who, operation, what, expected) in cases {
-        let may = catalog.authorize(who, operation, &what);
-        assert_eq!(may, expected, "{who} {operation:?} {what:?}");
-    }
-    assert!(!cluster(1).authorize("ann", Read, &topic("orders")));
-}
-
-#[test]
 fn rules_come_and_go() {
     let mut catalog = rules();
     let first = catalog.acls().next().unwrap().clone();
@@ -113,6 +75,58 @@ fn users_come_and_go() {
     assert!(catalog.user("ann").is_none());
 }
 
+fn swap(name: &str, before: Option<&[u8]>, after: &[u8]) -> Command {
+    Command::SwapUser {
+        user: User {
+            name: name.to_owned(),
+            credential: after.to_vec(),
+        },
+        before: before.map(<[u8]>::to_vec),
+    }
+}
+
+fn remove(name: &str, may_be_last: bool) -> Command {
+    let name = name.to_owned();
+    Command::RemoveUser { name, may_be_last }
+}
+
+#[test]
+fn a_change_of_a_user_does_not_undo_another() {
+    let mut catalog = cluster(1);
+    taken(&mut catalog, &swap("ann", None, b"one"));
+    idle(&mut catalog, &swap("ann", None, b"one"));
+    taken(&mut catalog, &swap("ann", Some(b"one"), b"two"));
+    for late in [None, Some(&b"one"[..])] {
+        assert_eq!(
+            refused(&mut catalog, &swap("ann", late, b"three")),
+            Refusal::Stale
+        );
+    }
+    taken(&mut catalog, &remove("ann", true));
+    let revived = swap("ann", Some(b"two"), b"three");
+    assert_eq!(refused(&mut catalog, &revived), Refusal::Stale);
+}
+
+#[test]
+fn a_user_takes_its_rules_along_and_the_last_one_stays() {
+    let mut catalog = rules();
+    for name in ["ann", "bob"] {
+        taken(&mut catalog, &swap(name, None, b""));
+    }
+    let before = catalog.clone();
+    assert!(catalog.shares_access_with(&before));
+    taken(&mut catalog, &remove("ann", false));
+    idle(&mut catalog, &remove("ann", false));
+    assert!(!catalog.shares_access_with(&before));
+    let of_others = before.acls().filter(|rule| rule.principal != "ann");
+    assert!(catalog.acls().eq(of_others));
+    assert_eq!(
+        refused(&mut catalog, &remove("bob", false)),
+        Refusal::LastUser
+    );
+    taken(&mut catalog, &remove("bob", true));
+}
+
 #[test]
 fn names_and_credentials_that_cannot_be() {
     let user = |name: &str, credential: usize| {
@@ -130,7 +144,7 @@ fn names_and_credentials_that_cannot_be() {
         user("*", 1),
         user("a\nb", 1),
         user(&long, 1),
-        user("ann", 1_025),
+        user("ann", model::limits::CREDENTIAL_BYTES_MAX + 1),
         rule("", Resource::Cluster),
         rule(&long, Resource::Cluster),
         rule("ann", topic("")),

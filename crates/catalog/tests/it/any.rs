@@ -223,6 +223,14 @@ fn of_access() -> impl Strategy<Value = Command> {
     prop_oneof![
         user.prop_map(|(name, credential)| Command::PutUser(User { name, credential })),
         "[ab]".prop_map(|name| Command::DeleteUser { name }),
+        ("[ab]", vec(0..2_u8, 0..2), of(vec(0..2_u8, 0..2))).prop_map(
+            |(name, credential, before)| Command::SwapUser {
+                user: User { name, credential },
+                before
+            }
+        ),
+        ("[ab]", any::<bool>())
+            .prop_map(|(name, may_be_last)| Command::RemoveUser { name, may_be_last }),
         rule().prop_map(Command::PutAcl),
         rule().prop_map(Command::DeleteAcl),
     ]
@@ -232,12 +240,14 @@ fn rule() -> impl Strategy<Value = AclEntry> {
     let operation = prop_oneof![
         Just(Operation::Read),
         Just(Operation::Write),
-        Just(Operation::Admin)
+        Just(Operation::Admin),
+        Just(Operation::All)
     ];
     let resource = prop_oneof![
         Just(Resource::Cluster),
         "[ab]?\\*?".prop_map(Resource::Topic),
         "[ab]?\\*?".prop_map(Resource::Group),
+        "[ab]?\\*?".prop_map(Resource::TransactionalId),
     ];
     let effect = prop_oneof![Just(Effect::Allow), Just(Effect::Deny)];
     ("[ab*]", operation, resource, effect).prop_map(|(principal, operation, resource, effect)| {

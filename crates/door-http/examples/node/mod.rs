@@ -32,11 +32,10 @@ pub(crate) async fn start(data: &Path, default_partitions: u32) -> Result<(Broke
     let alone = Alone::open(data, clock.clone(), entropy.clone()).await?;
     let broker = Broker::open(data, store, alone, options, clock, entropy).await?;
     let port = TcpListener::bind("127.0.0.1:0").await?;
-    let (address, client) = (
-        port.local_addr()?,
-        broker.client(Arc::new(broker::AllowAll)),
-    );
-    let served = door_http::serve(port, client, Default::default(), std::future::pending());
-    tokio::spawn(served);
+    let (address, client) = (port.local_addr()?, broker.client(Default::default()));
+    let listener = listener::Listener::new(Default::default(), None);
+    let door = door::Door::new("hark".to_owned(), address, client, listener);
+    let handler = door_http::handler(door.clone(), Default::default());
+    tokio::spawn(door.serve(port, handler, std::future::pending()));
     Ok((broker, address))
 }

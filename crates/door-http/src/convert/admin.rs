@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    CopyChanges, Lag, NewTopic, PartitionDescription, TopicChanges, TopicDescription, TopicError,
-    TopicKind, TopicSettings,
+    CopyChanges, Lag, NewTopic, PartitionDescription, Reconfiguration, TopicChanges,
+    TopicDescription, TopicKind, TopicSettings,
 };
 use http_api::{
     CleanupName, ConfigRequest, CreateTopicRequest, FollowerAnswer, IntegrityName, ModeName,
@@ -24,16 +24,10 @@ pub(crate) fn new_topic(
 ) -> Result<NewTopic, Refusal> {
     let config = &request.config;
     let name = topic_name(&request.name)?;
-    let kind = match (config.cleanup, config.integrity) {
-        (Some(CleanupName::Compact), Some(IntegrityName::Signed)) => {
-            let why =
-                "a topic cannot be both signed and compacted: a compacted batch has no signature";
-            return Err(TopicError::Setting(why.to_owned()).into());
-        }
-        (Some(CleanupName::Compact), _) => TopicKind::Compacted,
-        (_, Some(IntegrityName::Signed)) => TopicKind::Signed,
-        _ => TopicKind::Plain,
-    };
+    let kind = TopicKind::of(
+        config.cleanup == Some(CleanupName::Compact),
+        config.integrity == Some(IntegrityName::Signed),
+    )?;
     Ok(NewTopic {
         partitions: request.partitions,
         replication_factor: request.replication_factor,
@@ -50,23 +44,23 @@ pub(crate) fn new_topic(
     })
 }
 
-/// The settings to change.
-pub(crate) fn changes(request: &ConfigRequest) -> TopicChanges {
-    TopicChanges {
-        retention: request
-            .retention_ms
-            .map(|set| set.map(Duration::from_millis)),
-        retention_bytes: request.retention_bytes,
-        segment_bytes: request.segment_bytes,
-        max_message_bytes: request.max_message_bytes.map(|set| set.map(clamped)),
-    }
-}
-
-/// What is to change of the copies.
-pub(crate) fn copy_changes(request: &ConfigRequest) -> CopyChanges {
-    CopyChanges {
-        copies: request.replication_factor,
-        in_sync_min: request.min_isr,
+/// What is to change.
+pub(crate) fn changes(request: &ConfigRequest) -> Reconfiguration {
+    Reconfiguration {
+        partitions: request.partitions,
+        copies: CopyChanges {
+            copies: request.replication_factor,
+            in_sync_min: request.min_isr,
+        },
+        is_compacted: request.cleanup.map(|set| set == Some(CleanupName::Compact)),
+        settings: TopicChanges {
+            retention: request
+                .retention_ms
+                .map(|set| set.map(Duration::from_millis)),
+            retention_bytes: request.retention_bytes,
+            segment_bytes: request.segment_bytes,
+            max_message_bytes: request.max_message_bytes.map(|set| set.map(clamped)),
+        },
     }
 }
 
@@ -98,7 +92,7 @@ pub(crate) fn topic_answer(topic: &TopicDescription, addresses: &Addresses) -> T
         name: topic.name.to_string(),
         id: topic.id.to_string(),
         mode: mode_name(topic.mode),
-        replication_factor: copies(topic),
+        replication_factor: topic.replication_factor(),
         created: topic.created.as_millis(),
         config: config(topic),
         effective: effective(topic),
@@ -154,11 +148,7 @@ fn effective(topic: &TopicDescription) -> TopicConfig {
         retention_bytes: settings.retention_bytes,
         segment_bytes: Some(settings.segment_bytes),
         max_message_bytes: Some(settings.max_message_bytes as u64),
-        // Publishers to a gossiped topic choose for themselves.
-        min_isr: (topic.mode == Mode::Leader).then(|| {
-            let in_sync_min = topic.copies.in_sync_min;
-            in_sync_min.unwrap_or_else(|| copies(topic).div_ceil(2))
-        }),
+        min_isr: topic.effective_in_sync_min(),
         cleanup: cleanup(topic),
         integrity: integrity(topic),
     }
@@ -193,16 +183,6 @@ pub(crate) fn producer_topic(topic: &TopicDescription, is_new: bool) -> Producer
     }
 }
 
-/// How many copies its partitions have; some may still get theirs.
-fn copies(topic: &TopicDescription) -> u16 {
-    let placed = topic.partitions.iter().map(|it| it.replicas.len()).max();
-    let copies = match topic.mode {
-        Mode::Leader => placed.unwrap_or(1),
-        Mode::Gossip => topic.homes,
-    };
-    u16::try_from(copies).unwrap_or(u16::MAX)
-}
-
 /// A topic in a list.
 pub(crate) fn topic_summary(topic: &TopicDescription) -> TopicSummary {
     let partitions = &topic.partitions;
@@ -212,7 +192,7 @@ pub(crate) fn topic_summary(topic: &TopicDescription) -> TopicSummary {
         id: topic.id.to_string(),
         mode: mode_name(topic.mode),
         partitions: u32::try_from(partitions.len()).unwrap_or(u32::MAX),
-        replication_factor: copies(topic),
+        replication_factor: topic.replication_factor(),
         records: partitions
             .iter()
             .filter_map(PartitionDescription::records)

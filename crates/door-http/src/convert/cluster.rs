@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use broker::seams::NodeOverview;
-use broker::{Condition, DiskSpace, Monitor, NodeHealth};
+use broker::{DiskSpace, Monitor, NodeHealth};
 use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer};
 
 use model::NodeId;
@@ -44,15 +44,6 @@ pub(crate) fn numbers(nodes: &[NodeId]) -> Vec<u16> {
     nodes.iter().map(|node| node.0).collect()
 }
 
-/// The word for whether a node takes records.
-pub(crate) const fn condition(condition: Condition) -> &'static str {
-    match condition {
-        Condition::Ok => "ok",
-        Condition::DiskFull => "disk_full",
-        Condition::Stopped => "stopped",
-    }
-}
-
 fn disk_answer(disk: DiskSpace) -> DiskAnswer {
     DiskAnswer {
         used_bytes: disk.used_bytes,
@@ -69,7 +60,7 @@ fn node_answer(node: &NodeOverview, health: Option<NodeHealth>, digits: usize) -
         since: node.since.as_millis(),
         round_trip_us: node.round_trip.map(micros),
         version: node.release.clone(),
-        health: health.map(|health| Cow::Borrowed(condition(health.condition))),
+        health: health.map(|health| Cow::Borrowed(health.condition.as_str())),
         disk: health.and_then(|health| health.disk).map(disk_answer),
         controller: node.is_controller,
         role: Cow::Borrowed(node.role.as_str()),

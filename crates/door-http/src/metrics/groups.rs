@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The lag of each group in each partition, as of the last look.
 #[derive(Debug, Default)]
-pub(super) struct Lags(Mutex<Known>);
+pub(crate) struct Lags(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {

@@ -125,6 +125,17 @@ fn query_parameters_are_described() {
     ] {
         check(method, path, known::<groups::GroupQuery>());
     }
+    check("delete", "/admin/acls", known::<Acl>());
+    check(
+        "delete",
+        "/admin/users/{user}",
+        known::<access::DeleteUserQuery>(),
+    );
+    check(
+        "delete",
+        "/admin/users/{user}/tokens",
+        known::<access::TokenQuery>(),
+    );
     let mut of_create = known::<admin::CreateQuery>();
     of_create.retain(|name| name != "replication_factor");
     check("post", "/admin/topics", of_create);
@@ -161,9 +172,19 @@ fn round_trip<T: Serialize + DeserializeOwned>(example: &Value) -> Value {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one line for each schema")]
 fn examples_are_what_the_code_reads_and_writes() {
     type RoundTrip = fn(&Value) -> Value;
     let checks: &[(&str, RoundTrip)] = &[
+        ("Acl", round_trip::<Acl>),
+        ("AclsAnswer", round_trip::<AclsAnswer>),
+        ("ChangeUserRequest", round_trip::<ChangeUserRequest>),
+        ("CreateTokenRequest", round_trip::<CreateTokenRequest>),
+        ("CreateUserRequest", round_trip::<CreateUserRequest>),
+        ("Token", round_trip::<TokenAnswer>),
+        ("User", round_trip::<UserAnswer>),
+        ("UsersAnswer", round_trip::<UsersAnswer>),
+        ("Whoami", round_trip::<WhoamiAnswer>),
         ("AssignmentAnswer", round_trip::<AssignmentAnswer>),
         ("BatchReceipt", round_trip::<BatchReceipt>),
         ("BatchesAnswer", round_trip::<BatchesAnswer>),
@@ -248,6 +269,10 @@ fn schemas_have_the_fields_of_the_code() {
     of_config.retain(|name| name != "rf");
     check("ConfigRequest", of_config);
     check("DeleteRecordsRequest", known::<DeleteRecordsRequest>());
+    check("Acl", known::<Acl>());
+    check("CreateUserRequest", known::<CreateUserRequest>());
+    check("ChangeUserRequest", known::<ChangeUserRequest>());
+    check("CreateTokenRequest", known::<CreateTokenRequest>());
     check("ResetRequest", known::<ResetRequest>());
     let mut of_create = known::<CreateTopicRequest>();
     of_create.retain(|name| name != "rf");

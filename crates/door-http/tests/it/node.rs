@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::seams::{OsEntropy, SystemClock};
-use broker::{AllowAll, Alone, Broker, BrokerOptions, Counters, Policy};
-use door_http::{ServerOptions, serve};
+use broker::{Alone, Broker, BrokerOptions, Counters, LoginOptions};
+use door_http::ServerOptions;
+use listener::{Limits, Listener};
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -26,7 +27,7 @@ pub(crate) struct Node {
     pub(crate) store: Arc<FaultyStore>,
     client: reqwest::Client,
     shutdown: Option<oneshot::Sender<()>>,
-    server: JoinHandle<std::io::Result<()>>,
+    server: JoinHandle<()>,
     _data: TempDir,
 }
 
@@ -34,21 +35,37 @@ pub(crate) async fn node() -> Node {
     node_with(ServerOptions::default()).await
 }
 
-pub(crate) async fn node_with(options: impl Into<ServerOptions>) -> Node {
-    node_on("127.0.0.1:0", options.into()).await
+/// How a door is set up.
+#[derive(Default)]
+pub(crate) struct Setup {
+    pub(crate) limits: Limits,
+    pub(crate) options: ServerOptions,
+}
+
+impl From<Limits> for Setup {
+    fn from(limits: Limits) -> Self {
+        Self {
+            limits,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<ServerOptions> for Setup {
+    fn from(options: ServerOptions) -> Self {
+        Self {
+            options,
+            ..Self::default()
+        }
+    }
+}
+
+pub(crate) async fn node_with(setup: impl Into<Setup>) -> Node {
+    node_on("127.0.0.1:0", setup.into()).await
 }
 
 /// One that listens on `address`.
-pub(crate) async fn node_on(address: &str, options: ServerOptions) -> Node {
-    node_under(Arc::new(AllowAll), address, options).await
-}
-
-/// One whose clients have the rights that `policy` gives them.
-pub(crate) async fn node_under(
-    policy: Arc<dyn Policy>,
-    address: &str,
-    options: ServerOptions,
-) -> Node {
+pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
     let data = TempDir::new().unwrap();
     let store = FaultyStore::open(data.path());
     let clock = Arc::new(SystemClock::new());
@@ -80,11 +97,16 @@ pub(crate) async fn node_under(
     let until = async {
         let _ = stopped.await;
     };
-    let server = tokio::spawn(serve(listener, broker.client(policy), options, until));
-    let client = reqwest::Client::builder()
-        .timeout(PATIENCE)
-        .build()
-        .unwrap();
+    let client = broker.client(LoginOptions::default());
+    let door = door::Door::new(
+        "hark".to_owned(),
+        address,
+        client,
+        Listener::new(setup.limits, None),
+    );
+    let handler = door_http::handler(door.clone(), setup.options);
+    let server = tokio::spawn(door.serve(listener, handler, until));
+    let client = client::plain_http().timeout(PATIENCE).build().unwrap();
     Node {
         address,
         broker,
@@ -156,7 +178,7 @@ impl Node {
             let _ = shutdown.send(());
         }
         let ended = tokio::time::timeout(PATIENCE, &mut self.server).await;
-        ended.expect("the door does not close").unwrap().unwrap();
+        ended.expect("the door does not close").unwrap();
     }
 }
 

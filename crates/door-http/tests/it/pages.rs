@@ -22,7 +22,7 @@ async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
             hosts: vec!["hark.example".parse().unwrap()],
             ..ServerOptions::default()
         };
-        let node = node_on(address, options).await;
+        let node = node_on(address, options.into()).await;
         let answer = status_as(&node, "evil.example").await;
         assert!(answer.starts_with("HTTP/1.1 403"), "{address}: {answer}");
         assert!(answer.contains("\"forbidden_host\""), "{answer}");

@@ -9,17 +9,17 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::node::{Node, messages, node, node_with, raw_to};
+use crate::node::{Node, Setup, messages, node, node_with, raw_to};
 
 const PAGE: &str = "http://app.example";
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
 
 async fn for_pages(limits: Limits) -> Node {
-    node_with(ServerOptions {
+    let options = ServerOptions {
         origins: vec![PAGE.parse().unwrap()],
-        ..limits.into()
-    })
-    .await
+        ..ServerOptions::default()
+    };
+    node_with(Setup { limits, options }).await
 }
 
 /// All paths with their methods, with names that exist in the place of variables.
@@ -201,7 +201,7 @@ async fn browsers_come_back_after_a_refused_stream() {
     let waits = waiting.local_addr().unwrap();
     tokio::spawn(async move {
         let origins = vec![PAGE.parse().unwrap()];
-        serve_waiting(&waiting, origins, || "its peers".to_owned()).await;
+        serve_waiting(&waiting, None, origins, || "its peers".to_owned()).await;
     });
     for (address, path, code) in [
         (full.address, "/topics/t/stream", "too_many_connections"),

@@ -1,11 +1,11 @@
-//! `hark init`: makes what protects a cluster beyond one machine.
+//! `hark init`: makes what protects a cluster and its clients beyond one machine.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use model::NodeId;
 use peer::SecurityError;
-use peer::pki::{self, Holder, Made};
+use peer::pki::{self, ClientSide, Holder, Made};
 use serde_json::json;
 use terminal::context::Settings;
 use terminal::exit::{Exit, Failure, Outcome};
@@ -17,7 +17,9 @@ const NODES_MAX: u16 = 1024;
 
 /// Options of `hark init`.
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("whom").required(true))]
+#[command(group = clap::ArgGroup::new("whom"))]
+#[command(group = clap::ArgGroup::new("what").required(true).multiple(true)
+    .args(["nodes", "ids", "any", "hosts", "users"]))]
 pub(crate) struct InitArgs {
     /// Directory for the files; an authority that is already there signs the new certificates.
     #[arg(
@@ -43,12 +45,30 @@ pub(crate) struct InitArgs {
     /// One certificate that is valid for every id, for nodes whose id the cluster chooses.
     #[arg(long, env = "HARK_INIT_ANY", group = "whom")]
     pub any: bool,
+    /// One certificate for --tls-cert, valid for these host names or addresses and for loopback.
+    #[arg(
+        long,
+        env = "HARK_INIT_HOSTS",
+        value_name = "HOST,…",
+        value_delimiter = ','
+    )]
+    pub hosts: Vec<String>,
+    /// Certificates with which these users log in.
+    #[arg(
+        long,
+        env = "HARK_INIT_USERS",
+        value_name = "NAME,…",
+        value_delimiter = ','
+    )]
+    pub users: Vec<String>,
 }
 
 /// Makes it, and says what goes where.
 pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     let holders = args.holders()?;
+    let sides = args.sides()?;
     let made = pki::make(&args.dir, &holders).map_err(refused)?;
+    pki::make_for_clients(&args.dir, &sides).map_err(refused)?;
     if let Some(open) = made.is_open {
         output::note(&format!("warning: {}: {open}", args.dir.display()));
     }
@@ -57,14 +77,37 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
         Format::Json => out.json(&json!({
             "dir": args.dir,
             "authority_is_new": made.authority_is_new,
+            "for_clients": sides.iter().map(|(_, path)| path).collect::<Vec<_>>(),
             "nodes": made.nodes.iter().map(|(_, path)| path).collect::<Vec<_>>(),
         }))?,
-        Format::Table => out.line(&text(&args.dir, &made))?,
+        Format::Table => out.line(&text(&args.dir, &made, &sides))?,
     }
     out.flush()
 }
 
 impl InitArgs {
+    fn sides(&self) -> Outcome<Vec<(ClientSide, PathBuf)>> {
+        let mut sides = Vec::<(ClientSide, PathBuf)>::new();
+        let server = (!self.hosts.is_empty()).then(|| ClientSide::Server(self.hosts.clone()));
+        for name in &self.users {
+            login::check_user_name(name).map_err(|why| Failure::usage(why.0))?;
+        }
+        for side in server
+            .into_iter()
+            .chain(self.users.iter().cloned().map(ClientSide::User))
+        {
+            let path = side.place(&self.dir).map_err(|error| match error {
+                SecurityError::Making(why) => Failure::usage(why),
+                error => refused(error),
+            })?;
+            if sides.iter().any(|(_, other)| *other == path) {
+                return Err(Failure::usage("users: one of them is listed twice"));
+            }
+            sides.push((side, path));
+        }
+        Ok(sides)
+    }
+
     fn holders(&self) -> Outcome<Vec<Holder>> {
         if self.any {
             return Ok(vec![Holder::Any]);
@@ -95,16 +138,16 @@ fn refused(error: SecurityError) -> Failure {
     }
 }
 
-fn text(dir: &std::path::Path, made: &Made) -> String {
+fn text(dir: &std::path::Path, made: &Made, sides: &[(ClientSide, PathBuf)]) -> String {
     let authority = if made.authority_is_new {
         "A new authority and cluster key are in"
     } else {
         "Signed by the authority in"
     };
-    let mut text = format!(
-        "{authority} {}.\n\nCopy to each node its own directory, and nothing else:\n",
-        dir.display()
-    );
+    let mut text = format!("{authority} {}.\n", dir.display());
+    if !made.nodes.is_empty() {
+        text.push_str("\nCopy to each node its own directory, and nothing else:\n");
+    }
     for (holder, path) in &made.nodes {
         let (whose, id) = match holder {
             Holder::Node(id) => (format!("node {id}"), format!(" --id {}", id.argument())),
@@ -118,12 +161,32 @@ fn text(dir: &std::path::Path, made: &Made) -> String {
             quoted(&path.to_string_lossy()),
         ));
     }
-    text.push_str(
-        "\n--advertise names the node itself, and --peers all nodes. Everyone who reaches the address of --http can \
-         read and\ndelete everything: let only networks that you trust reach it.\n\n\
-         Keep ca.key offline: anyone who has it can add nodes to this cluster.",
-    );
-    text
+    if !made.nodes.is_empty() {
+        text.push_str(
+            "\n--advertise names the node itself, and --peers all nodes. Until the cluster has a user, everyone who \
+             reaches\nthe address of --http can read and delete everything.\n",
+        );
+    }
+    sides
+        .iter()
+        .for_each(|(side, path)| text.push_str(&usage(side, path)));
+    text + "\nKeep ca.key offline: anyone who has it can add nodes to this cluster, and make certificates for users."
+}
+
+/// How the files for the port of clients are used.
+fn usage(side: &ClientSide, dir: &std::path::Path) -> String {
+    let file = |name: String| quoted(&dir.join(name).to_string_lossy());
+    let [certificate, key] = ["crt", "key"].map(|end| file(format!("{}.{end}", side.stem())));
+    let ca = file("ca.crt".to_owned());
+    match side {
+        ClientSide::Server(_) => format!(
+            "\nTLS for clients; give them ca.crt:\n  hark serve --tls-cert {certificate} --tls-key {key} \
+             --tls-client-ca {ca}\n  hark --ca {ca} status\n"
+        ),
+        ClientSide::User(name) => format!(
+            "\nUser {name} logs in with:\n  hark --ca {ca} --client-cert {certificate} --client-key {key} user list\n"
+        ),
+    }
 }
 
 #[cfg(test)]
@@ -142,7 +205,7 @@ mod tests {
                 .collect(),
             is_open: None,
         };
-        let text = text(std::path::Path::new("d"), &made);
+        let text = text(std::path::Path::new("d"), &made, &[]);
         let words: Vec<&str> = text.split_whitespace().collect();
         let typed = words.windows(2).filter(|pair| pair[0] == "--id");
         let typed: Vec<NodeId> = typed.map(|pair| pair[1].parse().unwrap()).collect();

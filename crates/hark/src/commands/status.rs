@@ -8,7 +8,7 @@ use model::NodeId;
 use node::majority;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::{Format, Table};
+use terminal::output::{Format, Table, note};
 use terminal::text::counted;
 use terminal::time::{rfc3339, rough};
 use terminal::units::Size;
@@ -36,6 +36,9 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
         }
     }
     context.out.flush()?;
+    for warning in &status.warnings {
+        note(&format!("warning: {warning}"));
+    }
     match status.cluster.has_majority {
         true => Ok(()),
         // All is said above.
@@ -46,9 +49,10 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
 fn table(status: &StatusAnswer) -> Table {
     let counters = &status.counters;
     let uptime = rough(Duration::from_millis(status.uptime_ms));
-    let rows: [(&str, String); 18] = [
+    let rows: [(&str, String); 19] = [
         ("version", status.version.clone()),
         ("health", health(status)),
+        ("clients", protection(status)),
         ("store", format!("{}, {}", status.store, status.storage_id)),
         ("disk", disk(status)),
         (
@@ -84,6 +88,20 @@ fn table(status: &StatusAnswer) -> Table {
         .chain(rows)
         .for_each(|(name, value)| table.row([name, &value]));
     table
+}
+
+/// Earlier releases say nothing, and have neither.
+fn protection(status: &StatusAnswer) -> String {
+    let login = match status.login.as_deref().unwrap_or("off") {
+        "off" => "off (no user: every client may do everything)",
+        "optional" => "optional (rules for anonymous)",
+        other => other,
+    };
+    let until = status
+        .certificate_expires
+        .map(|end| format!(" (certificate until {})", rfc3339(end)));
+    let tls = status.tls.as_deref().unwrap_or("off");
+    format!("login {login}, TLS {tls}{}", until.unwrap_or_default())
 }
 
 /// The node's own health first, and then what is wrong around it.

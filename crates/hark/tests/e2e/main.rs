@@ -10,6 +10,8 @@
 mod cluster;
 mod connections;
 mod full_disk;
+mod grpc;
+mod login;
 mod main_job;
 mod memory;
 

@@ -137,7 +137,16 @@ fn write_as_allowed(mut input: impl Write, lines: &[Line], allowed: &Receiver<us
 /// How many lines the topic holds.
 async fn published(node: &Node) -> u64 {
     let url = format!("{}/admin/topics/{TOPIC}", node.url());
-    let topic: Value = reqwest::get(url).await.unwrap().json().await.unwrap();
+    let topic: Value = client::plain_http()
+        .build()
+        .unwrap()
+        .get(url)
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap();
     let partitions = topic.get("partitions").and_then(Value::as_array);
     let ends = partitions.into_iter().flatten().map(|p| p.get("end"));
     ends.map(|end| end.and_then(Value::as_u64).unwrap()).sum()

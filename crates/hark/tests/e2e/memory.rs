@@ -80,7 +80,7 @@ async fn all_that_takes_memory_at_once() {
 
 /// Topics of which the answers are large.
 async fn prepare(node: &Node) {
-    let client = reqwest::Client::new();
+    let client = client::plain_http().build().unwrap();
     let send = async |path: &str, body: Vec<u8>| {
         let request = client.post(format!("{}{path}", node.url())).body(body);
         let answer = request.send().await.unwrap();
@@ -160,7 +160,7 @@ async fn send_slowly(mut stream: TcpStream) {
 
 /// How long the receipt of a small message takes in 99 of 100 cases.
 async fn publish_quietly(node: &Node) -> Duration {
-    let client = reqwest::Client::new();
+    let client = client::plain_http().build().unwrap();
     let url = format!("{}/publish", node.url());
     let mut times = Vec::new();
     for _ in 0..SMALL_PUBLISHES {

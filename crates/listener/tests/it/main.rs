@@ -14,7 +14,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 const HTTP1: &[u8] = b"PRINT /this HTTP/1.1\r\nconnection: close\r\n\r\n";
-const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+/// The preface, empty settings, and the head of `GET http://h/this`. The connection ends once it is idle.
+const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\
+    \0\0\x0c\x01\x05\0\0\0\x01\x82\x86\x04\x05/this\x01\x01h";
 const TLS: &[u8] = b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03";
 const ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
 
@@ -38,11 +40,13 @@ impl Handler for Echo {
 async fn listen(connections_max: usize, reuse: Reuse) -> SocketAddr {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = port.local_addr().unwrap();
-    let listener = Listener::new(Limits {
+    let limits = Limits {
         connections_max,
-        header_timeout: Duration::from_secs(2),
+        header_timeout: Duration::from_secs(5),
+        idle_timeout: Duration::from_millis(500),
         ..Limits::default()
-    });
+    };
+    let listener = Listener::new(limits, None);
     tokio::spawn(async move { listener.accept(&port, Arc::new(Echo), reuse).await });
     address
 }
@@ -61,15 +65,16 @@ async fn ask(address: SocketAddr, request: &[u8], piece_bytes: usize) -> Vec<u8>
     answer
 }
 
+fn has(answer: &[u8], text: &[u8]) -> bool {
+    answer.windows(text.len()).any(|part| part == text)
+}
+
 #[tokio::test]
 async fn each_protocol_is_answered_in_its_own_terms() {
     let address = listen(100, Reuse::KeepAlive).await;
-    let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-    let go_away = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 13];
-    let frames = [&settings[..], &go_away].concat();
     for piece in [1, 5, 100] {
         assert!(ask(address, HTTP1, piece).await.ends_with(b"PRINT /this"));
-        assert_eq!(ask(address, HTTP2, piece).await, frames);
+        assert!(has(&ask(address, HTTP2, piece).await, b"GET http://h/this"));
         assert_eq!(ask(address, TLS, piece).await, ALERT);
     }
     assert_eq!(ask(address, b"PRI", 1).await, b"", "the header timeout");
@@ -79,9 +84,10 @@ async fn each_protocol_is_answered_in_its_own_terms() {
 async fn clients_beyond_the_limit_are_refused_unless_requests_are_short() {
     let address = listen(1, Reuse::KeepAlive).await;
     let mut only = TcpStream::connect(address).await.unwrap();
-    only.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    only.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
     assert!(ask(address, HTTP1, 100).await.ends_with(b"refused"));
     assert_eq!(ask(address, TLS, 100).await, ALERT);
+    assert!(has(&ask(address, HTTP2, 100).await, b"refused"));
 
     let address = listen(1, Reuse::SingleRequest).await;
     let answers = join_all([1; 4].map(|piece| ask(address, HTTP1, piece))).await;

@@ -13,7 +13,8 @@ const NODES_MAX: usize = 16;
 pub(super) struct Node {
     /// Its id, for people.
     pub name: String,
-    url: String,
+    /// As `host:port`.
+    address: String,
     pub client: Client,
 }
 
@@ -24,11 +25,10 @@ pub(super) async fn find(client: &Client) -> Outcome<Vec<Node>> {
     let alive = cluster.nodes.iter().filter(|node| node.liveness == "alive");
     let mut nodes = Vec::new();
     for node in alive.take(NODES_MAX) {
-        let url = format!("http://{}", node.http);
         let found = Node {
             name: format!("node {}", node.id),
-            client: Client::new(&url.as_str().into())?,
-            url,
+            client: client.of_nodes(&[&node.http])?,
+            address: node.http.clone(),
         };
         match found
             .client
@@ -36,7 +36,10 @@ pub(super) async fn find(client: &Client) -> Outcome<Vec<Node>> {
             .await
         {
             Ok(answer) if answer.cluster.cluster == cluster.cluster => nodes.push(found),
-            Ok(_) => note(&format!("hark: {} is another cluster's here", found.url)),
+            Ok(_) => note(&format!(
+                "hark: {} is another cluster's here",
+                found.address
+            )),
             Err(error) => note(&format!("hark: node {} is left out: {error}", node.id)),
         }
     }
@@ -64,9 +67,14 @@ pub(super) async fn copies_received(nodes: &[Node]) -> Outcome<Vec<f64>> {
 
 /// Clients that each begin at another node, and know all.
 pub(super) fn for_writers(nodes: &[Node]) -> Outcome<Vec<Client>> {
-    let urls = |first| from(nodes, first).into_iter().map(|node| node.url.as_str());
-    let servers = |first| urls(first).collect::<Vec<_>>().join(",");
-    let clients = (0..nodes.len()).map(|first| Client::new(&servers(first).into()));
+    let addresses = |first| {
+        from(nodes, first)
+            .into_iter()
+            .map(|node| node.address.as_str())
+    };
+    let clients = nodes.iter().enumerate();
+    let clients =
+        clients.map(|(first, node)| node.client.of_nodes(&Vec::from_iter(addresses(first))));
     Ok(clients.collect::<Result<_, _>>()?)
 }
 

@@ -54,9 +54,8 @@ impl Client {
         if parsed.scheme() != "http" {
             return Err(wrong("write http://HOST:PORT"));
         }
-        let client = reqwest::Client::builder()
+        let client = ::client::plain_http()
             .timeout(TIMEOUT)
-            .no_proxy()
             .dns_resolver(Arc::new(Names))
             .redirect(reqwest::redirect::Policy::none())
             .build()
@@ -73,15 +72,21 @@ impl Client {
         })
     }
 
-    /// Registers a member periodically: the service may lose its map, and new nodes must find the cluster.
-    pub(crate) async fn keep_registered(self, control: Control, id: NodeId) {
+    /// Registers a member periodically: the service may lose its map, and new nodes must find the cluster. `hear`
+    /// gets each answer, because the service cannot push its map to a node that requires a login or TLS.
+    pub(crate) async fn keep_registered(
+        self,
+        control: Control,
+        id: NodeId,
+        hear: impl Fn(BrokerMap),
+    ) {
         let (mut is_away, mut jitter) = (false, Rng::new(OsEntropy.u64()));
         loop {
             let registered = self.register(Some(id)).await;
             if let (Err(why), false) = (&registered, is_away) {
                 tracing::warn!(discovery = %self, why, "not registered; the node runs on without");
             }
-            is_away = registered.is_err();
+            is_away = registered.map(&hear).is_err();
             // Jitter, so that nodes that started together do not register together.
             let mean = super::pause(control.view().nodes().count());
             tokio::time::sleep(mean.mul_f64(2.0 * jitter.fraction())).await;

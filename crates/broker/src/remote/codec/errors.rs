@@ -24,6 +24,7 @@ wire::coded! { Rpc:
         14 => NotRegistered(why),
         15 => TooManyTopics(why),
         16 => Denied(why),
+        17 => NoLogin(why),
     }
     enum PublishError {
         1 => Topic(error),
@@ -53,6 +54,7 @@ wire::coded! { Rpc:
         9 => Unavailable(why),
         10 => NotRegistered(why),
         11 => Denied(why),
+        12 => NoLogin(why),
     }
     enum GroupError {
         1 => InvalidName,

@@ -43,11 +43,17 @@ pub(crate) fn run(args: RecoverArgs, settings: &Settings, data: Option<PathBuf>)
         Some(cluster) => Action::Rejoin(cluster),
     };
     let mut out = Out::new(settings.format)?;
-    block_on(Box::pin(act(&data, action, args.yes, &mut out)))?;
+    block_on(Box::pin(act(&data, action, args.yes, settings, &mut out)))?;
     out.flush()
 }
 
-async fn act(data: &Path, action: Action, is_meant: bool, out: &mut Out) -> Outcome {
+async fn act(
+    data: &Path,
+    action: Action,
+    is_meant: bool,
+    settings: &Settings,
+    out: &mut Out,
+) -> Outcome {
     check_whole(data)?;
     // No node uses the directory while this is held.
     let _lock = lock_directory(data)?;
@@ -66,7 +72,7 @@ async fn act(data: &Path, action: Action, is_meant: bool, out: &mut Out) -> Outc
         out.flush()?;
     }
     if action == Action::Recover {
-        living::check(&survivor).await?;
+        living::check(&survivor, &settings.access.resolve()?).await?;
     }
     if is_meant {
         let cluster = match action {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use e2e::Cluster;
-use reqwest::{Client, Method};
+use reqwest::Method;
 use serde_json::json;
 
 use super::make_topic;
@@ -37,7 +37,10 @@ async fn a_rolling_restart_holds_up_nobody() {
 /// Changes a setting again and again, on whichever node answers: how often it worked, and the longest
 /// time between two times that it did.
 async fn call_all_the_time(urls: Vec<String>, done: Arc<AtomicBool>) -> (u32, Duration) {
-    let client = Client::builder().timeout(ANSWER_TIMEOUT).build().unwrap();
+    let client = client::plain_http()
+        .timeout(ANSWER_TIMEOUT)
+        .build()
+        .unwrap();
     let (mut calls, mut longest, mut last) = (0, Duration::ZERO, Instant::now());
     let mut servers = urls.iter().cycle();
     let mut server = servers.next().unwrap();

@@ -1,7 +1,7 @@
 //! A node that is started again while its cluster has no majority.
 
 use e2e::{Cluster, Node};
-use reqwest::{Client, Method, RequestBuilder};
+use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 
 use super::{DEADLINE, hark_done, leaders, make_single_topic};
@@ -85,7 +85,10 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
 
 /// A request that must be refused: the status, and what was said.
 async fn refused(member: &Node, method: Method, target: &str, body: Option<Value>) -> (u16, Value) {
-    let request = Client::new().request(method, format!("{}{target}", member.url()));
+    let request = client::plain_http()
+        .build()
+        .unwrap()
+        .request(method, format!("{}{target}", member.url()));
     let request = body.iter().fold(request, RequestBuilder::json);
     let answer = request.send().await.unwrap();
     let code = answer.status().as_u16();

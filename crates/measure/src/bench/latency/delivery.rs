@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use client::sse::Parser;
-use reqwest::{Client, Response};
+use reqwest::Response;
 use terminal::exit::{Failure, Outcome, While as _};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -18,7 +18,7 @@ pub(super) struct Reader(JoinHandle<Outcome<Vec<Instant>>>);
 impl Reader {
     /// Follows the topic from its end on, until `count` messages have arrived.
     pub(super) async fn start(address: SocketAddr, topic: &str, count: u32) -> Outcome<Self> {
-        let client = Client::builder().no_proxy().tcp_nodelay(true).build();
+        let client = client::plain_http().tcp_nodelay(true).build();
         let url = format!("http://{address}/topics/{topic}/stream?from=latest");
         let answer = client
             .while_doing("follow the topic")?

@@ -1,0 +1,145 @@
+//! Publishes single messages over a stream of gRPC, and follows the topic over another.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, bail};
+use bytes::Bytes;
+use grpc_api::publish_response::Outcome;
+use grpc_api::{PublishRequest, PublishResponse, Record, SubscribeRequest, SubscribeResponse};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::client::Grpc;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Streaming};
+use tonic_prost::ProstCodec;
+
+use super::TOPIC;
+use crate::clock::{Clock, Tally};
+use crate::message::{Messages, number};
+use crate::system::{IN_FLIGHT, Start};
+
+/// One stream on a connection of its own.
+#[derive(Debug)]
+pub(crate) struct GrpcWriter {
+    requests: mpsc::UnboundedSender<PublishRequest>,
+    responses: Streaming<PublishResponse>,
+    partitions: u32,
+    /// Partitions take turns.
+    partition: u32,
+}
+
+/// A subscription on a connection of its own.
+#[derive(Debug)]
+pub(crate) struct GrpcReader {
+    responses: Streaming<SubscribeResponse>,
+    received: VecDeque<Record>,
+}
+
+impl GrpcWriter {
+    pub(super) async fn open(address: SocketAddr, index: usize, partitions: u32) -> Result<Self> {
+        let (requests, sent) = mpsc::unbounded_channel();
+        let (request, path) = (
+            Request::new(UnboundedReceiverStream::new(sent)),
+            "/hark.v1.Hark/PublishStream".parse()?,
+        );
+        let opened = connect(address)
+            .await?
+            .streaming(request, path, ProstCodec::default())
+            .await;
+        Ok(Self {
+            requests,
+            responses: opened?.into_inner(),
+            partitions,
+            partition: u32::try_from(index)? % partitions,
+        })
+    }
+
+    pub(crate) async fn publish(&mut self, message: Bytes) -> Result<()> {
+        self.send(message)?;
+        self.receipt().await
+    }
+
+    /// Sends the next message whenever the oldest one in flight is acknowledged.
+    pub(crate) async fn flood(&mut self, mut messages: Messages, clock: Clock) -> Result<Tally> {
+        let (mut tally, mut in_flight) = (Tally::new(clock)?, VecDeque::with_capacity(IN_FLIGHT));
+        loop {
+            while in_flight.len() < IN_FLIGHT && !clock.is_over() {
+                in_flight.push_back(Instant::now());
+                self.send(messages.make())?;
+            }
+            let Some(sent) = in_flight.pop_front() else {
+                return Ok(tally);
+            };
+            self.receipt().await?;
+            tally.note(sent, 1)?;
+        }
+    }
+
+    fn send(&mut self, message: Bytes) -> Result<()> {
+        self.partition = (self.partition + 1) % self.partitions;
+        let request = PublishRequest {
+            topic: TOPIC.to_owned(),
+            message: Some(message),
+            partition: Some(self.partition),
+            ..PublishRequest::default()
+        };
+        self.requests.send(request).context("the stream has ended")
+    }
+
+    async fn receipt(&mut self) -> Result<()> {
+        match self.responses.message().await?.and_then(|it| it.outcome) {
+            Some(Outcome::Receipt(_)) => Ok(()),
+            other => bail!("not a receipt: {other:?}"),
+        }
+    }
+}
+
+impl GrpcReader {
+    /// Returns once the node has fixed where the stream begins.
+    pub(super) async fn open(address: SocketAddr, start: Start) -> Result<Self> {
+        let request = Request::new(SubscribeRequest {
+            topic: TOPIC.to_owned(),
+            start: start.word().to_owned(),
+            ..SubscribeRequest::default()
+        });
+        let path = "/hark.v1.Hark/Subscribe".parse()?;
+        let opened = connect(address)
+            .await?
+            .server_streaming(request, path, ProstCodec::default())
+            .await;
+        let mut reader = Self {
+            responses: opened?.into_inner(),
+            received: VecDeque::new(),
+        };
+        reader.receive().await?;
+        Ok(reader)
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<u64> {
+        loop {
+            match self.received.pop_front() {
+                Some(record) => return number(record.message()).context("not a message"),
+                None => self.receive().await?,
+            }
+        }
+    }
+
+    async fn receive(&mut self) -> Result<()> {
+        let response = self.responses.message().await?;
+        self.received
+            .extend(response.context("the stream has ended")?.records);
+        Ok(())
+    }
+}
+
+async fn connect(address: SocketAddr) -> Result<Grpc<Channel>> {
+    let mut grpc = Grpc::new(
+        Endpoint::from_shared(format!("http://{address}"))?
+            .connect()
+            .await?,
+    );
+    grpc.ready().await?;
+    Ok(grpc)
+}

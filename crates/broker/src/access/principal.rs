@@ -1,0 +1,112 @@
+//! The identity of a client. Only a login makes one that has rights.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::{Catalog, User};
+use login::{Account, Hash};
+use model::Timestamp;
+
+use crate::error::Denied;
+
+/// Who a client has proved to be. The default is one that has not logged in.
+#[derive(Debug, Clone, Default)]
+pub struct Principal(pub(super) Who);
+
+#[derive(Debug, Clone, Default)]
+pub(super) enum Who {
+    #[default]
+    Anonymous,
+    /// The process itself, or a client that has the token in its data directory.
+    Owner,
+    User(Arc<Session>),
+}
+
+/// A login. It holds for as long as the user has what it has logged in with.
+pub(super) struct Session {
+    /// As it was at the login.
+    pub(super) user: Arc<User>,
+    pub(super) is_admin: bool,
+    pub(super) means: Means,
+    pub(super) expires: Option<Timestamp>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Means {
+    /// Known by its salt.
+    Password([u8; 16]),
+    Token(Hash),
+    Certificate,
+}
+
+impl Principal {
+    pub(crate) const OWNER: Self = Self(Who::Owner);
+
+    /// The name of its user, if it is one.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        self.session().map(|session| session.user.name.as_str())
+    }
+
+    pub(crate) const fn is_owner(&self) -> bool {
+        matches!(self.0, Who::Owner)
+    }
+
+    pub(crate) fn is_by_token(&self) -> bool {
+        let means = self.session().map(|session| session.means);
+        matches!(means, Some(Means::Token(_)))
+    }
+
+    /// Until its login expires, if it does.
+    pub(super) fn time_left(&self, now: Timestamp) -> Option<Duration> {
+        let left = self.session()?.expires?.as_millis() - now.as_millis();
+        Some(Duration::from_millis(left.max(1).unsigned_abs()))
+    }
+
+    fn session(&self) -> Option<&Session> {
+        match &self.0 {
+            Who::User(session) => Some(session),
+            Who::Anonymous | Who::Owner => None,
+        }
+    }
+}
+
+impl Session {
+    /// Whether its user is an administrator now; an error if the login has ended.
+    pub(super) fn is_admin(&self, catalog: &Catalog, now: Timestamp) -> Result<bool, Denied> {
+        let ended = |why: &str| Denied::Login(format!("the login has ended: {why}"));
+        if self.expires.is_some_and(|end| end <= now) {
+            return Err(ended(match self.means {
+                Means::Certificate => "the certificate has expired",
+                _ => "the token has expired",
+            }));
+        }
+        let user = catalog.user(&self.user.name);
+        let user = user.ok_or_else(|| ended("the user was deleted"))?;
+        if Arc::ptr_eq(user, &self.user) {
+            return Ok(self.is_admin);
+        }
+        let account = account_of(user);
+        match self.means {
+            Means::Password(salt) if account.password.as_ref().map(|it| it.salt) != Some(salt) => {
+                Err(ended("the password was changed"))
+            }
+            Means::Token(hash) if account.token(&hash).is_none() => {
+                Err(ended("the token was revoked"))
+            }
+            _ => Ok(account.is_admin),
+        }
+    }
+}
+
+/// Never the credential.
+impl std::fmt::Debug for Session {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Session").field(&self.user.name).finish()
+    }
+}
+
+/// A credential that cannot be read gives no password, no token and no special right.
+pub(super) fn account_of(user: &User) -> Account {
+    Account::decode(&user.credential).unwrap_or_default()
+}

@@ -1,0 +1,197 @@
+//! Adds, changes and removes users, their tokens, and rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::{Catalog, Command, Refusal, User};
+use login::{Account, AclEntry, PasswordKeys, Secret, Token, TokenEntry};
+use model::limits::TOKENS_PER_USER_MAX;
+
+use super::Access;
+use super::principal::account_of;
+use crate::api::{TokenDescription, UserChanges, UserDescription};
+use crate::blocking::unblock;
+use crate::error::{AccessError, TopicError};
+use crate::remote::version::VERSION_OF_USERS;
+use crate::seams::ProposeError;
+
+impl Access {
+    /// By name.
+    pub(crate) fn users(&self) -> Vec<UserDescription> {
+        let catalog = self.node.catalog();
+        let users = catalog.users();
+        users
+            .map(|it| described(&it.name, account_of(it)))
+            .collect()
+    }
+
+    pub(crate) fn user(&self, name: &str) -> Option<UserDescription> {
+        Some(described(name, account_of(self.node.catalog().user(name)?)))
+    }
+
+    /// Adds a user if `is_new`, or else changes one.
+    pub(crate) async fn set_user(
+        &self,
+        name: &str,
+        changes: UserChanges,
+        is_new: bool,
+    ) -> Result<UserDescription, AccessError> {
+        login::check_user_name(name)?;
+        let keys = match changes.password {
+            Some(password) => Some(self.keys_of(password).await?),
+            None => None,
+        };
+        let changed = self.change_account(name, is_new, |account| {
+            account.is_admin = changes.is_admin.unwrap_or(account.is_admin);
+            account.password = keys.clone().or_else(|| account.password.take());
+            Ok(())
+        });
+        Ok(described(name, changed.await?))
+    }
+
+    pub(crate) async fn delete_user(
+        &self,
+        name: &str,
+        may_be_last: bool,
+    ) -> Result<(), AccessError> {
+        let name = name.to_owned();
+        if self.catalog_to_change().await?.user(&name).is_none() {
+            return Err(AccessError::UnknownUser(name));
+        }
+        self.propose(Command::RemoveUser { name, may_be_last })
+            .await
+    }
+
+    /// The new token, and its text, which is stored nowhere.
+    pub(crate) async fn add_token(
+        &self,
+        user: &str,
+        name: &str,
+        lifetime: Option<Duration>,
+    ) -> Result<(TokenDescription, Secret), AccessError> {
+        login::check_token_name(name)?;
+        let ((token, text), now) = (Token::generate(user, &*self.node.entropy), self.node.time());
+        let entry = TokenEntry {
+            name: name.to_owned(),
+            hash: token.hash,
+            created: now,
+            expires: lifetime.map(|time| now.after(time)),
+        };
+        let added = self.change_account(user, false, |Account { tokens, .. }| {
+            // Expired ones stay listed until their name or their place is needed.
+            let is_full = tokens.len() >= TOKENS_PER_USER_MAX;
+            tokens.retain(|it| !(it.has_expired(now) && (is_full || it.name == name)));
+            if tokens.iter().any(|it| it.name == name) {
+                return Err(AccessError::TokenExists(name.to_owned()));
+            }
+            if tokens.len() >= TOKENS_PER_USER_MAX {
+                let why = format!("a user has at most {TOKENS_PER_USER_MAX} tokens; revoke some");
+                return Err(AccessError::Limit(why));
+            }
+            tokens.push(entry.clone());
+            Ok(())
+        });
+        added.await?;
+        Ok((described_token(entry), text))
+    }
+
+    pub(crate) async fn revoke_token(&self, user: &str, name: &str) -> Result<(), AccessError> {
+        let revoked = self.change_account(user, false, |Account { tokens, .. }| {
+            let at = tokens.iter().position(|it| it.name == name);
+            tokens.remove(at.ok_or_else(|| AccessError::UnknownToken(name.to_owned()))?);
+            Ok(())
+        });
+        revoked.await.map(drop)
+    }
+
+    /// Idempotent.
+    pub(crate) async fn add_rule(&self, rule: AclEntry) -> Result<(), AccessError> {
+        login::check_rule(&rule)?;
+        self.catalog_to_change().await?;
+        self.propose(Command::PutAcl(rule)).await
+    }
+
+    pub(crate) async fn remove_rule(&self, rule: AclEntry) -> Result<(), AccessError> {
+        if !self.catalog_to_change().await?.acls().any(|it| *it == rule) {
+            return Err(AccessError::UnknownRule);
+        }
+        self.propose(Command::DeleteAcl(rule)).await
+    }
+
+    /// Applies `change` to the newest account, and again if another change came first.
+    async fn change_account(
+        &self,
+        name: &str,
+        is_new: bool,
+        change: impl Fn(&mut Account) -> Result<(), AccessError>,
+    ) -> Result<Account, AccessError> {
+        loop {
+            let catalog = self.catalog_to_change().await?;
+            let before = catalog.user(name);
+            let mut account = match (before, is_new) {
+                (None, true) => Account::default(),
+                (Some(user), false) => account_of(user),
+                (None, false) => return Err(AccessError::UnknownUser(name.to_owned())),
+                (Some(_), true) => return Err(AccessError::UserExists(name.to_owned())),
+            };
+            change(&mut account)?;
+            let user = User {
+                name: name.to_owned(),
+                credential: account.encode(),
+            };
+            let before = before.map(|user| user.credential.clone());
+            match self
+                .node
+                .cluster
+                .propose(Command::SwapUser { user, before })
+                .await
+            {
+                Err(ProposeError::Refused(Refusal::Stale)) => {}
+                swapped => return Ok(swapped.map(|_| account)?),
+            }
+        }
+    }
+
+    /// The newest catalog, once all nodes know users.
+    async fn catalog_to_change(&self) -> Result<Arc<Catalog>, AccessError> {
+        self.node.registration.check()?;
+        let known = self.remote.know_version(VERSION_OF_USERS).await;
+        known.map_err(|error: TopicError| AccessError::Unavailable(error.to_string()))?;
+        let catalog = self.node.cluster.fresh().await;
+        catalog.map_err(|error| AccessError::Unavailable(error.to_string()))
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), AccessError> {
+        self.node.cluster.propose(command).await?;
+        Ok(())
+    }
+
+    async fn keys_of(&self, password: Secret) -> Result<PasswordKeys, AccessError> {
+        login::check_password(password.exposed())?;
+        let turn = Arc::clone(&self.checks).acquire_owned().await;
+        let entropy = Arc::clone(&self.node.entropy);
+        let keys = unblock(move || {
+            let _turn = turn;
+            PasswordKeys::new(password.exposed(), &*entropy)
+        });
+        let stopping = |_| AccessError::Unavailable("the node is stopping".to_owned());
+        keys.await.map_err(stopping)
+    }
+}
+
+fn described(name: &str, account: Account) -> UserDescription {
+    UserDescription {
+        name: name.to_owned(),
+        is_admin: account.is_admin,
+        has_password: account.password.is_some(),
+        tokens: account.tokens.into_iter().map(described_token).collect(),
+    }
+}
+
+fn described_token(token: TokenEntry) -> TokenDescription {
+    TokenDescription {
+        name: token.name,
+        created: token.created,
+        expires: token.expires,
+    }
+}

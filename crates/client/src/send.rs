@@ -1,0 +1,126 @@
+//! One request to one server, with the login. No secret travels in clear to another machine.
+
+use reqwest::header::WWW_AUTHENTICATE;
+use reqwest::{Response, StatusCode};
+use tokio::time::timeout;
+
+use crate::access::keeps_secrets;
+use crate::url::ServerUrl;
+use crate::{CallError, Client, Request, STREAM_TIMEOUT, read_body};
+
+impl Client {
+    pub(crate) async fn send(
+        &self,
+        server: &ServerUrl,
+        request: &Request,
+    ) -> Result<Response, CallError> {
+        let has_secret = request.has_secret || self.access.login.is_some() || server.has_login();
+        let is_exposed = has_secret && !keeps_secrets(server.exposed());
+        let response = match server.has_login() {
+            _ if !is_exposed => self.send_to(server, request).await?,
+            true if !request.has_secret => Box::pin(self.send_to_proxy(server, request)).await?,
+            _ => return Err(CallError::Insecure(in_clear(server))),
+        };
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let status = response.status();
+        let body = read_body(response).await.unwrap_or_default();
+        Err(CallError::refusal(server, status, &body))
+    }
+
+    /// A login in a plain URL is sent to a proxy that asks for it, and never to a node.
+    async fn send_to_proxy(
+        &self,
+        server: &ServerUrl,
+        request: &Request,
+    ) -> Result<Response, CallError> {
+        let bare = server.without_login();
+        let response = self
+            .transmit(&bare, request.build(&self.http, &bare), request)
+            .await?;
+        let mut challenges = response.headers().get_all(WWW_AUTHENTICATE).iter();
+        if challenges.any(|it| it == r#"Bearer realm="hark""#) {
+            return Err(CallError::Insecure(in_clear(server)));
+        }
+        match response.status() {
+            StatusCode::UNAUTHORIZED => self.send_to(server, request).await,
+            _ => Ok(response),
+        }
+    }
+
+    async fn send_to(&self, server: &ServerUrl, request: &Request) -> Result<Response, CallError> {
+        let mut built = request.build(&self.http, server);
+        if let Some(login) = self.access.login.as_ref().filter(|_| !server.has_login()) {
+            built = login.add_to(built);
+        }
+        self.transmit(server, built, request).await
+    }
+
+    async fn transmit(
+        &self,
+        server: &ServerUrl,
+        built: reqwest::RequestBuilder,
+        request: &Request,
+    ) -> Result<Response, CallError> {
+        let sent = self.while_alive(server, built.send());
+        let late = |_| CallError::Lost(format!("{server}: no answer in time"));
+        let sent = match request.is_stream() {
+            true => timeout(STREAM_TIMEOUT, sent).await.map_err(late)??,
+            false => sent.await?,
+        };
+        sent.map_err(|error| CallError::from_transport(server, &error))
+    }
+}
+
+fn in_clear(server: &ServerUrl) -> String {
+    format!(
+        "{server}: a password or token is not sent over plain HTTP to another machine; use https://, and start the \
+         node with --tls-cert"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+    use std::sync::mpsc;
+
+    use super::*;
+
+    /// Whether each request had a login, at a server that demands one with this challenge. It is on loopback, and has
+    /// a name like another machine.
+    async fn logins_sent(challenge: &'static str) -> Vec<bool> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, (tell, told)) = (listener.local_addr().unwrap(), mpsc::channel());
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+                tell.send(head.iter().any(|line| line.starts_with("authorization")))
+                    .unwrap();
+                let answer = "HTTP/1.1 401 No\r\nconnection: close\r\nwww-authenticate";
+                write!(stream, "{answer}: {challenge}\r\n\r\n").unwrap();
+            }
+        });
+        let url = format!("http://ann:secret@far.localhost:{}", address.port());
+        let client = Client {
+            http: crate::plain_http()
+                .resolve("far.localhost", address)
+                .build()
+                .unwrap(),
+            ..Client::new(&url.into()).unwrap()
+        };
+        client
+            .ask_bytes(&Request::get(&["status"]))
+            .await
+            .unwrap_err();
+        told.try_iter().collect()
+    }
+
+    #[tokio::test]
+    async fn a_login_in_a_plain_url_goes_to_a_proxy_and_not_to_a_node() {
+        assert_eq!(logins_sent(r#"Basic realm="proxy""#).await, [false, true]);
+        assert_eq!(logins_sent(r#"Bearer realm="hark""#).await, [false]);
+    }
+}

@@ -1,0 +1,131 @@
+//! Messages as bytes: a byte that says whether one is compressed, its length as big-endian `u32`, and its fields.
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use listener::LimitError;
+use model::limits::{PARTITIONS_PER_TOPIC_MAX, RECORD_HEADERS_MAX};
+use prost::Message;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
+
+use crate::refusal::Refusal;
+
+pub(crate) const PREFIX_BYTES: usize = 5;
+/// Most fields of a request. Two bytes can be an entry of a list, which takes thirty times as much once it is decoded.
+const FIELDS_MAX: usize = PARTITIONS_PER_TOPIC_MAX as usize + RECORD_HEADERS_MAX;
+
+/// One message, not decoded yet.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Frame {
+    pub(crate) is_compressed: bool,
+    pub(crate) bytes: Bytes,
+}
+
+/// Takes the next message, once it is whole. One that is longer than `limit` is refused by its prefix.
+pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>, Refusal> {
+    let Some([flag, length @ ..]) = buffer.first_chunk::<PREFIX_BYTES>().copied() else {
+        return Ok(None);
+    };
+    let length = u32::from_be_bytes(length) as usize;
+    if flag > 1 {
+        return Err(Refusal::request("the body is not a message of gRPC"));
+    }
+    if length > limit {
+        return Err(LimitError::BodyTooLarge(limit).into());
+    }
+    if buffer.len() < PREFIX_BYTES + length {
+        return Ok(None);
+    }
+    buffer.advance(PREFIX_BYTES);
+    Ok(Some(Frame {
+        is_compressed: flag == 1,
+        bytes: buffer.split_to(length).freeze(),
+    }))
+}
+
+/// Decodes a request. Its fields of type `bytes` are slices of the input.
+pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Refusal> {
+    if bytes.len() > 2 * FIELDS_MAX && has_too_many_fields(&bytes) {
+        return Err(Refusal::request(format!(
+            "a request has at most {FIELDS_MAX} fields"
+        )));
+    }
+    M::decode(bytes).map_err(Refusal::request)
+}
+
+/// Appends a message with its prefix.
+pub(crate) fn append(to: &mut BytesMut, message: &impl Message) {
+    let length = message.encoded_len();
+    to.reserve(PREFIX_BYTES + length);
+    to.put_u8(0);
+    to.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+    // It fails only for lack of room.
+    let _ = message.encode(to);
+}
+
+/// One message with its prefix.
+pub(crate) fn encode(message: &impl Message) -> Bytes {
+    let mut bytes = BytesMut::new();
+    append(&mut bytes, message);
+    bytes.freeze()
+}
+
+/// Invalid bytes end the count: the decoder stops at them too.
+fn has_too_many_fields(mut rest: &[u8]) -> bool {
+    (0..=FIELDS_MAX).all(|_| {
+        let key = decode_key(&mut rest);
+        key.and_then(|(tag, kind)| skip_field(kind, tag, &mut rest, DecodeContext::default()))
+            .is_ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use grpc_api::{Header, PublishRequest};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn messages_come_whole_however_they_are_cut(values: Vec<Vec<u8>>, piece in 1..50_usize) {
+            let request = |value: Vec<u8>| PublishRequest {
+                message: Some(value.into()),
+                ..PublishRequest::default()
+            };
+            let sent = Vec::from_iter(values.into_iter().map(request));
+            let bytes = Vec::from_iter(sent.iter().flat_map(encode));
+            let (mut buffer, mut read) = (BytesMut::new(), Vec::new());
+            for piece in bytes.chunks(piece) {
+                buffer.extend_from_slice(piece);
+                while let Some(frame) = split(&mut buffer, 1000).unwrap() {
+                    read.push(decode::<PublishRequest>(frame.bytes).unwrap());
+                }
+            }
+            prop_assert_eq!((read, buffer.len()), (sent, 0));
+        }
+    }
+
+    #[test]
+    fn a_bad_prefix_is_refused_before_its_message_has_come() {
+        let code = |prefix: &[u8]| split(&mut prefix.into(), 9).map_err(|it| it.code);
+        assert_eq!(code(&[0, 0, 0, 0, 9]), Ok(None));
+        assert_eq!(code(&[0, 0, 0, 0, 10]), Err("body_too_large"));
+        assert_eq!(code(b"{\"a\":"), Err("invalid_request"));
+    }
+
+    #[test]
+    fn a_list_cannot_take_all_memory() {
+        let is_decoded = |count| {
+            let request = PublishRequest {
+                headers: vec![Header::default(); count],
+                ..PublishRequest::default()
+            };
+            decode::<PublishRequest>(request.encode_to_vec().into()).is_ok()
+        };
+        assert!(is_decoded(FIELDS_MAX) && !is_decoded(FIELDS_MAX + 1));
+    }
+}

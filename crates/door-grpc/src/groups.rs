@@ -1,0 +1,94 @@
+//! Commits, leaving, and looking after groups.
+
+use broker::{Commit, GroupCommit, GroupDescription, GroupMember};
+use door::Door;
+use grpc_api::{
+    CommitRequest, Done, Group, GroupRequest, ListGroupsRequest, ListGroupsResponse, Member,
+    Position, ResetGroupRequest, SilentCoordinator, UnsubscribeRequest,
+};
+
+use crate::refusal::Refusal;
+use crate::words;
+
+pub(crate) async fn commit(door: &Door, request: CommitRequest) -> Result<Done, Refusal> {
+    let commit = Commit {
+        cursor: words::cursor(&request.cursor)?,
+        consumer: words::given(&request.consumer).map(str::to_owned),
+        group: request.group,
+    };
+    door.client().commit(commit).await?;
+    Ok(Done {})
+}
+
+pub(crate) async fn unsubscribe(door: &Door, request: UnsubscribeRequest) -> Result<Done, Refusal> {
+    let UnsubscribeRequest { group, consumer } = request;
+    door.client().group_unsubscribe(&group, &consumer).await?;
+    Ok(Done {})
+}
+
+pub(crate) async fn list(door: &Door, _: ListGroupsRequest) -> Result<ListGroupsResponse, Refusal> {
+    let list = door.client().groups().await;
+    let silent = list.silent.into_iter().map(|it| SilentCoordinator {
+        node: it.node.map(words::node),
+        reason: it.reason,
+    });
+    Ok(ListGroupsResponse {
+        groups: list.groups.into_iter().map(group).collect(),
+        unavailable: silent.collect(),
+    })
+}
+
+pub(crate) async fn describe(door: &Door, request: GroupRequest) -> Result<Group, Refusal> {
+    Ok(group(door.client().group(&request.group).await?))
+}
+
+pub(crate) async fn reset(door: &Door, request: ResetGroupRequest) -> Result<Group, Refusal> {
+    let topic = words::topic_name(&request.topic)?;
+    let start = words::start(&request.start, door.client().now())?;
+    Ok(group(
+        door.client()
+            .reset_group(&request.group, &topic, &start)
+            .await?,
+    ))
+}
+
+pub(crate) async fn delete(door: &Door, request: GroupRequest) -> Result<Done, Refusal> {
+    door.client().delete_group(&request.group).await?;
+    Ok(Done {})
+}
+
+fn group(group: GroupDescription) -> Group {
+    let positions = group.commits.iter().chain(&group.uncommitted);
+    Group {
+        lag: positions.map(|position| position.lag).sum(),
+        name: group.name,
+        state: group.state.to_owned(),
+        generation: group.generation,
+        members: group.members.into_iter().map(member).collect(),
+        commits: group.commits.into_iter().map(position).collect(),
+        uncommitted: group.uncommitted.into_iter().map(position).collect(),
+        last_commit: group.committed.map(|time| time.as_millis()),
+    }
+}
+
+fn member(member: GroupMember) -> Member {
+    Member {
+        assignment: words::assignment(&member.partitions),
+        member_id: member.member_id,
+        consumer: member.consumer.unwrap_or_default(),
+        client: member.client.unwrap_or_default(),
+        last_heard: member.heard.map(|time| time.as_millis()),
+        is_shared: member.is_shared,
+    }
+}
+
+fn position(commit: GroupCommit) -> Position {
+    Position {
+        topic: commit.topic.to_string(),
+        partition: commit.partition.0,
+        offset: commit.offset.get(),
+        end: commit.end.map(|end| end.get()),
+        lag: commit.lag,
+        reason: commit.reason.unwrap_or_default(),
+    }
+}

@@ -1,0 +1,65 @@
+//! The standard health service, which says what `/readyz` says.
+
+use std::time::Duration;
+
+use door::Door;
+use grpc_api::health::health_check_response::ServingStatus;
+use grpc_api::health::{HealthCheckRequest, HealthCheckResponse};
+use listener::LimitError;
+
+use crate::frames::encode;
+use crate::incoming::Payload;
+use crate::outgoing::Outgoing;
+use crate::refusal::{Refusal, Status};
+
+/// Largest request: anybody may send one, and keep it open.
+const REQUEST_BYTES_MAX: usize = 1024;
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+pub(crate) async fn check(
+    door: &Door,
+    request: HealthCheckRequest,
+) -> Result<HealthCheckResponse, Refusal> {
+    match status(door, &request) {
+        ServingStatus::ServiceUnknown => Err(Refusal::new(
+            Status::NotFound,
+            "not_found",
+            "there is no such service",
+        )),
+        status => Ok(response(status)),
+    }
+}
+
+pub(crate) async fn watch(door: Door, payload: Payload, outgoing: Outgoing) -> Result<(), Refusal> {
+    let (request, _) = payload.one(door.budget(), REQUEST_BYTES_MAX).await?;
+    let mut told = None;
+    loop {
+        let status = status(&door, &request);
+        if told.replace(status) != Some(status) {
+            outgoing.send(encode(&response(status))).await?;
+        }
+        if door
+            .unless_closing(tokio::time::sleep(LOOK_EVERY))
+            .await
+            .is_err()
+        {
+            outgoing
+                .send(encode(&response(ServingStatus::NotServing)))
+                .await?;
+            return Err(LimitError::Closing.into());
+        }
+    }
+}
+
+fn status(door: &Door, request: &HealthCheckRequest) -> ServingStatus {
+    match request.service.as_str() {
+        "" | "hark.v1.Hark" if door.client().readiness().is_ready() => ServingStatus::Serving,
+        "" | "hark.v1.Hark" => ServingStatus::NotServing,
+        _ => ServingStatus::ServiceUnknown,
+    }
+}
+
+fn response(status: ServingStatus) -> HealthCheckResponse {
+    let status = status.into();
+    HealthCheckResponse { status }
+}

@@ -1,0 +1,182 @@
+//! The messages of a client. Only what has arrived takes memory, and a slow upload gives way when others need it.
+
+use axum_core::body::Body;
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt as _;
+use hyper::HeaderMap;
+use listener::{BodyReader, Budget, LimitError, gunzip};
+use memory::Hold;
+use model::limits::CURSOR_TEXT_BYTES_MAX;
+use prost::Message;
+
+use crate::frames::{self, PREFIX_BYTES};
+use crate::refusal::{Refusal, Status};
+
+/// Largest request that publishes nothing.
+pub(crate) const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
+
+/// The body of a call.
+#[derive(Debug)]
+pub(crate) struct Payload {
+    body: Body,
+    is_gzip: bool,
+}
+
+/// A payload that is being read.
+#[derive(Debug)]
+pub(crate) struct Incoming<'a> {
+    budget: &'a Budget,
+    reader: BodyReader<'a>,
+    /// Received, and not taken yet.
+    buffer: BytesMut,
+    /// How the body has ended, once it has.
+    end: Option<Result<(), LimitError>>,
+    /// Largest message.
+    limit: usize,
+    is_gzip: bool,
+}
+
+/// Whole messages, and their memory.
+#[derive(Debug, Default)]
+pub(crate) struct Messages {
+    pub(crate) all: Vec<Bytes>,
+    pub(crate) memory: Hold,
+}
+
+impl Payload {
+    pub(crate) fn new(headers: &HeaderMap, body: Body) -> Result<Self, Refusal> {
+        let is_gzip = match headers.get("grpc-encoding").map(|it| it.as_bytes()) {
+            None | Some(b"identity") => false,
+            Some(b"gzip") => true,
+            Some(_) => {
+                let why = "messages are compressed with gzip, or not at all";
+                return Err(Refusal::new(
+                    Status::Unimplemented,
+                    "unsupported_media_type",
+                    why,
+                ));
+            }
+        };
+        Ok(Self { body, is_gzip })
+    }
+
+    /// Reads messages of at most `limit` bytes.
+    pub(crate) fn read(self, budget: &Budget, limit: usize) -> Incoming<'_> {
+        Incoming {
+            budget,
+            reader: BodyReader::new(self.body, budget),
+            buffer: BytesMut::new(),
+            end: None,
+            limit,
+            is_gzip: self.is_gzip,
+        }
+    }
+
+    /// The only message of a call.
+    pub(crate) async fn one<M: Message + Default>(
+        self,
+        budget: &Budget,
+        limit: usize,
+    ) -> Result<(M, Hold), Refusal> {
+        let (bytes, memory) = Box::pin(self.one_undecoded(budget, limit)).await?;
+        Ok((frames::decode(bytes)?, memory))
+    }
+
+    async fn one_undecoded(self, budget: &Budget, limit: usize) -> Result<(Bytes, Hold), Refusal> {
+        let mut incoming = self.read(budget, limit);
+        let not_one = || Refusal::request("this method takes exactly one message");
+        let Messages { mut all, memory } = incoming.next(1, 0).await?.ok_or_else(not_one)?;
+        // Nothing is done for a call that its client does not complete.
+        match (all.pop(), incoming.next(1, 0).await?) {
+            (Some(bytes), None) => Ok((bytes, memory)),
+            _ => Err(not_one()),
+        }
+    }
+}
+
+impl Incoming<'_> {
+    /// Waits for a message, and takes with it those that have arrived too: at most `count`, and no further one once they
+    /// have `bytes`. `None` at the end.
+    pub(crate) async fn next(
+        &mut self,
+        count: usize,
+        bytes: usize,
+    ) -> Result<Option<Messages>, Refusal> {
+        loop {
+            while self.has_room(bytes) && self.receive().now_or_never().is_some() {}
+            let messages = self.take(count, bytes).await?;
+            match self.end {
+                _ if !messages.all.is_empty() => return Ok(Some(messages)),
+                None => self.receive().await,
+                Some(Ok(())) if self.buffer.is_empty() => return Ok(None),
+                Some(end) => return Err(end.err().unwrap_or(LimitError::BodyBroken).into()),
+            }
+        }
+    }
+
+    /// Receives until `bytes` wait to be taken or the body ends, however long the client is silent. May be dropped.
+    pub(crate) async fn receive_ahead(&mut self, bytes: usize) {
+        while self.has_room(bytes) {
+            self.receive().await;
+            self.end.take_if(|end| *end == Err(LimitError::BodyTimeout));
+        }
+    }
+
+    /// Returns once others need the memory of what was received.
+    pub(crate) fn is_wanted(&self) -> impl Future<Output = ()> + Send {
+        self.reader.is_wanted()
+    }
+
+    fn has_room(&self, bytes: usize) -> bool {
+        self.end.is_none() && self.buffer.len() < bytes
+    }
+
+    async fn receive(&mut self) {
+        match self.reader.next().await {
+            Ok(Some(piece)) => self.buffer.extend_from_slice(&piece),
+            end => self.end = Some(end.map(drop)),
+        }
+    }
+
+    /// Whole messages. A fault after the first is reported by the next call, so that earlier messages are served.
+    async fn take(&mut self, count: usize, bytes: usize) -> Result<Messages, Refusal> {
+        let (mut taken, mut received, mut size) = (Messages::default(), 0, 0);
+        while taken.all.len() < count && (size < bytes || taken.all.is_empty()) {
+            let frame = match frames::split(&mut self.buffer, self.limit) {
+                Ok(Some(frame)) => frame,
+                Err(refusal) if taken.all.is_empty() => return Err(refusal),
+                Ok(None) | Err(_) => break,
+            };
+            received += PREFIX_BYTES + frame.bytes.len();
+            let message = match frame.is_compressed {
+                false => frame.bytes,
+                true => match Box::pin(self.expand(frame.bytes, &mut taken.memory)).await {
+                    Some(message) => message,
+                    None => break,
+                },
+            };
+            size += message.len();
+            taken.all.push(message);
+        }
+        if received > 0 {
+            taken.memory.add(self.reader.serve(received));
+        }
+        if self.buffer.is_empty() {
+            // An idle stream must not keep the buffer of its largest message.
+            self.buffer = BytesMut::new();
+        }
+        Ok(taken)
+    }
+
+    /// A failure ends the body here.
+    async fn expand(&mut self, packed: Bytes, memory: &mut Hold) -> Option<Bytes> {
+        let expanded = match self.is_gzip {
+            true => gunzip((packed, Hold::default()), self.budget, self.limit).await,
+            false => Err(LimitError::InvalidGzip),
+        };
+        let failed = |error| (self.end, self.buffer) = (Some(Err(error)), BytesMut::new());
+        let (message, more) = expanded.map_err(failed).ok()?;
+        memory.add(more);
+        Some(message)
+    }
+}

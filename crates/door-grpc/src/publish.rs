@@ -1,0 +1,204 @@
+//! Publishing one message, or a stream of them.
+//!
+//! A stream works in rounds: all messages that have arrived are published together, while the next ones arrive. So they
+//! share batches and syncs without waiting for each other, and none overtakes an earlier one.
+
+mod round;
+
+use std::pin::pin;
+
+use broker::{Acks, Publish};
+use bytes::{Bytes, BytesMut};
+use door::Door;
+use grpc_api::publish_response::Outcome;
+use grpc_api::{PublishRequest, PublishResponse};
+use listener::LimitError;
+use model::{Header, PartitionIndex, Record, Timestamp, TopicName};
+
+use crate::frames;
+use crate::incoming::{Incoming, Messages, Payload};
+use crate::outgoing::Outgoing;
+use crate::refusal::{Refusal, Status};
+use crate::words::{given, mode_name, topic_name};
+
+/// A round takes no further message once it has this many, or this many bytes.
+const ROUND_MESSAGES_MAX: usize = 4096;
+const ROUND_BYTES: usize = 1 << 20;
+
+/// A valid request.
+#[derive(Debug)]
+pub(crate) struct Message {
+    topic: TopicName,
+    partition: Option<PartitionIndex>,
+    acks: Acks,
+    record: Record,
+}
+
+/// `Publish`
+pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, Refusal> {
+    let (request, _memory) = payload
+        .one::<PublishRequest>(door.budget(), door.limits().body_bytes_max)
+        .await?;
+    let message = Message::try_from(request)?;
+    let publish = Publish {
+        topic: message.topic.clone(),
+        partition: message.partition,
+        records: vec![message.record],
+    };
+    let receipts = door.client().publish(publish, message.acks).await?;
+    let first = receipts.first().ok_or_else(no_receipt)?;
+    Ok(frames::encode(&receipt(&message.topic, first)))
+}
+
+/// `PublishStream`
+pub(crate) async fn stream(
+    door: Door,
+    payload: Payload,
+    outgoing: Outgoing,
+) -> Result<(), Refusal> {
+    let _slot = door.readers().slot()?;
+    let mut incoming = payload.read(door.budget(), door.limits().body_bytes_max);
+    let is_logged_in = || door.client().has_all_rights().map(drop);
+    let mut logged_out = pin!(door.client().until_denied(is_logged_in));
+    let mut closing = pin!(door.listener().closing());
+    loop {
+        let next = async {
+            incoming.receive_ahead(1).await;
+            incoming.next(ROUND_MESSAGES_MAX, ROUND_BYTES).await
+        };
+        let messages = tokio::select! {
+            biased;
+            () = &mut closing => return Err(LimitError::Closing.into()),
+            denied = &mut logged_out => return Err(denied.into()),
+            messages = next => messages?,
+        };
+        let Some(messages) = messages else {
+            return Ok(());
+        };
+        let mut published = pin!(publish(&door, messages));
+        let (responses, denied) = tokio::select! {
+            biased;
+            done = &mut published => done,
+            () = incoming.receive_ahead(ROUND_BYTES) => published.await,
+        };
+        send(&door, &incoming, &outgoing, responses).await?;
+        denied.map_or(Ok(()), Err)?;
+    }
+}
+
+/// The encoded responses to a round, and the refusal that ends the stream if a right is lacking.
+async fn publish(door: &Door, Messages { all, mut memory }: Messages) -> (Bytes, Option<Refusal>) {
+    let parse = |bytes| Message::try_from(frames::decode::<PublishRequest>(bytes)?);
+    let mut messages: Vec<_> = all.into_iter().map(parse).collect();
+    let size = messages.iter().flatten().map(Message::size).sum();
+    if let Err(full) = door.budget().grow(&mut memory, size).await {
+        messages.fill_with(|| Err(full.into()));
+    }
+    let (mut responses, mut denied) = (BytesMut::new(), None);
+    for outcome in round::publish(door.client(), messages).await {
+        let outcome = Some(match outcome {
+            Ok(receipt) => Outcome::Receipt(receipt),
+            Err(refusal) => {
+                if matches!(
+                    refusal.status,
+                    Status::PermissionDenied | Status::Unauthenticated
+                ) {
+                    denied.get_or_insert_with(|| refusal.clone());
+                }
+                let (code, message) = (refusal.code.to_owned(), refusal.message);
+                Outcome::Error(grpc_api::Error { code, message })
+            }
+        });
+        frames::append(&mut responses, &PublishResponse { outcome });
+    }
+    (responses.freeze(), denied)
+}
+
+/// While a client takes no receipts, its messages wait in the connection. They count as a slow upload.
+fn send<'a>(
+    door: &'a Door,
+    incoming: &'a Incoming<'a>,
+    outgoing: &'a Outgoing,
+    responses: Bytes,
+) -> impl Future<Output = Result<(), Refusal>> + Send + 'a {
+    let is_wanted = incoming.is_wanted();
+    async move {
+        let stalled = async {
+            let (limits, mut window) = (door.limits(), door.budget().upload());
+            if window
+                .grow(limits.stream_window(), limits.memory_timeout)
+                .await
+                .is_ok()
+            {
+                window.is_wanted().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            sent = outgoing.send(responses) => sent,
+            () = stalled => Err(LimitError::TooSlow.into()),
+            () = is_wanted => Err(LimitError::TooSlow.into()),
+        }
+    }
+}
+
+impl Message {
+    fn size(&self) -> usize {
+        size_of::<Self>() + self.record.size() + self.record.headers.len() * size_of::<Header>()
+    }
+}
+
+impl TryFrom<PublishRequest> for Message {
+    type Error = Refusal;
+
+    fn try_from(request: PublishRequest) -> Result<Self, Refusal> {
+        let topic = topic_name(&request.topic)?;
+        if request.message.is_none() && request.key.is_none() {
+            return Err(Refusal::request(
+                "'message' is not set, and there is no key to delete",
+            ));
+        }
+        let acks = match given(&request.acks).map(str::parse) {
+            None => Acks::Usual,
+            Some(Ok(acks)) if acks != Acks::None => acks,
+            Some(_) => return Err(Refusal::request("'acks' is 'all', 'local' or 'copies=N'")),
+        };
+        let negative = || Refusal::request("a timestamp is not negative: milliseconds since 1970");
+        let timestamp = request
+            .timestamp
+            .map(|it| Timestamp::from_millis(it).ok_or_else(negative));
+        let headers = request.headers.into_iter().map(|header| Header {
+            name: header.name.into(),
+            value: header.value,
+        });
+        let record = Record {
+            key: request.key,
+            value: request.message,
+            headers: headers.collect(),
+            timestamp: timestamp.transpose()?,
+        };
+        let partition = request.partition.map(PartitionIndex);
+        Ok(Self {
+            topic,
+            partition,
+            acks,
+            record,
+        })
+    }
+}
+
+fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
+    grpc_api::Receipt {
+        topic: topic.as_str().to_owned(),
+        partition: receipt.partition.0,
+        offset: receipt.offset.get(),
+        timestamp: receipt.timestamp.as_millis(),
+        mode: mode_name(receipt.mode).to_owned(),
+        epoch: receipt.leader_epoch.0,
+        copies: receipt.copies.into(),
+    }
+}
+
+fn no_receipt() -> Refusal {
+    Refusal::new(Status::Internal, "internal_error", "there is no receipt")
+}

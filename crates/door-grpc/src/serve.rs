@@ -1,0 +1,169 @@
+//! The table of methods, and what happens to every call before its method.
+
+use std::sync::Arc;
+
+use axum_core::body::Body;
+use bytes::Bytes;
+use door::{Door, Visitor};
+use futures_util::future::BoxFuture;
+use hyper::header::CONTENT_TYPE;
+use hyper::{HeaderMap, Request, Response, Version};
+use listener::{Connection, Handler, LimitError};
+
+use crate::frames::encode;
+use crate::incoming::{Payload, SMALL_BYTES_MAX};
+use crate::outgoing::{Conversation, Outgoing, refused, single, streamed};
+use crate::refusal::{Refusal, Status, status_of};
+use crate::{groups, health, publish, reflection, status, subscribe, topics};
+
+#[derive(Clone, Copy)]
+enum Method {
+    /// Gives one encoded message.
+    Unary(fn(Door, Payload) -> BoxFuture<'static, Result<Bytes, Refusal>>),
+    Streaming(fn(Door, Payload, Outgoing) -> Conversation),
+}
+
+/// A method with one small request and one response.
+macro_rules! unary {
+    ($method:path) => {
+        Method::Unary(|door, payload| {
+            Box::pin(async move {
+                let (request, _memory) = payload.one(door.budget(), SMALL_BYTES_MAX).await?;
+                Ok(encode(&$method(&door, request).await?))
+            })
+        })
+    };
+}
+
+macro_rules! streaming {
+    ($method:path) => {
+        Method::Streaming(|door, payload, outgoing| Box::pin($method(door, payload, outgoing)))
+    };
+}
+
+/// Only the methods of this service need a login.
+const SERVICE: &str = "/hark.v1.Hark/";
+/// The label of calls that match no method.
+const UNMATCHED: &str = "unmatched";
+
+#[rustfmt::skip]
+const METHODS: &[(&str, Method)] = &[
+    ("/hark.v1.Hark/Publish", Method::Unary(|door, payload| Box::pin(publish::one(door, payload)))),
+    ("/hark.v1.Hark/PublishStream", streaming!(publish::stream)),
+    ("/hark.v1.Hark/Subscribe", streaming!(subscribe::subscribe)),
+    ("/hark.v1.Hark/Commit", unary!(groups::commit)),
+    ("/hark.v1.Hark/Unsubscribe", unary!(groups::unsubscribe)),
+    ("/hark.v1.Hark/CreateTopic", unary!(topics::create)),
+    ("/hark.v1.Hark/ListTopics", unary!(topics::list)),
+    ("/hark.v1.Hark/DescribeTopic", unary!(topics::describe)),
+    ("/hark.v1.Hark/ConfigureTopic", unary!(topics::configure)),
+    ("/hark.v1.Hark/SwitchMode", unary!(topics::switch_mode)),
+    ("/hark.v1.Hark/DeleteTopic", unary!(topics::delete)),
+    ("/hark.v1.Hark/ListGroups", unary!(groups::list)),
+    ("/hark.v1.Hark/DescribeGroup", unary!(groups::describe)),
+    ("/hark.v1.Hark/ResetGroup", unary!(groups::reset)),
+    ("/hark.v1.Hark/DeleteGroup", unary!(groups::delete)),
+    ("/hark.v1.Hark/Status", unary!(status::status)),
+    ("/grpc.health.v1.Health/Check", unary!(health::check)),
+    ("/grpc.health.v1.Health/Watch", streaming!(health::watch)),
+    ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", streaming!(reflection::serve)),
+    ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", streaming!(reflection::serve)),
+];
+
+/// What answers the calls of gRPC at a door, and leaves all other requests to `others`.
+pub fn handler(door: Door, others: Arc<dyn Handler>) -> Arc<dyn Handler> {
+    Arc::new(Methods { door, others })
+}
+
+struct Methods {
+    door: Door,
+    others: Arc<dyn Handler>,
+}
+
+impl Handler for Methods {
+    fn answer(
+        &self,
+        request: Request<Body>,
+        from: &Arc<Connection>,
+    ) -> BoxFuture<'static, Response<Body>> {
+        // No browser sends such a request for a page without asking first, so hosts and origins are not checked.
+        if request.version() != Version::HTTP_2 || !is_grpc(request.headers()) {
+            return self.others.answer(request, from);
+        }
+        let found = METHODS
+            .iter()
+            .find(|(path, _)| *path == request.uri().path());
+        let (door, visitor) = (self.door.clone(), Visitor::of(request.headers(), from));
+        Box::pin(async move {
+            let answered = match found {
+                Some(&(path, method)) => call(&door, &visitor, path, method, request).await,
+                None => Err(Refusal::new(
+                    Status::Unimplemented,
+                    "not_found",
+                    "there is no such method",
+                )),
+            };
+            answered.unwrap_or_else(|refusal| {
+                let label = found.map_or(UNMATCHED, |(path, _)| path);
+                door.grpc_calls().add(label, status_of(Some(&refusal)));
+                refused(&refusal)
+            })
+        })
+    }
+
+    fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response<Body> {
+        match is_grpc(headers) {
+            true => refused(&why.into()),
+            false => self.others.refuse(why, headers),
+        }
+    }
+}
+
+async fn call(
+    door: &Door,
+    visitor: &Visitor,
+    path: &'static str,
+    method: Method,
+    request: Request<Body>,
+) -> Result<Response<Body>, Refusal> {
+    let door = match path.starts_with(SERVICE) {
+        true => door.enter(visitor).await?,
+        false => door.clone(),
+    };
+    let (parts, body) = request.into_parts();
+    let payload = Payload::new(&parts.headers, body)?;
+    match method {
+        Method::Unary(run) => {
+            let response = single(&door, run(door.clone(), payload).await?).await?;
+            door.grpc_calls().add(path, status_of(None));
+            Ok(response)
+        }
+        Method::Streaming(run) => Ok(streamed(&door, path, |to| run(door.clone(), payload, to))),
+    }
+}
+
+fn is_grpc(headers: &HeaderMap) -> bool {
+    let kind = headers.get(CONTENT_TYPE).map(|it| it.as_bytes());
+    let rest = kind.and_then(|it| it.strip_prefix(b"application/grpc"));
+    matches!(rest, Some(b"" | b"+proto" | [b';', ..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_table_has_exactly_the_methods_of_the_schema() {
+        let described = grpc_api::SCHEMA.iter().flat_map(|file| {
+            let names = file.symbols.iter();
+            let methods = names.filter_map(|it| it.strip_prefix(file.service)?.strip_prefix('.'));
+            methods.map(|method| format!("/{}/{method}", file.service))
+        });
+        let served = METHODS
+            .iter()
+            .map(|(path, _)| path.replace("v1alpha", "v1"));
+        assert_eq!(BTreeSet::from_iter(described), BTreeSet::from_iter(served));
+    }
+}

@@ -1,0 +1,48 @@
+//! `Status`: how the node is, and the cluster as it sees it.
+
+use broker::Condition;
+use broker::seams::NodeOverview;
+use door::Door;
+use grpc_api::{Node, StatusRequest, StatusResponse};
+
+use crate::refusal::Refusal;
+use crate::words;
+
+pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusResponse, Refusal> {
+    let (client, monitor) = (door.client(), door.client().describe_cluster()?);
+    let (status, cluster) = (monitor.status(), monitor.overview());
+    Ok(StatusResponse {
+        node: door.name().to_owned(),
+        id: words::node(status.node),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        health: Condition::from(&status.store.health).as_str().to_owned(),
+        waits_for: status.waits_for.unwrap_or_default(),
+        login: client.login_mode().as_str().to_owned(),
+        tls: door.tls_mode().to_owned(),
+        warnings: door.warnings(),
+        time: client.now().as_millis(),
+        started: status.started.as_millis(),
+        topics: status.topics as u64,
+        partitions: status.partitions.all as u64,
+        partitions_led: status.partitions.led as u64,
+        partitions_lacking: status.partitions.lacking as u64,
+        partitions_unavailable: status.partitions.unavailable as u64,
+        connections: door.listener().connections(),
+        cluster: cluster.cluster.map(|id| id.to_string()).unwrap_or_default(),
+        controller: cluster.controller.map(words::node),
+        has_majority: cluster.has_majority,
+        nodes: cluster.nodes.into_iter().map(node).collect(),
+    })
+}
+
+fn node(node: NodeOverview) -> Node {
+    Node {
+        id: words::node(node.id),
+        http: node.registered.addresses.http.clone(),
+        liveness: node.liveness.as_str().to_owned(),
+        role: node.role.as_str().to_owned(),
+        state: node.registered.state.as_str().to_owned(),
+        version: node.release.unwrap_or_default(),
+        rack: node.registered.rack.clone().unwrap_or_default(),
+    }
+}

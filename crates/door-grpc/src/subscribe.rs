@@ -1,0 +1,211 @@
+//! `Subscribe`: follows a topic, alone or in a group.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use broker::{Delivered, GapReason, Operation, Resource, Start};
+use door::{Door, Follower, Item, Member, ReadOptions};
+use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
+use listener::LimitError;
+use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
+use model::{NodeId, PartitionIndex};
+
+use crate::frames;
+use crate::incoming::{Payload, SMALL_BYTES_MAX};
+use crate::outgoing::Outgoing;
+use crate::refusal::Refusal;
+use crate::words::{self, given};
+
+/// A response takes no further record once it has this size. A slow client holds few of them, and the rest can be read again.
+const RESPONSE_BYTES: usize = 32 * 1024;
+/// What a cursor takes for each partition, about. Responses grow with it.
+const POSITION_BYTES: usize = 16;
+/// How long one read waits. Nothing is sent when it ends.
+const WAIT: Duration = Duration::from_secs(30);
+
+pub(crate) async fn subscribe(
+    door: Door,
+    payload: Payload,
+    outgoing: Outgoing,
+) -> Result<(), Refusal> {
+    let (request, memory) = payload
+        .one::<SubscribeRequest>(door.budget(), SMALL_BYTES_MAX)
+        .await?;
+    let mut follower = match given(&request.group) {
+        Some(_) => member(&door, request)?,
+        None => alone(&door, request).await?,
+    };
+    drop(memory);
+    let topic = follower.topic().clone();
+    let may_read = || {
+        door.client()
+            .check(Operation::Read, Resource::Topic(&topic))
+    };
+    let mut denied = pin!(door.client().until_denied(may_read));
+    let mut closing = pin!(door.listener().closing());
+    // All but records and gaps, as the client knows it.
+    let mut told = SubscribeResponse::default();
+    let mut wait = Duration::ZERO;
+    loop {
+        let is_ready = async {
+            follower.fill(std::mem::replace(&mut wait, WAIT)).await?;
+            tokio::select! {
+                biased;
+                ready = outgoing.ready() => ready,
+                lost = follower.keep_membership() => Err(lost.into()),
+            }
+        };
+        tokio::select! {
+            biased;
+            () = &mut closing => return Err(LimitError::Closing.into()),
+            denied = &mut denied => return Err(denied.into()),
+            ready = is_ready => ready?,
+        }
+        let mut response = next_response(&mut follower, &told);
+        if response == told {
+            continue;
+        }
+        let encoded = frames::encode(&response);
+        (response.records, response.gaps) = Default::default();
+        told = response;
+        tokio::select! {
+            biased;
+            sent = outgoing.send(encoded) => sent?,
+            lost = follower.keep_membership() => return Err(lost.into()),
+        }
+    }
+}
+
+async fn alone(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
+    if given(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
+        return Err(Refusal::request(
+            "'consumer' and 'session_timeout_ms' need a 'group'",
+        ));
+    }
+    let topic = words::topic_name(&request.topic)?;
+    let start = match (given(&request.cursor), given(&request.start)) {
+        (Some(_), Some(_)) => return Err(Refusal::request("give 'cursor' or 'start', not both")),
+        (Some(cursor), None) => Start::Cursor(words::cursor(cursor)?),
+        (None, Some(start)) => words::start(start, door.client().now())?,
+        (None, None) => Start::Latest,
+    };
+    let by_time = match request.order.as_str() {
+        "" | "partition" => false,
+        "hlc" => true,
+        _ => return Err(Refusal::request("'order' is 'partition' or 'hlc'")),
+    };
+    let prefer = words::small("prefer", request.prefer)?.map(NodeId);
+    let options = ReadOptions::new(prefer, by_time).map_err(Refusal::request)?;
+    let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
+    Ok(Follower::alone(door, slot, topic, partitions, start, options).await?)
+}
+
+fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
+    let of_others = [
+        ("cursor", !request.cursor.is_empty()),
+        ("partitions", !request.partitions.is_empty()),
+        ("prefer", request.prefer.is_some()),
+        ("order", !matches!(request.order.as_str(), "" | "partition")),
+    ];
+    if let Some((name, _)) = of_others.iter().find(|(_, is_given)| *is_given) {
+        let why = format!(
+            "a group assigns the partitions and continues at its commits: leave out '{name}'"
+        );
+        return Err(Refusal::request(why));
+    }
+    if request.consumer.is_empty() {
+        return Err(Refusal::request("'group' needs 'consumer'"));
+    }
+    let start = given(&request.start).map(|text| words::start(text, door.client().now()));
+    let member = Member {
+        topic: words::topic_name(&request.topic)?,
+        start: start.transpose()?.unwrap_or(Start::Earliest),
+        session_timeout: request
+            .session_timeout_ms
+            .map_or(SESSION_TIMEOUT_DEFAULT, Duration::from_millis),
+        group: request.group,
+        consumer: request.consumer,
+    };
+    Ok(Follower::in_group(door, door.readers().slot()?, member))
+}
+
+fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Refusal> {
+    if numbers.len() > PARTITIONS_PER_TOPIC_MAX as usize {
+        let why = format!("'partitions' has at most {PARTITIONS_PER_TOPIC_MAX} entries");
+        return Err(Refusal::request(why));
+    }
+    numbers.sort_unstable();
+    numbers.dedup();
+    Ok((!numbers.is_empty()).then(|| numbers.into_iter().map(PartitionIndex).collect()))
+}
+
+/// The next of the items that were read ahead.
+fn next_response(follower: &mut Follower, told: &SubscribeResponse) -> SubscribeResponse {
+    let mut response = SubscribeResponse {
+        unavailable: told.unavailable.clone(),
+        ..SubscribeResponse::default()
+    };
+    let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * follower.cursor().positions().len());
+    while room > 0
+        && let Some(item) = follower.pop()
+    {
+        match item {
+            Item::Record(delivered) => {
+                room = room.saturating_sub(delivered.record.size());
+                response.records.push(record(delivered));
+            }
+            Item::Gap(missing) => response.gaps.push(gap(missing)),
+            Item::Unavailable(away) => {
+                response.unavailable = away.into_iter().map(unavailable).collect();
+            }
+        }
+    }
+    response.cursor = follower.cursor().encode();
+    if let Some(held) = follower.assignment() {
+        response.generation = held.generation;
+        response.assignment = words::assignment(&held.partitions);
+    }
+    response
+}
+
+fn record(
+    Delivered {
+        partition,
+        offset,
+        record,
+    }: Delivered,
+) -> Record {
+    let headers = record.headers.into_iter().map(|header| Header {
+        name: String::from_utf8_lossy(&header.name).into_owned(),
+        value: header.value,
+    });
+    Record {
+        partition: partition.0,
+        offset: offset.get(),
+        timestamp: record.timestamp.unwrap_or_default().as_millis(),
+        key: record.key,
+        message: record.value,
+        headers: headers.collect(),
+    }
+}
+
+fn gap(gap: broker::Gap) -> Gap {
+    let reason = match gap.reason {
+        GapReason::Deleted => "deleted",
+        GapReason::Damaged => "damaged",
+    };
+    Gap {
+        partition: gap.partition.0,
+        start: gap.from.get(),
+        end: gap.to.get(),
+        reason: reason.to_owned(),
+    }
+}
+
+fn unavailable(away: broker::Unavailable) -> Unavailable {
+    Unavailable {
+        partition: away.partition.0,
+        node: away.node.map(words::node),
+        reason: away.reason,
+    }
+}

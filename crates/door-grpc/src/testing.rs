@@ -1,0 +1,38 @@
+//! What the door reads of a call, as a function of bytes: for the fuzz target.
+
+use bytes::{Bytes, BytesMut};
+use grpc_api::reflection::ServerReflectionRequest;
+use grpc_api::{ConfigureTopicRequest, CreateTopicRequest, PublishRequest, SubscribeRequest};
+
+use crate::frames::{decode, split};
+use crate::publish::Message;
+
+/// A body that comes in pieces of this size: each message as the requests that it can be, for people, up to the first
+/// fault of the framing.
+#[must_use]
+pub fn read_messages(body: &[u8], piece_bytes: usize) -> Vec<String> {
+    let (mut buffer, mut read) = (BytesMut::new(), Vec::new());
+    for piece in body.chunks(piece_bytes.max(1)) {
+        buffer.extend_from_slice(piece);
+        while let Some(frame) = split(&mut buffer, 1 << 20).transpose() {
+            match frame {
+                Ok(frame) => read.push(requests(&frame.bytes)),
+                Err(refusal) => return [read, vec![refusal.message]].concat(),
+            }
+        }
+    }
+    read
+}
+
+fn requests(bytes: &Bytes) -> String {
+    let read = (
+        decode::<PublishRequest>(bytes.clone())
+            .and_then(Message::try_from)
+            .is_ok(),
+        decode::<SubscribeRequest>(bytes.clone()).is_ok(),
+        decode::<CreateTopicRequest>(bytes.clone()).is_ok(),
+        decode::<ConfigureTopicRequest>(bytes.clone()).is_ok(),
+        decode::<ServerReflectionRequest>(bytes.clone()).is_ok(),
+    );
+    format!("{} {read:?}", bytes.len())
+}

@@ -1,0 +1,220 @@
+//! Creating, describing, changing and deleting topics.
+
+use std::time::Duration;
+
+use broker::{
+    CopyChanges, NewTopic, PartitionDescription, Reconfiguration, TopicChanges, TopicDescription,
+    TopicKind, TopicSettings,
+};
+use door::Door;
+use grpc_api::{
+    ConfigureTopicRequest, CreateTopicRequest, Done, ListTopicsRequest, ListTopicsResponse,
+    Partition, SwitchModeRequest, Topic, TopicConfig, TopicRequest, TopicSummary, Unavailable,
+};
+
+use crate::refusal::Refusal;
+use crate::words::{self, given, mode_name, small, topic_name};
+
+const CLEANUP: [&str; 2] = ["delete", "compact"];
+const INTEGRITY: [&str; 2] = ["link", "signed"];
+
+pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<Topic, Refusal> {
+    let (client, config) = (door.client(), request.config.unwrap_or_default());
+    let is_compacted = choice("cleanup", &config.cleanup, CLEANUP)? == Some(true);
+    let is_signed = choice("integrity", &config.integrity, INTEGRITY)? == Some(true);
+    let new = NewTopic {
+        name: topic_name(&request.name)?,
+        partitions: request.partitions,
+        replication_factor: small("replication_factor", request.replication_factor)?,
+        mode: given(&request.mode).map_or_else(|| Ok(client.default_mode()), words::mode)?,
+        in_sync_min: small("min_isr", config.min_isr)?,
+        settings: TopicSettings::default().with(&settings(&config)),
+        kind: TopicKind::of(is_compacted, is_signed)?,
+    };
+    Ok(topic(&client.create_topic(new).await?))
+}
+
+pub(crate) async fn list(door: &Door, _: ListTopicsRequest) -> Result<ListTopicsResponse, Refusal> {
+    let topics = door.client().topics_detailed().await;
+    let topics = topics.iter().map(summary).collect();
+    Ok(ListTopicsResponse { topics })
+}
+
+pub(crate) async fn describe(door: &Door, request: TopicRequest) -> Result<Topic, Refusal> {
+    Ok(topic(
+        &door
+            .client()
+            .topic_detailed(&topic_name(&request.topic)?)
+            .await?,
+    ))
+}
+
+pub(crate) async fn configure(
+    door: &Door,
+    request: ConfigureTopicRequest,
+) -> Result<Topic, Refusal> {
+    let (name, config) = (
+        topic_name(&request.topic)?,
+        request.config.unwrap_or_default(),
+    );
+    if given(&config.integrity).is_some() {
+        return Err(Refusal::request(
+            "'integrity' is chosen when a topic is created",
+        ));
+    }
+    let mut changes = Reconfiguration {
+        partitions: request.partitions,
+        copies: CopyChanges {
+            copies: small("replication_factor", request.replication_factor)?.map(Some),
+            in_sync_min: small("min_isr", config.min_isr)?.map(Some),
+        },
+        is_compacted: choice("cleanup", &config.cleanup, CLEANUP)?,
+        settings: settings(&config),
+    };
+    for field in &request.reset {
+        reset(&mut changes, field)?;
+    }
+    Ok(topic(&door.client().reconfigure(&name, changes).await?))
+}
+
+pub(crate) async fn switch_mode(door: &Door, request: SwitchModeRequest) -> Result<Topic, Refusal> {
+    let (name, mode) = (topic_name(&request.topic)?, words::mode(&request.mode)?);
+    Ok(topic(
+        &door
+            .client()
+            .switch_mode(&name, mode, request.partitions)
+            .await?,
+    ))
+}
+
+pub(crate) async fn delete(door: &Door, request: TopicRequest) -> Result<Done, Refusal> {
+    door.client()
+        .delete_topic(&topic_name(&request.topic)?)
+        .await?;
+    Ok(Done {})
+}
+
+/// Whether a field has the second of its two words.
+fn choice(field: &str, text: &str, [off, on]: [&str; 2]) -> Result<Option<bool>, Refusal> {
+    match given(text) {
+        Some(word) if word != off && word != on => {
+            Err(Refusal::request(format!("'{field}' is '{off}' or '{on}'")))
+        }
+        word => Ok(word.map(|word| word == on)),
+    }
+}
+
+fn settings(config: &TopicConfig) -> TopicChanges {
+    // A size past the address space is past every limit too, and refused for that by the broker.
+    let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
+    TopicChanges {
+        retention: config.retention_ms.map(Duration::from_millis).map(Some),
+        retention_bytes: config.retention_bytes.map(Some),
+        segment_bytes: config.segment_bytes.map(Some),
+        max_message_bytes: config.max_message_bytes.map(size).map(Some),
+    }
+}
+
+fn reset(changes: &mut Reconfiguration, field: &str) -> Result<(), Refusal> {
+    let Reconfiguration {
+        copies, settings, ..
+    } = changes;
+    let is_set_too = match field {
+        "retention_ms" => settings.retention.replace(None).is_some(),
+        "retention_bytes" => settings.retention_bytes.replace(None).is_some(),
+        "segment_bytes" => settings.segment_bytes.replace(None).is_some(),
+        "max_message_bytes" => settings.max_message_bytes.replace(None).is_some(),
+        "min_isr" => copies.in_sync_min.replace(None).is_some(),
+        "replication_factor" => copies.copies.replace(None).is_some(),
+        "cleanup" => changes.is_compacted.replace(false).is_some(),
+        _ => {
+            return Err(Refusal::request(format!(
+                "'reset' has '{field}', which is no setting"
+            )));
+        }
+    };
+    match is_set_too {
+        true => Err(Refusal::request(format!("'{field}' is given twice"))),
+        false => Ok(()),
+    }
+}
+
+fn topic(topic: &TopicDescription) -> Topic {
+    let word = |[off, on]: [&str; 2], is_on| if is_on { on } else { off }.to_owned();
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let (given, effective) = (&topic.settings, &topic.effective);
+    let config = TopicConfig {
+        retention_ms: given.retention.map(millis),
+        retention_bytes: given.retention_bytes,
+        segment_bytes: given.segment_bytes,
+        max_message_bytes: given.max_message_bytes.map(|bytes| bytes as u64),
+        min_isr: topic.copies.in_sync_min.map(u32::from),
+        cleanup: word(CLEANUP, topic.is_compacted),
+        integrity: word(INTEGRITY, topic.is_signed),
+    };
+    let effective = TopicConfig {
+        retention_ms: effective.retention.map(millis),
+        retention_bytes: effective.retention_bytes,
+        segment_bytes: Some(effective.segment_bytes),
+        max_message_bytes: Some(effective.max_message_bytes as u64),
+        min_isr: topic.effective_in_sync_min().map(u32::from),
+        ..config.clone()
+    };
+    Topic {
+        name: topic.name.to_string(),
+        id: topic.id.to_string(),
+        mode: mode_name(topic.mode).to_owned(),
+        replication_factor: topic.replication_factor().into(),
+        created: topic.created.as_millis(),
+        config: Some(config),
+        effective: Some(effective),
+        partitions: topic.partitions.iter().map(partition).collect(),
+        unavailable: silent(topic),
+    }
+}
+
+fn summary(topic: &TopicDescription) -> TopicSummary {
+    let partitions = || topic.partitions.iter();
+    TopicSummary {
+        name: topic.name.to_string(),
+        id: topic.id.to_string(),
+        mode: mode_name(topic.mode).to_owned(),
+        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+        replication_factor: topic.replication_factor().into(),
+        records: partitions().filter_map(PartitionDescription::records).sum(),
+        bytes: partitions().filter_map(|it| Some(it.held?.bytes)).sum(),
+        unavailable: silent(topic),
+        created: topic.created.as_millis(),
+    }
+}
+
+fn partition(partition: &PartitionDescription) -> Partition {
+    Partition {
+        partition: partition.index.0,
+        leader: partition.leader.map(words::node),
+        replicas: partition
+            .replicas
+            .iter()
+            .copied()
+            .map(words::node)
+            .collect(),
+        isr: partition.isr.iter().copied().map(words::node).collect(),
+        start: partition.held.map(|held| held.start.get()),
+        end: partition.held.map(|held| held.end.get()),
+        records: partition.records(),
+        bytes: partition.held.map(|held| held.bytes),
+        epoch: partition.leader_epoch.0,
+        note: partition.note.clone().unwrap_or_default(),
+    }
+}
+
+fn silent(topic: &TopicDescription) -> Vec<Unavailable> {
+    let silent = topic.partitions.iter().filter_map(|partition| {
+        Some(Unavailable {
+            reason: partition.silence.clone()?,
+            partition: partition.index.0,
+            node: partition.leader.map(words::node),
+        })
+    });
+    silent.collect()
+}

@@ -1,0 +1,64 @@
+//! Fields that several methods share. In protobuf an empty text is one that is not set.
+
+use broker::Start;
+use grpc_api::Assignment;
+use http_api::{STARTS, StartAt, parse_start};
+use model::{Mode, NodeId, PartitionIndex, Timestamp, TopicName};
+use wire::cursor::Cursor;
+
+use crate::refusal::Refusal;
+
+pub(crate) fn given(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+pub(crate) fn topic_name(text: &str) -> Result<TopicName, Refusal> {
+    text.parse()
+        .map_err(|error| Refusal::invalid("invalid_topic_name", error))
+}
+
+pub(crate) fn cursor(text: &str) -> Result<Cursor, Refusal> {
+    text.parse()
+        .map_err(|error| Refusal::invalid("invalid_cursor", error))
+}
+
+pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, Refusal> {
+    let invalid = || Refusal::invalid("invalid_from", format!("'start' is {STARTS}"));
+    Ok(match parse_start(text, now).ok_or_else(invalid)? {
+        StartAt::Earliest => Start::Earliest,
+        StartAt::Latest => Start::Latest,
+        StartAt::Offset(offset) => Start::Offset(offset),
+        StartAt::Time(time) => Start::Time(time),
+    })
+}
+
+/// Protobuf has no numbers of 16 bits.
+pub(crate) fn small(field: &str, number: Option<u32>) -> Result<Option<u16>, Refusal> {
+    let too_large = |_| Refusal::request(format!("'{field}' is at most {}", u16::MAX));
+    number.map(u16::try_from).transpose().map_err(too_large)
+}
+
+pub(crate) fn mode(text: &str) -> Result<Mode, Refusal> {
+    let mut modes = [Mode::Leader, Mode::Gossip].into_iter();
+    let found = modes.find(|mode| mode_name(*mode) == text);
+    found.ok_or_else(|| Refusal::request("'mode' is 'leader' or 'gossip'"))
+}
+
+pub(crate) const fn mode_name(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Leader => "leader",
+        Mode::Gossip => "gossip",
+    }
+}
+
+pub(crate) fn node(id: NodeId) -> u32 {
+    id.0.into()
+}
+
+pub(crate) fn assignment(held: &[(TopicName, Vec<PartitionIndex>)]) -> Vec<Assignment> {
+    let of_topic = |(topic, partitions): &(TopicName, Vec<PartitionIndex>)| Assignment {
+        topic: topic.to_string(),
+        partitions: partitions.iter().map(|index| index.0).collect(),
+    };
+    held.iter().map(of_topic).collect()
+}

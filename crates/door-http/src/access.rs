@@ -1,0 +1,181 @@
+//! Users, tokens and rules.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use broker::{AccessError, TokenDescription, UserChanges, UserDescription};
+use http_api::{
+    Acl, AclsAnswer, ChangeUserRequest, CreateTokenRequest, CreateUserRequest, DeletedAnswer,
+    EffectName, SecretText, TokenAnswer, UserAnswer, UsersAnswer, WhoamiAnswer,
+};
+use login::{AclEntry, Effect};
+use serde::Deserialize;
+
+use crate::door::Door;
+use crate::input::{Json, NoQuery, Param, Query};
+use crate::reply::{self, Reply};
+
+/// `GET /whoami`
+pub(crate) async fn whoami(door: Door, _: NoQuery) -> Reply {
+    let client = door.client();
+    reply::ok(&WhoamiAnswer {
+        user: client.caller().principal.user().map(str::to_owned),
+        admin: client.has_all_rights()?,
+        login: client.login_mode().as_str().to_owned(),
+        cluster: client.cluster().map(|id| id.to_string()),
+        time: client.now().as_millis(),
+        servers: client.addresses().into_values().collect(),
+    })
+}
+
+/// `GET /admin/users`
+pub(crate) async fn users(door: Door, _: NoQuery) -> Reply {
+    let users = door.client().users().into_iter().map(user_answer).collect();
+    reply::ok(&UsersAnswer { users })
+}
+
+/// `POST /admin/users`
+pub(crate) async fn add_user(
+    door: Door,
+    _: NoQuery,
+    Json(request, _memory): Json<CreateUserRequest>,
+) -> Reply {
+    let settings = changes(request.password, Some(request.admin));
+    let user = door.client().add_user(&request.name, settings).await?;
+    Ok(reply::json(StatusCode::CREATED, &user_answer(user)))
+}
+
+/// `PATCH /admin/users/{user}`
+pub(crate) async fn change_user(
+    door: Door,
+    Param(name): Param,
+    _: NoQuery,
+    Json(request, _memory): Json<ChangeUserRequest>,
+) -> Reply {
+    let changes = changes(request.password, request.admin);
+    reply::ok(&user_answer(
+        door.client().change_user(&name, changes).await?,
+    ))
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeleteUserQuery {
+    /// Whether the cluster may be left without users.
+    #[serde(default)]
+    last: bool,
+}
+
+/// `DELETE /admin/users/{user}`
+pub(crate) async fn delete_user(
+    door: Door,
+    Param(name): Param,
+    Query(query): Query<DeleteUserQuery>,
+) -> Reply {
+    door.client().delete_user(&name, query.last).await?;
+    reply::ok(&DeletedAnswer { deleted: name })
+}
+
+/// `POST /admin/users/{user}/tokens`
+pub(crate) async fn add_token(
+    door: Door,
+    Param(user): Param,
+    _: NoQuery,
+    Json(request, _memory): Json<CreateTokenRequest>,
+) -> Reply {
+    let lifetime = request.expires_in_ms.map(Duration::from_millis);
+    let (token, text) = door
+        .client()
+        .add_token(&user, &request.name, lifetime)
+        .await?;
+    let answer = TokenAnswer {
+        token: Some(SecretText(text.exposed().to_owned())),
+        ..token_answer(token)
+    };
+    Ok(reply::json(StatusCode::CREATED, &answer))
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TokenQuery {
+    name: String,
+}
+
+/// `DELETE /admin/users/{user}/tokens`
+pub(crate) async fn revoke_token(
+    door: Door,
+    Param(user): Param,
+    Query(TokenQuery { name }): Query<TokenQuery>,
+) -> Reply {
+    door.client().revoke_token(&user, &name).await?;
+    reply::ok(&DeletedAnswer { deleted: name })
+}
+
+/// `GET /admin/acls`
+pub(crate) async fn rules(door: Door, _: NoQuery) -> Reply {
+    let acls = door.client().rules().iter().map(acl).collect();
+    reply::ok(&AclsAnswer { acls })
+}
+
+/// `POST /admin/acls`
+pub(crate) async fn add_rule(door: Door, _: NoQuery, Json(request, _memory): Json<Acl>) -> Reply {
+    let rule = rule(request)?;
+    door.client().add_rule(&rule).await?;
+    reply::ok(&acl(&rule))
+}
+
+/// `DELETE /admin/acls`
+pub(crate) async fn remove_rule(door: Door, Query(query): Query<Acl>) -> Reply {
+    let rule = rule(query)?;
+    door.client().remove_rule(&rule).await?;
+    reply::ok(&acl(&rule))
+}
+
+fn changes(password: Option<SecretText>, is_admin: Option<bool>) -> UserChanges {
+    let password = password.map(|SecretText(text)| text.into());
+    UserChanges { password, is_admin }
+}
+
+fn user_answer(user: UserDescription) -> UserAnswer {
+    UserAnswer {
+        name: user.name,
+        admin: user.is_admin,
+        has_password: user.has_password,
+        tokens: user.tokens.into_iter().map(token_answer).collect(),
+    }
+}
+
+fn token_answer(token: TokenDescription) -> TokenAnswer {
+    TokenAnswer {
+        name: token.name,
+        created: token.created.as_millis(),
+        expires: token.expires.map(|time| time.as_millis()),
+        token: None,
+    }
+}
+
+fn rule(acl: Acl) -> Result<AclEntry, AccessError> {
+    Ok(AclEntry {
+        principal: acl.principal,
+        operation: login::parse_operation(&acl.operation)?,
+        resource: login::parse_pattern(&acl.resource, acl.name)?,
+        effect: match acl.effect {
+            EffectName::Allow => Effect::Allow,
+            EffectName::Deny => Effect::Deny,
+        },
+    })
+}
+
+fn acl(rule: &AclEntry) -> Acl {
+    let (resource, name) = login::pattern_parts(&rule.resource);
+    Acl {
+        principal: rule.principal.clone(),
+        effect: match rule.effect {
+            Effect::Allow => EffectName::Allow,
+            Effect::Deny => EffectName::Deny,
+        },
+        operation: login::operation_name(rule.operation).to_owned(),
+        resource: resource.to_owned(),
+        name: name.map(str::to_owned),
+    }
+}

@@ -1,0 +1,70 @@
+//! Where a request of HTTP carries its login.
+
+use axum::http::request::Parts;
+use axum::http::{Method, Uri};
+use door::Visitor;
+use listener::Connection;
+use login::Proof;
+
+/// Routes for monitors, which have no login.
+const OPEN: [&str; 2] = ["/healthz", "/readyz"];
+/// Routes for which a page cannot set headers. They take a token in the query (RFC 6750, section 2.3).
+const OF_BROWSERS: [&str; 2] = ["/topics/{topic}/stream", "/topics/{topic}/ws"];
+const PARAMETER: &str = "access_token=";
+
+/// The client of a request to this route, unless the request needs no login. A token is taken out of the query.
+pub(crate) fn visitor(request: &mut Parts, route: &str, from: &Connection) -> Option<Visitor> {
+    // A browser asks without its login whether it may send a request. No route takes that method.
+    if OPEN.contains(&route) || request.method == Method::OPTIONS {
+        return None;
+    }
+    let mut visitor = Visitor::of(&request.headers, from);
+    if OF_BROWSERS.contains(&route)
+        && let Some(proof) = take_token(&mut request.uri)
+    {
+        visitor.proof = proof;
+    }
+    Some(visitor)
+}
+
+pub(crate) fn take_token(uri: &mut Uri) -> Option<Proof> {
+    let parameters = uri.query()?.split('&');
+    let (tokens, others): (Vec<&str>, _) = parameters.partition(|it| it.starts_with(PARAMETER));
+    let proof = match tokens[..] {
+        [] => return None,
+        [token] => Proof::of_token(token.strip_prefix(PARAMETER)?),
+        _ => Proof::Malformed("a request has one 'access_token'"),
+    };
+    *uri = format!("{}?{}", uri.path(), others.join("&"))
+        .parse()
+        .ok()?;
+    Some(proof)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn routes_never_see_a_token() {
+        let rows = [
+            ("/s", "/s", false),
+            (
+                "/s?from=0&x_access_token=t",
+                "/s?from=0&x_access_token=t",
+                false,
+            ),
+            ("/s?access_token=t", "/s?", true),
+            (
+                "/s?a=1&access_token=t&b=2&access_token=",
+                "/s?a=1&b=2",
+                true,
+            ),
+        ];
+        for (before, after, has_token) in rows {
+            let mut uri = Uri::from_static(before);
+            assert_eq!(take_token(&mut uri).is_some(), has_token, "{before}");
+            assert_eq!(uri, after);
+        }
+    }
+}

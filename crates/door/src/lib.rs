@@ -1,0 +1,206 @@
+//! What all doors on one port share: the listener with its budgets, the login of a request, and following a topic.
+//!
+//! A door turns a request into a [`Visitor`], and gets a [`Door`] with that client's rights.
+
+mod follow;
+mod read_options;
+mod tally;
+mod visitor;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{AccessError, Caller, Client, LoginMode, Principal, Share};
+use futures_util::future::BoxFuture;
+use listener::{Budget, Connection, Handler, LimitError, Limits, Listener, Readers, Reuse, Tls};
+use tokio::net::TcpListener;
+
+pub use follow::{Follower, Item, Member, cost};
+pub use read_options::ReadOptions;
+pub use tally::Tally;
+pub use visitor::Visitor;
+
+/// How long before the end of its certificate a node warns.
+const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// The node as one request sees it. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Door {
+    shared: Arc<Shared>,
+    client: Arc<Client>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    name: String,
+    address: SocketAddr,
+    listener: Listener,
+    budget: Budget,
+    readers: Readers,
+    share: Share,
+    http_requests: Tally,
+    grpc_calls: Tally,
+}
+
+impl Door {
+    /// The door of the node with this name, which listens on this address.
+    pub fn new(name: String, address: SocketAddr, client: Client, listener: Listener) -> Self {
+        let budget = Budget::new(&listener);
+        let shared = Arc::new(Shared {
+            readers: Readers::new(listener.limits().connections_max),
+            share: Share::of(budget.memory().answers.clone()),
+            http_requests: Tally::default(),
+            grpc_calls: Tally::default(),
+            name,
+            address,
+            listener,
+            budget,
+        });
+        let client = Arc::new(client);
+        Self { shared, client }
+    }
+
+    /// Serves `port` until `shutdown` completes.
+    ///
+    /// Then the port closes, waiting reads are answered with `shutting_down`, streams end, and requests under way may finish
+    /// within the drain timeout. The broker stays open.
+    pub async fn serve(
+        self,
+        port: TcpListener,
+        handler: Arc<dyn Handler>,
+        shutdown: impl Future<Output = ()>,
+    ) {
+        tracing::info!(address = %self.shared.address, "the door for clients is open");
+        tokio::select! {
+            () = self.listener().accept(&port, handler, Reuse::KeepAlive) => {}
+            () = shutdown => {}
+        }
+        drop(port);
+        self.listener().close().await;
+    }
+
+    /// The door of a client that can be let in without waiting, which nearly every one is.
+    pub fn enter_now(&self, visitor: &Visitor) -> Option<Self> {
+        let principal = self
+            .client
+            .recognise(&visitor.proof, Some(visitor.address.ip()))?;
+        Some(self.of(visitor, principal))
+    }
+
+    /// Checks a client's login, and gives the door with its rights.
+    pub async fn enter(&self, visitor: &Visitor) -> Result<Self, AccessError> {
+        let principal = self
+            .client
+            .log_in(&visitor.proof, Some(visitor.address.ip()));
+        Ok(self.of(visitor, principal.await?))
+    }
+
+    /// The broker, with the rights of the request's caller.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// The node's name in answers.
+    pub fn name(&self) -> &str {
+        &self.shared.name
+    }
+
+    /// Time, memory and connections for clients.
+    pub fn limits(&self) -> &Limits {
+        self.listener().limits()
+    }
+
+    /// The connections.
+    pub fn listener(&self) -> &Listener {
+        &self.shared.listener
+    }
+
+    /// The memory for requests and answers.
+    pub fn budget(&self) -> &Budget {
+        &self.shared.budget
+    }
+
+    /// The slots for clients that wait.
+    pub fn readers(&self) -> &Readers {
+        &self.shared.readers
+    }
+
+    /// About how much a reader takes at once: less while many clients have yet to take their answers.
+    pub fn share(&self) -> &Share {
+        &self.shared.share
+    }
+
+    /// Requests of HTTP that were answered, by route and status.
+    pub fn http_requests(&self) -> &Tally {
+        &self.shared.http_requests
+    }
+
+    /// Calls of gRPC that have ended, by method and code.
+    pub fn grpc_calls(&self) -> &Tally {
+        &self.shared.grpc_calls
+    }
+
+    /// Whether clients use TLS, as every API says it.
+    pub fn tls_mode(&self) -> &'static str {
+        Tls::mode(self.listener().tls())
+    }
+
+    /// What the operator should know about the protection of this port.
+    pub fn warnings(&self) -> Vec<String> {
+        let is_exposed = !self.shared.address.ip().is_loopback();
+        let (tls, now) = (self.listener().tls(), self.client.now());
+        let exposure = match self.client.login_mode() {
+            LoginMode::Off => Some(
+                "other machines can reach this address, and there is no login: all of them can read and write \
+                 everything. Add the first user with `hark user add NAME --admin`",
+            ),
+            _ if tls.is_none() => Some(
+                "other machines can reach this address, and there is no TLS: their passwords and tokens travel in \
+                 clear. Use --tls-cert and --tls-key",
+            ),
+            _ => None,
+        };
+        let expiry = tls.and_then(|tls| match tls.server.expires() {
+            end if end <= now => Some("the certificate of --tls-cert has expired"),
+            end if end <= now.after(EXPIRY_NOTICE) => {
+                Some("the certificate of --tls-cert expires within two weeks")
+            }
+            _ => None,
+        });
+        let all = exposure.filter(|_| is_exposed).into_iter().chain(expiry);
+        all.map(str::to_owned).collect()
+    }
+
+    /// Waits for a read in one of the slots for readers, unless the door closes first.
+    pub async fn wait_for_records<T>(
+        &self,
+        connection: &Connection,
+        read: BoxFuture<'_, T>,
+    ) -> Result<T, LimitError> {
+        self.unless_closing(self.readers().wait(connection, read))
+            .await?
+    }
+
+    /// The result of `wait`, or a refusal if the door closes first.
+    pub async fn unless_closing<F: Future>(&self, wait: F) -> Result<F::Output, LimitError> {
+        tokio::select! {
+            biased;
+            result = wait => Ok(result),
+            () = self.listener().closing() => Err(LimitError::Closing),
+        }
+    }
+
+    fn of(&self, visitor: &Visitor, principal: Principal) -> Self {
+        let client = self.client.for_caller(Caller {
+            principal,
+            address: Some(visitor.address),
+            agent: visitor.agent.clone(),
+            deadline: None,
+        });
+        Self {
+            shared: Arc::clone(&self.shared),
+            client: Arc::new(client),
+        }
+    }
+}

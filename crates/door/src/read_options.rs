@@ -1,0 +1,35 @@
+//! From which copy, and in which order, a reader without a group reads.
+
+use broker::{Order, Poll, ReadRequest};
+use model::NodeId;
+
+use crate::Door;
+
+/// The default is the leaders, and partition by partition.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ReadOptions {
+    copy: Option<NodeId>,
+    by_time: bool,
+}
+
+impl ReadOptions {
+    /// Reads the copies of the node `prefer`, or by time.
+    pub const fn new(prefer: Option<NodeId>, by_time: bool) -> Result<Self, &'static str> {
+        match (prefer, by_time) {
+            (Some(_), true) => Err("give 'prefer' or 'order=hlc', not both"),
+            (copy, by_time) => Ok(Self { copy, by_time }),
+        }
+    }
+
+    /// The poll with these options, within the door's share of memory.
+    pub fn request(self, door: &Door, poll: Poll) -> ReadRequest {
+        let mut request = ReadRequest::from(poll);
+        request.copy = self.copy;
+        match self.by_time {
+            // Sorting needs a record of each partition, however small the door's share is.
+            true => request.order = Order::Time,
+            false => request.max_bytes = door.share().clone(),
+        }
+        request
+    }
+}

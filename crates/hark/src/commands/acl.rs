@@ -1,0 +1,203 @@
+//! `hark acl`: what users may do.
+
+use clap::{Args, Subcommand};
+use client::Request;
+use http_api::{Acl, AclsAnswer, EffectName};
+use login::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Pattern};
+use terminal::context::Context;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::{Table, note};
+
+use super::user::users;
+
+const PATH: [&str; 2] = ["admin", "acls"];
+
+/// What to do with rules.
+#[derive(Debug, Subcommand)]
+pub(crate) enum AclCommand {
+    /// Allow operations, as in: hark acl allow alice read 'orders.*' --group billing
+    Allow(RuleArgs),
+    /// Forbid operations, whatever other rules allow. Administrators are exempt.
+    Deny(RuleArgs),
+    /// Remove the rules that allow or forbid exactly this.
+    #[command(alias = "delete")]
+    Remove(RuleArgs),
+    /// List the rules.
+    List {
+        /// Only those of this user, of `*` or of `anonymous`.
+        who: Option<String>,
+    },
+}
+
+/// One rule for each operation and each resource that has it.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
+pub(crate) struct RuleArgs {
+    /// A user, `*` for all users, or `anonymous` for clients without a login.
+    who: String,
+    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action,
+    /// idempotent-write, admin or all; several with commas between.
+    #[arg(value_name = "OPERATION,…", value_parser = operations)]
+    operations: Operations,
+    /// Topics; a name that ends with `*` stands for all that begin so.
+    #[arg(value_name = "TOPIC", group = "what")]
+    topics: Vec<String>,
+    /// A group, or a prefix and `*`; can be repeated.
+    #[arg(long, env = "HARK_ACL_GROUP", value_name = "GROUP", group = "what")]
+    group: Vec<String>,
+    /// The cluster: its status, nodes, users and rules.
+    #[arg(long, env = "HARK_ACL_CLUSTER", group = "what")]
+    cluster: bool,
+    /// An id of transactional producers, or a prefix and `*`; can be repeated.
+    #[arg(
+        long,
+        env = "HARK_ACL_TRANSACTIONAL_ID",
+        value_name = "ID",
+        group = "what"
+    )]
+    transactional_id: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+struct Operations(Vec<Operation>);
+
+pub(crate) async fn run(command: AclCommand, mut context: Context) -> Outcome {
+    let acls = match command {
+        AclCommand::Allow(args) => add(&args, EffectName::Allow, &context).await?,
+        AclCommand::Deny(args) => add(&args, EffectName::Deny, &context).await?,
+        AclCommand::Remove(args) => remove(&args, &context).await?,
+        AclCommand::List { who } => {
+            let mut acls = list(&context).await?;
+            acls.retain(|rule| who.as_ref().is_none_or(|name| rule.principal == *name));
+            acls
+        }
+    };
+    let mut table = Table::new(&["WHO", "EFFECT", "OPERATION", "RESOURCE", "NAME"]);
+    for rule in &acls {
+        let name = rule.name.as_deref().unwrap_or("-");
+        table.row([
+            &rule.principal,
+            rule.effect.as_str(),
+            &rule.operation,
+            &rule.resource,
+            name,
+        ]);
+    }
+    context.out.show(&AclsAnswer { acls }, || table)?;
+    context.out.flush()
+}
+
+async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<Vec<Acl>> {
+    let mut added = Vec::new();
+    for rule in args.rules(effect)? {
+        added.push(
+            context
+                .client
+                .call(&Request::post(&PATH).json(&rule).harmless())
+                .await?,
+        );
+    }
+    // A mistyped name would go unnoticed. The rules are there whether or not this can be asked.
+    if let Ok(known) = users(context).await
+        && ![EVERYBODY, ANONYMOUS].contains(&args.who.as_str())
+        && !known.users.iter().any(|user| user.name == args.who)
+    {
+        note(&format!("hark: there is no user '{}' yet", args.who));
+    }
+    Ok(added)
+}
+
+async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
+    let named = [
+        args.rules(EffectName::Allow)?,
+        args.rules(EffectName::Deny)?,
+    ]
+    .concat();
+    let mut present = list(context).await?;
+    present.retain(|rule| named.contains(rule));
+    if present.is_empty() {
+        let why = format!(
+            "there is no such rule; list them with `{} acl list`",
+            context.program
+        );
+        return Err(Failure::new(Exit::NotFound, why));
+    }
+    // That of the cluster last: it may be the one that allows the others to be removed.
+    present.sort_by_key(|rule| rule.name.is_none());
+    for rule in &present {
+        let request = Request::delete(&PATH)
+            .query("principal", &rule.principal)
+            .query("effect", rule.effect.as_str())
+            .query("operation", &rule.operation)
+            .query("resource", &rule.resource)
+            .query_opt("name", rule.name.as_ref());
+        context.client.call::<Acl>(&request).await?;
+    }
+    note("hark: these rules were removed");
+    Ok(present)
+}
+
+async fn list(context: &Context) -> Outcome<Vec<Acl>> {
+    Ok(context
+        .client
+        .call::<AclsAnswer>(&Request::get(&PATH))
+        .await?
+        .acls)
+}
+
+impl RuleArgs {
+    /// All are checked before the first is sent.
+    fn rules(&self, effect: EffectName) -> Outcome<Vec<Acl>> {
+        let (Operations(operations), resources) = (&self.operations, self.resources());
+        let mut rules = Vec::new();
+        for resource in &resources {
+            for &operation in operations {
+                // `read,write TOPIC --group GROUP` is three rules. What fits nothing else is a mistake.
+                let is_used = resources
+                    .iter()
+                    .any(|other| login::applies_to(operation, other))
+                    && operations
+                        .iter()
+                        .any(|other| login::applies_to(*other, resource));
+                if is_used && !login::applies_to(operation, resource) {
+                    continue;
+                }
+                let checked = login::check_rule(&AclEntry {
+                    principal: self.who.clone(),
+                    operation,
+                    resource: resource.clone(),
+                    effect: Effect::Allow,
+                });
+                checked.map_err(|why| Failure::usage(why.0))?;
+                let (kind, name) = login::pattern_parts(resource);
+                rules.push(Acl {
+                    principal: self.who.clone(),
+                    effect,
+                    operation: login::operation_name(operation).to_owned(),
+                    resource: kind.to_owned(),
+                    name: name.map(str::to_owned),
+                });
+            }
+        }
+        Ok(rules)
+    }
+
+    fn resources(&self) -> Vec<Pattern> {
+        let topics = self.topics.iter().cloned().map(Pattern::Topic);
+        let groups = self.group.iter().cloned().map(Pattern::Group);
+        let ids = self
+            .transactional_id
+            .iter()
+            .cloned()
+            .map(Pattern::TransactionalId);
+        let cluster = self.cluster.then_some(Pattern::Cluster);
+        topics.chain(groups).chain(ids).chain(cluster).collect()
+    }
+}
+
+fn operations(text: &str) -> Result<Operations, login::Invalid> {
+    let all = text
+        .split(',')
+        .map(|word| login::parse_operation(word.trim()));
+    all.collect::<Result<_, _>>().map(Operations)
+}

@@ -1,0 +1,213 @@
+//! `hark user`: who may log in.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use client::Request;
+use http_api::{
+    ChangeUserRequest, CreateUserRequest, DeletedAnswer, UserAnswer, UsersAnswer, WhoamiAnswer,
+};
+use terminal::access::new_password;
+use terminal::context::Context;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::{Table, note};
+use terminal::text::quoted;
+
+/// What to do with users.
+#[derive(Debug, Subcommand)]
+pub(crate) enum UserCommand {
+    /// Add a user. With the first one, all clients have to log in.
+    #[command(alias = "create")]
+    Add(AddArgs),
+    /// List the users; one who may not change them sees only itself.
+    List,
+    /// Set a user's password. Its logins with the old one end.
+    Password(PasswordArgs),
+    /// Make a user an administrator, who may do everything.
+    Promote(NameArgs),
+    /// Let the rules apply to an administrator again.
+    Demote(NameArgs),
+    /// Delete a user with its tokens and rules.
+    Delete(DeleteArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NameArgs {
+    /// The user.
+    #[arg(value_parser = user_name)]
+    name: String,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PasswordArgs {
+    #[command(flatten)]
+    whom: NameArgs,
+    /// File with the new password; `-` is standard input [default: ask at the terminal].
+    #[arg(long, env = "HARK_NEW_PASSWORD_FILE", value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    new: PasswordArgs,
+    /// It may do everything; other users may do what `hark acl` allows.
+    #[arg(long)]
+    admin: bool,
+    /// It logs in with tokens or certificates only.
+    #[arg(long, env = "HARK_NO_PASSWORD", conflicts_with = "password_file")]
+    no_password: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteArgs {
+    #[command(flatten)]
+    whom: NameArgs,
+    /// Also if it is the last user, after which every client may do everything.
+    #[arg(long)]
+    last: bool,
+}
+
+pub(crate) async fn run(command: UserCommand, mut context: Context) -> Outcome {
+    match command {
+        UserCommand::Add(args) => add(args, &mut context).await,
+        UserCommand::List => list(&mut context).await,
+        UserCommand::Password(args) => {
+            let password = Some(new_password(args.password_file.as_deref())?);
+            let changes = ChangeUserRequest {
+                password,
+                admin: None,
+            };
+            change(
+                &args.whom.name,
+                &changes,
+                "has a new password",
+                &mut context,
+            )
+            .await
+        }
+        UserCommand::Promote(whom) => set_admin(&whom.name, true, &mut context).await,
+        UserCommand::Demote(whom) => set_admin(&whom.name, false, &mut context).await,
+        UserCommand::Delete(args) => {
+            let request = Request::delete(&["admin", "users", &args.whom.name]);
+            let request = request.query_opt("last", args.last.then_some(true));
+            let answer: DeletedAnswer = context.client.call(&request).await?;
+            context
+                .out
+                .show(&answer, || line(format!("deleted user {}", answer.deleted)))
+        }
+    }?;
+    context.out.flush()
+}
+
+async fn add(args: AddArgs, context: &mut Context) -> Outcome {
+    // First, so that nobody types a password for a node that is not there.
+    let before = whoami(context).await?;
+    let file = args.new.password_file.as_deref();
+    let user = CreateUserRequest {
+        password: (!args.no_password)
+            .then(|| new_password(file))
+            .transpose()?,
+        name: args.new.whom.name,
+        admin: args.admin,
+    };
+    let request = with_body(
+        Request::post(&["admin", "users"]),
+        &user,
+        user.password.is_some(),
+    );
+    let answer: UserAnswer = context.client.call(&request).await?;
+    let kind = if answer.admin {
+        "administrator"
+    } else {
+        "user"
+    };
+    context
+        .out
+        .show(&answer, || line(format!("added {kind} {}", answer.name)))?;
+    context.out.flush()?;
+    if before.login == "off" {
+        note(
+            "hark: this is the first user, so clients have to log in from now on: set HARK_USER and HARK_PASSWORD",
+        );
+    }
+    if !answer.admin {
+        let (program, name) = (&context.program, quoted(&answer.name));
+        note(&format!(
+            "hark: it may do what rules allow, as after `{program} acl allow {name} read TOPIC`"
+        ));
+    }
+    Ok(())
+}
+
+async fn list(context: &mut Context) -> Outcome {
+    let answer = users(context).await?;
+    let yes = |is_so: bool| if is_so { "yes" } else { "no" };
+    context.out.show(&answer, || {
+        let mut table = Table::new(&["USER", "ADMIN", "PASSWORD", "TOKENS"]);
+        for user in &answer.users {
+            let tokens = user.tokens.len().to_string();
+            table.row([&user.name, yes(user.admin), yes(user.has_password), &tokens]);
+        }
+        table
+    })
+}
+
+async fn set_admin(name: &str, is_admin: bool, context: &mut Context) -> Outcome {
+    let changes = ChangeUserRequest {
+        password: None,
+        admin: Some(is_admin),
+    };
+    let now = if is_admin {
+        "is an administrator"
+    } else {
+        "is no administrator"
+    };
+    change(name, &changes, now, context).await
+}
+
+async fn change(
+    name: &str,
+    changes: &ChangeUserRequest,
+    now: &str,
+    context: &mut Context,
+) -> Outcome {
+    let request = Request::patch(&["admin", "users", name]);
+    let request = with_body(request, changes, changes.password.is_some());
+    let answer: UserAnswer = context.client.call(&request).await?;
+    context.out.show(&answer, || line(format!("{name} {now}")))
+}
+
+fn with_body(request: Request, body: &impl serde::Serialize, has_password: bool) -> Request {
+    match has_password {
+        true => request.json(body).secret(),
+        false => request.json(body),
+    }
+}
+
+pub(super) async fn users(context: &Context) -> Outcome<UsersAnswer> {
+    Ok(context
+        .client
+        .call(&Request::get(&["admin", "users"]))
+        .await?)
+}
+
+pub(super) async fn whoami(context: &Context) -> Outcome<WhoamiAnswer> {
+    match context.client.call(&Request::get(&["whoami"])).await {
+        Err(error) if error.code() == Some("not_found") => Err(Failure::failed(
+            "the node runs a release without users; upgrade all nodes first",
+        )),
+        answer => Ok(answer?),
+    }
+}
+
+pub(super) fn user_name(text: &str) -> Result<String, login::Invalid> {
+    login::check_user_name(text).map(|()| text.to_owned())
+}
+
+/// One line as a table, which makes foreign text harmless.
+pub(super) fn line(text: String) -> Table {
+    let mut table = Table::default();
+    table.row([text]);
+    table
+}

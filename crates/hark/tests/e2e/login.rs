@@ -1,0 +1,185 @@
+//! Users, tokens, rules and TLS, as an operator sets them up.
+
+mod refusals;
+mod secured;
+mod tls;
+
+use std::time::Duration;
+
+use e2e::{Cluster, Process};
+use serde_json::Value;
+
+pub(crate) use self::secured::Secured;
+use self::secured::{PASSWORD, run};
+use crate::until;
+
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+
+/// The status of a publish over plain HTTP.
+async fn publish(node: &e2e::Node, login: Option<(&str, &str)>) -> u16 {
+    let request = client::plain_http()
+        .build()
+        .unwrap()
+        .post(node.url() + "/publish");
+    let request = match login {
+        Some((user, password)) => request.basic_auth(user, Some(password)),
+        None => request,
+    };
+    let sent = request.body(r#"{"topic":"t","message":"m"}"#).send().await;
+    sent.unwrap().status().as_u16()
+}
+
+#[tokio::test]
+async fn the_first_user_closes_the_door_and_the_machine_can_always_get_in() {
+    let mut it = Secured::start(&[]).await;
+    assert_eq!(publish(&it.node, None).await, 200);
+    assert_eq!(publish(&it.node, Some(("of a", "proxy"))).await, 200);
+    assert!(it.hark("status").ok().contains("login off"));
+
+    it.hark("user add alice --admin --password-file -")
+        .input("first\r\n")
+        .ok();
+    assert_eq!(publish(&it.node, None).await, 401);
+    assert_eq!(publish(&it.node, Some(("alice", "first"))).await, 200);
+    it.hark("pub t second").login("alice", "first").ok();
+    let read = it
+        .hark("sub t --from earliest --count 4")
+        .login("alice", "first")
+        .ok();
+    assert_eq!(read, "m\nm\nm\nsecond\n");
+    it.hark("user delete alice")
+        .login("alice", "first")
+        .fails(5, "last_user");
+
+    let (file, before) = (it.node.data.join("admin.token"), it.admin_token());
+    it.node.kill();
+    it.node.up().await.unwrap();
+    assert_eq!(publish(&it.node, None).await, 401);
+    assert_eq!(publish(&it.node, Some(("", &before))).await, 401);
+    let mode = std::os::unix::fs::MetadataExt::mode(&file.metadata().unwrap());
+    assert_eq!(mode & 0o077, 0);
+    it.admin("user password alice --password-file -")
+        .input("forgotten")
+        .ok();
+    assert_eq!(publish(&it.node, Some(("alice", "first"))).await, 401);
+    assert_eq!(publish(&it.node, Some(("alice", "forgotten"))).await, 200);
+
+    let token = it.hark("token add ci").login("alice", "forgotten").ok();
+    assert_eq!(publish(&it.node, Some((token.trim(), ""))).await, 401);
+    assert_eq!(publish(&it.node, Some(("forgotten", "alice"))).await, 401);
+    it.admin("user delete alice --last").ok();
+    assert_eq!(publish(&it.node, None).await, 200);
+    it.node.stop().await.unwrap();
+    let stored = it.all_files();
+    assert!(stored.contains("login failed"));
+    assert!(!stored.contains("forgotten") && !stored.contains(token.trim()));
+}
+
+#[tokio::test]
+async fn a_node_can_be_closed_from_its_first_start() {
+    let it = Secured::start(&["--require-login"]).await;
+    it.admin("acl allow anonymous write t").ok();
+    assert_eq!(publish(&it.node, None).await, 401);
+
+    let file = it.path("first-user");
+    std::fs::write(&file, "\u{feff}root:pass:word\r\n").unwrap();
+    let other = Secured::start(&["--first-user-file", &file]).await;
+    assert_eq!(publish(&other.node, None).await, 401);
+    until("the user is there", DEADLINE, async || {
+        other.admin("user list").ok().contains("root")
+    })
+    .await;
+    assert_eq!(publish(&other.node, Some(("root", "pass:word"))).await, 200);
+}
+
+#[tokio::test]
+async fn an_open_node_that_others_can_reach_says_so() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = e2e::node(&dir.path().join("node")).unwrap();
+    node.http.set_ip([0, 0, 0, 0].into());
+    node.up().await.unwrap();
+    let (status, warning) = (node.status().await.unwrap(), "there is no login");
+    assert_eq!(status.login.as_deref(), Some("off"));
+    assert!(status.warnings[0].contains(warning));
+    until("it warns", DEADLINE, async || {
+        node.printed().contains(warning)
+    })
+    .await;
+    assert!(run(&node.url(), "status").output().2.contains(warning));
+}
+
+#[tokio::test]
+async fn clients_move_to_a_login_without_an_outage() {
+    let it = Secured::start(&[]).await;
+    it.hark("acl allow anonymous all * --group * --cluster")
+        .ok();
+    it.hark("user add app --password-file -")
+        .input(PASSWORD)
+        .ok();
+    it.hark("acl allow app write t").ok();
+    for login in [None, Some(("app", PASSWORD))] {
+        assert_eq!(publish(&it.node, login).await, 200);
+    }
+    assert_eq!(publish(&it.node, Some(("app", "wrong"))).await, 401);
+    it.hark("acl remove anonymous all * --group * --cluster")
+        .ok();
+    assert_eq!(publish(&it.node, None).await, 401);
+    assert_eq!(publish(&it.node, Some(("app", PASSWORD))).await, 200);
+    let rules: Value = serde_json::from_str(&it.admin("acl list --output json").ok()).unwrap();
+    assert_eq!(rules["acls"].as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn guessing_is_slowed_down_for_the_guesser_only() {
+    let it = Secured::start(&[]).await;
+    for name in ["alice", "bob"] {
+        it.add_user(name, "write t");
+    }
+    assert_eq!(publish(&it.node, Some(("alice", PASSWORD))).await, 200);
+    let guesses = Vec::from_iter((0..40).map(|n| format!("guess {n}")));
+    let guesses = guesses
+        .iter()
+        .map(|guess| publish(&it.node, Some(("alice", guess))));
+    let others = async {
+        until("guessing has begun", DEADLINE, async || {
+            it.all_files().matches("login failed").count() > 3
+        })
+        .await;
+        let known = publish(&it.node, Some(("alice", PASSWORD))).await;
+        (known, publish(&it.node, Some(("bob", PASSWORD))).await)
+    };
+    let (statuses, others) = tokio::join!(futures_util::future::join_all(guesses), others);
+    assert_eq!(others, (200, 200));
+    let count = |status| statuses.iter().filter(|it| **it == status).count();
+    assert!(
+        count(401) <= 12 && count(401) + count(429) == 40,
+        "{statuses:?}"
+    );
+}
+
+/// Such a user may not see the status, from which commands learn the other nodes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
+    let mut cluster = Cluster::form(3).await.unwrap();
+    let urls = Vec::from_iter(cluster.nodes.iter().map(e2e::Node::url));
+    run(&urls[0], "topic create t --replication-factor 3").ok();
+    run(&urls[0], "acl allow app read,write t --group g").ok();
+    run(&urls[0], "user add app --password-file -")
+        .input(PASSWORD)
+        .ok();
+    let app = |node: usize, words: &str| run(&urls[node], words).login("app", PASSWORD);
+    app(1, "pub t before").ok();
+    app(2, "status").fails(77, "not_authorized");
+
+    let printed = cluster.path("printed");
+    let mut reader = app(0, "sub t --from earliest --group g").command;
+    let _reader = Process::start(&mut reader, Some(&printed)).unwrap();
+    let has = |text: &str| std::fs::read_to_string(&printed).unwrap().contains(text);
+    until("it reads", DEADLINE, async || has("before")).await;
+    cluster.node(0).kill();
+    app(1, "pub t after").ok();
+    until("it reads through another node", DEADLINE, async || {
+        has("after")
+    })
+    .await;
+}

@@ -1,0 +1,158 @@
+//! A node with certificates from `hark init`, and commands that talk to it.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use e2e::Node;
+use tempfile::TempDir;
+
+use super::DEADLINE;
+use crate::until;
+
+pub(crate) const PASSWORD: &str = "correct horse";
+
+pub(crate) struct Secured {
+    pub(crate) node: Node,
+    dir: TempDir,
+}
+
+/// A command that has not run yet.
+pub(crate) struct Run {
+    pub(crate) command: Command,
+    input: String,
+}
+
+impl Secured {
+    /// A node without users. There are certificates for the clients alice and bob.
+    pub(crate) async fn start(options: &[&str]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let node = e2e::node(&dir.path().join("node")).unwrap();
+        let mut it = Self { node, dir };
+        it.hark("init --hosts node.example --users alice,bob --dir pki")
+            .ok();
+        let [certificate, key] =
+            ["crt", "key"].map(|end| it.path(&format!("pki/server-node.example/server.{end}")));
+        let ca = it.path("pki/ca.crt");
+        it.node.options([
+            "--tls-cert",
+            &certificate,
+            "--tls-key",
+            &key,
+            "--tls-client-ca",
+            &ca,
+        ]);
+        it.node.options(options.iter().copied());
+        it.node.start().unwrap();
+        until("the node serves", DEADLINE, async || {
+            it.node.printed().contains("listens on")
+        })
+        .await;
+        it
+    }
+
+    pub(crate) fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).to_str().unwrap().to_owned()
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("https://{}", self.node.http)
+    }
+
+    /// A command over TLS, without a login.
+    pub(crate) fn hark(&self, words: &str) -> Run {
+        let mut run = run(&self.url(), words).env("HARK_CA", "pki/ca.crt");
+        run.command.current_dir(self.dir.path());
+        run
+    }
+
+    /// The same with the token of the data directory.
+    pub(crate) fn admin(&self, words: &str) -> Run {
+        self.hark(words).env("HARK_TOKEN_FILE", "node/admin.token")
+    }
+
+    pub(crate) fn admin_token(&self) -> String {
+        let text = std::fs::read_to_string(self.path("node/admin.token"));
+        text.unwrap().trim().to_owned()
+    }
+
+    /// Adds a user with [`PASSWORD`] and a rule.
+    pub(crate) fn add_user(&self, name: &str, rights: &str) {
+        self.admin(&format!("user add {name} --password-file -"))
+            .input(PASSWORD)
+            .ok();
+        self.admin(&format!("acl allow {name} {rights}")).ok();
+    }
+
+    /// All that the node has printed, logged, and stored in its databases.
+    pub(crate) fn all_files(&self) -> String {
+        self.node.printed() + &text_below(&self.node.data)
+    }
+}
+
+fn text_below(path: &Path) -> String {
+    let is_kept =
+        path.to_string_lossy().contains(".db") || path.extension().is_some_and(|it| it == "log");
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|it| text_below(&it.path())).collect(),
+        Err(_) if is_kept => {
+            String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
+        }
+        Err(_) => String::new(),
+    }
+}
+
+/// A command for this server.
+pub(crate) fn run(server: &str, words: &str) -> Run {
+    let mut command = e2e::command();
+    command.env("HARK_SERVER", server).args(words.split(' '));
+    let input = String::new();
+    Run { command, input }
+}
+
+impl Run {
+    pub(crate) fn env(mut self, name: &str, value: &str) -> Self {
+        self.command.env(name, value);
+        self
+    }
+
+    pub(crate) fn login(self, user: &str, password: &str) -> Self {
+        self.env("HARK_USER", user).env("HARK_PASSWORD", password)
+    }
+
+    pub(crate) fn input(self, text: &str) -> Self {
+        let input = text.to_owned();
+        Self { input, ..self }
+    }
+
+    /// The exit code, and both outputs.
+    pub(crate) fn output(mut self) -> (i32, String, String) {
+        let command = self.command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+        // A command that ends early closes the pipe; its output says why.
+        drop(child.stdin.take().unwrap().write_all(self.input.as_bytes()));
+        let ended = child.wait_with_output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        (
+            ended.status.code().unwrap(),
+            text(ended.stdout),
+            text(ended.stderr),
+        )
+    }
+
+    #[track_caller]
+    pub(crate) fn ok(self) -> String {
+        let (code, printed, warned) = self.output();
+        assert_eq!(code, 0, "{warned}");
+        printed
+    }
+
+    #[track_caller]
+    pub(crate) fn fails(self, expected: i32, text: &str) {
+        let (code, _, warned) = self.output();
+        assert!(
+            code == expected && warned.contains(text),
+            "{code}: {warned}"
+        );
+    }
+}

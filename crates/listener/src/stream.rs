@@ -1,0 +1,122 @@
+//! The bytes of a connection, plain or through TLS.
+
+use std::io::{self, ErrorKind};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tls::{ServerTls, Subject};
+use tokio::io::{AsyncBufRead as _, AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
+use tokio_rustls::{TlsAcceptor, rustls};
+
+use crate::protocol::TLS_HANDSHAKE;
+
+/// Encrypted bytes that wait for the socket. Progress within them does not count as taking an answer.
+const UNSENT_BYTES_MAX: usize = 32 * 1024;
+
+/// TLS on a port.
+#[derive(Debug, Clone)]
+pub struct Tls {
+    /// The certificates.
+    pub server: ServerTls,
+    /// Whether plain connections are refused.
+    pub is_required: bool,
+}
+
+impl Tls {
+    /// Whether the clients of a port use TLS, as every API says it.
+    pub const fn mode(tls: Option<&Self>) -> &'static str {
+        match tls {
+            None => "off",
+            Some(tls) if tls.is_required => "required",
+            Some(_) => "optional",
+        }
+    }
+}
+
+pub(crate) enum Stream {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+impl Stream {
+    /// Waits for the first byte, and makes the handshake if that begins one.
+    pub(crate) async fn accept(tcp: TcpStream, tls: &Tls) -> io::Result<Self> {
+        let mut first = [0];
+        tcp.peek(&mut first).await?;
+        if first != [TLS_HANDSHAKE] {
+            return Ok(Self::Plain(tcp));
+        }
+        let acceptor = TlsAcceptor::from(tls.server.config());
+        let limit = |it: &mut rustls::ServerConnection| it.set_buffer_limit(Some(UNSENT_BYTES_MAX));
+        match acceptor.accept_with(tcp, limit).into_fallible().await {
+            Ok(stream) => Ok(Self::Tls(Box::new(stream))),
+            Err((error, tcp)) => {
+                log_failed_handshake(&tcp, &error);
+                // Unread input would reset the connection before the client has read the alert.
+                crate::socket::linger(tcp).await;
+                Err(error)
+            }
+        }
+    }
+
+    pub(crate) const fn is_encrypted(&self) -> bool {
+        matches!(self, Self::Tls(_))
+    }
+
+    /// The verified certificate of the client.
+    pub(crate) fn certificate(&self) -> Option<Subject> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Tls(stream) => Subject::of(stream.get_ref().1.peer_certificates()?.first()?),
+        }
+    }
+
+    pub(crate) fn io(&mut self) -> Pin<&mut dyn Io> {
+        match self {
+            Self::Plain(tcp) => Pin::new(tcp),
+            Self::Tls(stream) => Pin::new(&mut **stream),
+        }
+    }
+
+    pub(crate) fn tcp(&mut self) -> &mut TcpStream {
+        match self {
+            Self::Plain(tcp) => tcp,
+            Self::Tls(stream) => stream.get_mut().0,
+        }
+    }
+
+    /// Whether written bytes wait for a flush.
+    pub(crate) fn has_unsent(&self) -> bool {
+        matches!(self, Self::Tls(stream) if stream.get_ref().1.wants_write())
+    }
+
+    /// Ready once the client has closed its side. What it has sent before stays where it is, and is read later.
+    pub(crate) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let unread = match self {
+            Self::Plain(tcp) => ready!(tcp.poll_peek(cx, &mut ReadBuf::new(&mut [0]))),
+            Self::Tls(stream) => ready!(Pin::new(&mut **stream).poll_fill_buf(cx)).map(<[u8]>::len),
+        };
+        match unread {
+            Ok(1..) => Poll::Pending,
+            // Many clients close without telling TLS.
+            Err(error) if error.kind() != ErrorKind::UnexpectedEof => Poll::Ready(Err(error)),
+            _ => Poll::Ready(Ok(())),
+        }
+    }
+}
+
+fn log_failed_handshake(tcp: &TcpStream, error: &io::Error) {
+    let client = tcp.peer_addr().map(|it| it.to_string()).unwrap_or_default();
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(why)) => {
+            tracing::warn!(client, %why, "login failed: the client's certificate is refused");
+        }
+        _ => tracing::debug!(client, %error, "a TLS handshake failed"),
+    }
+}

@@ -1,0 +1,235 @@
+//! The words of rules, and which names, passwords and rules are valid.
+
+use model::TopicName;
+use model::limits::{
+    GROUP_NAME_BYTES_MAX, PASSWORD_BYTES_MAX, TOKEN_NAME_BYTES_MAX, USER_NAME_BYTES_MAX,
+};
+use thiserror::Error;
+
+use crate::Operation::{
+    Admin, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+    IdempotentWrite, Read, Write,
+};
+use crate::{ANONYMOUS, AclEntry, EVERYBODY, Operation, Pattern, Token};
+
+const OPERATIONS: [Operation; 12] = [
+    Read,
+    Write,
+    Create,
+    Delete,
+    Alter,
+    Describe,
+    DescribeConfigs,
+    AlterConfigs,
+    ClusterAction,
+    IdempotentWrite,
+    Admin,
+    All,
+];
+
+/// Why a name, a password or a rule cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct Invalid(pub String);
+
+/// The word for an operation in every interface.
+#[must_use]
+pub const fn operation_name(operation: Operation) -> &'static str {
+    match operation {
+        Read => "read",
+        Write => "write",
+        Create => "create",
+        Delete => "delete",
+        Alter => "alter",
+        Describe => "describe",
+        DescribeConfigs => "describe-configs",
+        AlterConfigs => "alter-configs",
+        ClusterAction => "cluster-action",
+        IdempotentWrite => "idempotent-write",
+        Admin => "admin",
+        All => "all",
+    }
+}
+
+/// Reads that word, also as Kafka writes it: `DescribeConfigs`, `DESCRIBE_CONFIGS`.
+pub fn parse_operation(text: &str) -> Result<Operation, Invalid> {
+    let mut all = OPERATIONS.into_iter();
+    all.find(|it| letters(operation_name(*it)) == letters(text))
+        .ok_or_else(|| Invalid(format!("an operation is one of {}", listed(|_| true))))
+}
+
+/// The kind of a pattern, and its name unless it is the cluster.
+#[must_use]
+pub fn pattern_parts(pattern: &Pattern) -> (&'static str, Option<&str>) {
+    match pattern {
+        Pattern::Cluster => ("cluster", None),
+        Pattern::Topic(name) => ("topic", Some(name)),
+        Pattern::Group(name) => ("group", Some(name)),
+        Pattern::TransactionalId(name) => ("transactional-id", Some(name)),
+    }
+}
+
+/// Reads what [`pattern_parts`] gives.
+pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Invalid> {
+    let why = match (letters(kind).as_str(), name) {
+        ("cluster", None) => return Ok(Pattern::Cluster),
+        ("topic", Some(name)) => return Ok(Pattern::Topic(name)),
+        ("group", Some(name)) => return Ok(Pattern::Group(name)),
+        ("transactionalid", Some(name)) => return Ok(Pattern::TransactionalId(name)),
+        ("cluster", Some(_)) => "a rule for the cluster has no 'name'",
+        ("topic" | "group" | "transactionalid", None) => "the rule needs a 'name'; '*' is any",
+        _ => "a resource is one of topic, group, cluster, transactional-id",
+    };
+    Err(Invalid(why.to_owned()))
+}
+
+/// Whether a resource of this kind has this operation.
+#[must_use]
+pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
+    match pattern {
+        _ if matches!(operation, Describe | Admin | All) => true,
+        Pattern::Cluster => !matches!(operation, Read | Write | Delete),
+        Pattern::Topic(_) => !matches!(operation, ClusterAction | IdempotentWrite),
+        Pattern::Group(_) => matches!(
+            operation,
+            Read | Alter | Delete | DescribeConfigs | AlterConfigs
+        ),
+        Pattern::TransactionalId(_) => matches!(operation, Write),
+    }
+}
+
+/// Refuses a rule that could never apply.
+pub fn check_rule(rule: &AclEntry) -> Result<(), Invalid> {
+    if ![EVERYBODY, ANONYMOUS].contains(&rule.principal.as_str()) {
+        check_user_name(&rule.principal)?;
+    }
+    if !applies_to(rule.operation, &rule.resource) {
+        return Err(Invalid(format!(
+            "a {} has no operation '{}', but {}",
+            pattern_parts(&rule.resource).0,
+            operation_name(rule.operation),
+            listed(|it| applies_to(it, &rule.resource))
+        )));
+    }
+    match &rule.resource {
+        Pattern::Cluster => Ok(()),
+        Pattern::Topic(pattern) => check_topics(pattern),
+        Pattern::Group(name) | Pattern::TransactionalId(name) => {
+            check_length("the name in a rule", name, GROUP_NAME_BYTES_MAX + 1)
+        }
+    }
+}
+
+/// Refuses a name that is reserved, or that could not be sent or told from another.
+pub fn check_user_name(name: &str) -> Result<(), Invalid> {
+    check_length("a user's name", name, USER_NAME_BYTES_MAX)?;
+    let why = match name {
+        _ if name.eq_ignore_ascii_case(ANONYMOUS) => {
+            "'anonymous', in lower case, stands for clients that have not logged in"
+        }
+        _ if name.contains([':', '*']) => "a user's name has no ':' and no '*'",
+        _ if name.trim() != name => "a user's name neither begins nor ends with a space",
+        "." | ".." => "a user's name is more than dots",
+        _ => return Ok(()),
+    };
+    Err(Invalid(why.to_owned()))
+}
+
+/// Refuses a password that could not be used to log in.
+pub fn check_password(password: &str) -> Result<(), Invalid> {
+    check_length("a password", password, PASSWORD_BYTES_MAX)?;
+    match Token::parse(password) {
+        Some(_) => Err(Invalid("a password must not look like a token".to_owned())),
+        None => Ok(()),
+    }
+}
+
+/// Refuses a name that a token cannot have.
+pub fn check_token_name(name: &str) -> Result<(), Invalid> {
+    check_length("a token's name", name, TOKEN_NAME_BYTES_MAX)
+}
+
+fn check_topics(pattern: &str) -> Result<(), Invalid> {
+    // One of the names that it stands for.
+    let example = match pattern.strip_suffix('*') {
+        Some(prefix @ ("" | "." | "..")) => format!("{prefix}a"),
+        prefix => prefix.unwrap_or(pattern).to_owned(),
+    };
+    let invalid = |error| Invalid(format!("{error}; in a rule it may end with one '*'"));
+    example.parse::<TopicName>().map(drop).map_err(invalid)
+}
+
+fn check_length(what: &str, text: &str, max: usize) -> Result<(), Invalid> {
+    if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
+        return Ok(());
+    }
+    let why = format!("{what} has 1 to {max} bytes, on one line and without control characters");
+    Err(Invalid(why))
+}
+
+fn letters(word: &str) -> String {
+    word.replace(['-', '_'], "").to_ascii_lowercase()
+}
+
+fn listed(is_listed: impl Fn(Operation) -> bool) -> String {
+    let operations = OPERATIONS.into_iter().filter(|it| is_listed(*it));
+    Vec::from_iter(operations.map(operation_name)).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::tests::rule;
+
+    #[test]
+    fn operations_are_read_as_kafka_writes_them_too() {
+        for operation in OPERATIONS {
+            assert_eq!(parse_operation(operation_name(operation)), Ok(operation));
+        }
+        for text in ["AlterConfigs", "ALTER_CONFIGS"] {
+            assert_eq!(parse_operation(text), Ok(AlterConfigs));
+        }
+        assert!(parse_operation("publish").is_err());
+    }
+
+    #[test]
+    fn rules_that_could_never_apply_are_refused() {
+        let rows = [
+            ("allow ann read topic orders.*", true),
+            ("allow * all topic *", true),
+            ("allow ann read topic .*", true),
+            ("deny anonymous alter cluster", true),
+            ("allow ann read group a*b", true),
+            ("allow ann write transactional-id t*", true),
+            ("allow ann read topic *.orders", false),
+            ("allow ann read topic a/b", false),
+            ("allow ann write group g", false),
+            ("allow ann read cluster", false),
+            ("allow User:ann read topic t", false),
+            ("allow Anonymous read topic t", false),
+            ("allow a* read topic t", false),
+        ];
+        for (text, is_valid) in rows {
+            assert_eq!(check_rule(&rule(text)).is_ok(), is_valid, "{text}");
+        }
+    }
+
+    #[test]
+    fn names_of_users() {
+        for name in ["ann", "Ann Smith", "ann@example.org", "a/b", "ü"] {
+            assert_eq!(check_user_name(name), Ok(()));
+        }
+        for name in [
+            "",
+            "*",
+            "anonymous",
+            "a:b",
+            " a",
+            "a\n",
+            "..",
+            &"a".repeat(250),
+        ] {
+            assert!(check_user_name(name).is_err(), "{name:?}");
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! What a client offers to prove who it is.
+
+use std::fmt;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
+use model::Timestamp;
+use zeroize::Zeroizing;
+
+use crate::Token;
+
+/// A password or the text of a token. It is never printed.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(Zeroizing<String>);
+
+/// A client's claim, not checked yet.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Proof {
+    /// It offers nothing.
+    #[default]
+    None,
+    /// A name and a password.
+    Password {
+        /// The name.
+        user: String,
+        /// The password.
+        password: Secret,
+    },
+    /// A token.
+    Token(Token),
+    /// A certificate that TLS has verified.
+    Certificate {
+        /// Its common name.
+        user: String,
+        /// The end of its validity.
+        expires: Timestamp,
+    },
+    /// Something that is none of these, and why.
+    Malformed(&'static str),
+}
+
+impl Proof {
+    /// Reads an `authorization` header: `Basic` (RFC 7617) or `Bearer` (RFC 6750).
+    #[must_use]
+    pub fn of_header(value: &[u8]) -> Self {
+        let text = str::from_utf8(value).unwrap_or_default().trim();
+        match text.split_once([' ', '\t']) {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("basic") => {
+                let why = "'Basic' is followed by NAME:PASSWORD in UTF-8, as base64";
+                Self::of_basic(rest.trim()).unwrap_or(Self::Malformed(why))
+            }
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("bearer") => {
+                Self::of_token(rest.trim())
+            }
+            _ => Self::Malformed("'authorization' begins with 'Basic' or 'Bearer', and a space"),
+        }
+    }
+
+    /// Reads the text of a token.
+    #[must_use]
+    pub fn of_token(text: &str) -> Self {
+        let why = "this is not a whole token: one begins with 'hark_'";
+        Token::parse(text).map_or(Self::Malformed(why), Self::Token)
+    }
+
+    /// A name and a password. A token works as a password, with any name.
+    #[must_use]
+    pub fn of_password(user: &str, password: &str) -> Self {
+        match Token::parse(password) {
+            Some(token) => Self::Token(token),
+            None => Self::Password {
+                user: user.to_owned(),
+                password: password.to_owned().into(),
+            },
+        }
+    }
+
+    /// The user that it claims to be.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        match self {
+            Self::Password { user, .. } | Self::Certificate { user, .. } => Some(user),
+            Self::Token(token) => Some(&token.user),
+            Self::None | Self::Malformed(_) => None,
+        }
+    }
+
+    fn of_basic(encoded: &str) -> Option<Self> {
+        let bytes = Zeroizing::new(STANDARD_PAD_INDIFFERENT.decode(encoded).ok()?);
+        let (user, password) = str::from_utf8(&bytes).ok()?.split_once(':')?;
+        Some(Self::of_password(user, password))
+    }
+}
+
+impl Secret {
+    /// The text itself.
+    #[must_use]
+    pub fn exposed(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Secret {
+    fn from(text: String) -> Self {
+        Self(Zeroizing::new(text))
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Counting;
+
+    #[test]
+    fn headers_are_read_as_clients_write_them() {
+        let (token, text) = Token::generate("ann", &Counting::default());
+        let (token, text) = (Some(Proof::Token(token)), text.exposed());
+        let basic = |login: &str| format!("Basic {}", STANDARD_PAD_INDIFFERENT.encode(login));
+        let password = |user, password| Some(Proof::of_password(user, password));
+        let rows = [
+            (basic("ann:a:b ü"), password("ann", "a:b ü")),
+            (basic(":"), password("", "")),
+            ("bAsIc   YTpiYw".to_owned(), password("a", "bc")),
+            (format!("Bearer {text}"), token.clone()),
+            (format!(" bearer\t{text} "), token.clone()),
+            (basic(&format!("any:{text}")), token),
+            (basic("no colon"), None),
+            ("Basic /zp4".to_owned(), None),
+            ("Basic !".to_owned(), None),
+            ("Bearer hark_".to_owned(), None),
+            ("Digest a".to_owned(), None),
+            (text.to_owned(), None),
+            (String::new(), None),
+        ];
+        for (header, expected) in rows {
+            let read = Some(Proof::of_header(header.as_bytes()));
+            let read = read.filter(|it| !matches!(it, Proof::Malformed(_)));
+            assert_eq!(read, expected, "{header}");
+        }
+    }
+
+    #[test]
+    fn a_password_is_not_printed() {
+        let printed = format!("{:?}", Proof::of_password("ann", "secret"));
+        assert!(printed.contains("ann") && !printed.contains("secret"));
+    }
+}

@@ -1,0 +1,259 @@
+//! What the rules allow. A question costs a few lookups, however many rules there are.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use model::TopicName;
+
+use crate::Operation::{
+    Admin, All, Alter, AlterConfigs, Create, Describe, DescribeConfigs, IdempotentWrite, Read,
+    Write,
+};
+use crate::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Pattern};
+
+/// What an operation applies to. Its name is never a pattern.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Resource<'a> {
+    /// The cluster, its nodes, users and rules.
+    Cluster,
+    /// One topic.
+    Topic(&'a TopicName),
+    /// One group.
+    Group(&'a str),
+}
+
+/// The rules of a cluster, by principal.
+#[derive(Debug, Default)]
+pub struct Rules(HashMap<String, Rights>);
+
+#[derive(Debug, Default)]
+struct Rights {
+    cluster: Verdict,
+    topics: Names,
+    groups: Names,
+}
+
+#[derive(Debug, Default)]
+struct Names {
+    exact: HashMap<String, Verdict>,
+    prefixes: HashMap<String, Verdict>,
+    /// Of the prefixes, each once.
+    lengths: Vec<usize>,
+}
+
+/// Two sets of operations, as bits.
+#[derive(Debug, Clone, Copy, Default)]
+struct Verdict {
+    allowed: u16,
+    denied: u16,
+}
+
+impl Rules {
+    /// Indexes these rules.
+    pub fn new<'a>(rules: impl IntoIterator<Item = &'a AclEntry>) -> Self {
+        let mut index = HashMap::<String, Rights>::new();
+        for rule in rules {
+            let rights = index.entry(rule.principal.clone()).or_default();
+            let verdict = match &rule.resource {
+                Pattern::Cluster => &mut rights.cluster,
+                Pattern::Topic(pattern) => rights.topics.entry(pattern),
+                Pattern::Group(pattern) => rights.groups.entry(pattern),
+                // No operation uses these.
+                Pattern::TransactionalId(_) => continue,
+            };
+            *verdict = verdict.and(Verdict::of(rule));
+        }
+        Self(index)
+    }
+
+    /// Whether a user may do this; `None` is a client that has not logged in. It may if a rule allows it and none
+    /// denies it.
+    #[must_use]
+    pub fn allow(&self, user: Option<&str>, operation: Operation, resource: Resource<'_>) -> bool {
+        let mut verdict = self.verdict(user, resource);
+        if operation == Create {
+            verdict = verdict.and(self.verdict(user, Resource::Cluster));
+        }
+        verdict.allowed & !verdict.denied & bit(operation) != 0
+    }
+
+    /// Whether any rule is about clients that have not logged in.
+    #[must_use]
+    pub fn name_anonymous(&self) -> bool {
+        self.0.contains_key(ANONYMOUS)
+    }
+
+    fn verdict(&self, user: Option<&str>, resource: Resource<'_>) -> Verdict {
+        let principals = [user.or(Some(ANONYMOUS)), user.and(Some(EVERYBODY))];
+        let rights = principals.into_iter().filter_map(|name| self.0.get(name?));
+        let verdicts = rights.map(|rights| match resource {
+            Resource::Cluster => rights.cluster,
+            Resource::Topic(name) => rights.topics.verdict(name.as_str()),
+            Resource::Group(name) => rights.groups.verdict(name),
+        });
+        verdicts.fold(Verdict::default(), Verdict::and)
+    }
+}
+
+impl Names {
+    fn entry(&mut self, pattern: &str) -> &mut Verdict {
+        if let Some(before) = pattern.strip_suffix("\\*") {
+            return self.exact.entry(format!("{before}*")).or_default();
+        }
+        let Some(prefix) = pattern.strip_suffix('*') else {
+            return self.exact.entry(pattern.to_owned()).or_default();
+        };
+        if !self.lengths.contains(&prefix.len()) {
+            self.lengths.push(prefix.len());
+        }
+        self.prefixes.entry(prefix.to_owned()).or_default()
+    }
+
+    fn verdict(&self, name: &str) -> Verdict {
+        let prefixes = self.lengths.iter().filter_map(|length| name.get(..*length));
+        let found = prefixes.filter_map(|prefix| self.prefixes.get(prefix));
+        let found = found.chain(self.exact.get(name)).copied();
+        found.fold(Verdict::default(), Verdict::and)
+    }
+}
+
+impl Verdict {
+    fn of(rule: &AclEntry) -> Self {
+        let covered = match rule.operation {
+            All => u16::MAX,
+            Admin => !(bit(Read) | bit(Write) | bit(IdempotentWrite)),
+            Alter => bit(Alter) | bit(AlterConfigs),
+            operation => bit(operation),
+        };
+        // A client that may use something may see it. Creating topics or producers reveals nothing of the cluster.
+        let shows = rule.resource != Pattern::Cluster
+            || matches!(rule.operation, Alter | AlterConfigs | DescribeConfigs);
+        let implied = if shows { bit(Describe) } else { 0 };
+        let (allowed, denied) = match rule.effect {
+            Effect::Allow => (covered | implied, 0),
+            Effect::Deny => (0, covered),
+        };
+        Self { allowed, denied }
+    }
+
+    const fn and(self, other: Self) -> Self {
+        Self {
+            allowed: self.allowed | other.allowed,
+            denied: self.denied | other.denied,
+        }
+    }
+}
+
+/// A description includes the settings, so both are one right.
+const fn bit(operation: Operation) -> u16 {
+    match operation {
+        DescribeConfigs => bit(Describe),
+        operation => 1 << operation as u16,
+    }
+}
+
+impl fmt::Display for Resource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster => f.write_str("the cluster"),
+            Self::Topic(name) => write!(f, "topic '{name}'"),
+            Self::Group(name) => write!(f, "group '{name}'"),
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::{parse_operation, parse_pattern};
+
+    const RULES: &str = r"
+        allow ann write topic orders
+        allow ann read topic *
+        deny ann read topic secret.*
+        deny ann describe topic secret.plans
+        allow bob read group g*
+        allow bob read group a\*
+        allow bob read group ü*
+        allow bob write topic public
+        allow bob create cluster
+        deny bob create topic secret.*
+        allow ops admin topic *
+        deny ops alter topic fixed
+        allow ops alter cluster
+        allow app all topic app.*
+        allow * read topic public
+        deny * write topic public
+        allow anonymous write topic inbox";
+
+    /// `+` if it is allowed; `-` for a user is a client that has not logged in.
+    const QUESTIONS: &str = "
+        + ann write topic orders
+        - ann write topic orders2
+        - ann delete topic orders
+        + ann read topic secret
+        - ann read topic secret.
+        + ann describe topic secret.x
+        - ann describe topic secret.plans
+        - ann read group orders
+        - ann describe cluster
+        - Ann read topic orders
+        + bob read group g
+        + bob describe group g1
+        - bob delete group g1
+        + bob read group a*
+        - bob read group ab
+        + bob read group üb
+        - bob read group aü
+        - bob read group *
+        - bob write topic public
+        + bob create topic any
+        - bob create topic secret.x
+        - bob describe cluster
+        + ops delete topic orders
+        + ops alter-configs topic orders
+        - ops alter-configs topic fixed
+        - ops read topic orders
+        - ops write topic orders
+        + ops describe cluster
+        - ops cluster-action cluster
+        + app write topic app.a
+        + app delete topic app.a
+        - app write topic app
+        + new read topic public
+        - new write topic inbox
+        - - read topic public
+        + - write topic inbox";
+
+    /// A rule as `EFFECT PRINCIPAL OPERATION KIND [NAME]`.
+    pub(crate) fn rule(text: &str) -> AclEntry {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        AclEntry {
+            effect: match words[0] {
+                "allow" | "+" => Effect::Allow,
+                _ => Effect::Deny,
+            },
+            principal: words[1].to_owned(),
+            operation: parse_operation(words[2]).unwrap(),
+            resource: parse_pattern(words[3], words.get(4).map(|it| (*it).to_owned())).unwrap(),
+        }
+    }
+
+    #[test]
+    fn who_may_do_what() {
+        let rules = Vec::from_iter(RULES.trim().lines().map(rule));
+        let rules = Rules::new(&rules);
+        for line in QUESTIONS.trim().lines() {
+            let (asked, topic) = (rule(line), &mut None);
+            let resource = match &asked.resource {
+                Pattern::Topic(name) => Resource::Topic(topic.insert(name.parse().unwrap())),
+                Pattern::Group(name) => Resource::Group(name),
+                _ => Resource::Cluster,
+            };
+            let user = Some(&*asked.principal).filter(|name| *name != "-");
+            let may = rules.allow(user, asked.operation, resource);
+            assert_eq!(may, asked.effect == Effect::Allow, "{line}");
+            assert!(!Rules::default().allow(user, asked.operation, resource));
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Passwords that were right, so that each request does not cost milliseconds.
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+
+use model::Entropy;
+use model::limits::LOGINS_REMEMBERED_MAX;
+use ring::hmac;
+
+use crate::{Hash, PasswordKeys, array};
+
+/// Successful logins, as keyed hashes. Each holds for one client address: otherwise a guess from anywhere could get around
+/// the [`Throttle`](crate::Throttle) here. It also holds for one set of keys, and so ends with a change of the password.
+#[derive(Debug)]
+pub struct Verified {
+    key: hmac::Key,
+    recent: HashSet<Hash>,
+    /// Dropped when `recent` is full again.
+    older: HashSet<Hash>,
+}
+
+impl Verified {
+    /// None so far.
+    pub fn new(entropy: &dyn Entropy) -> Self {
+        let mut key = [0; 32];
+        entropy.fill(&mut key);
+        Self {
+            key: hmac::Key::new(hmac::HMAC_SHA256, &key),
+            recent: HashSet::new(),
+            older: HashSet::new(),
+        }
+    }
+
+    /// Whether this password fitted these keys when this client sent it.
+    #[must_use]
+    pub fn contains(&self, client: IpAddr, keys: &PasswordKeys, password: &str) -> bool {
+        let hash = self.hash(client, keys, password);
+        self.recent.contains(&hash) || self.older.contains(&hash)
+    }
+
+    /// Notes that it did.
+    pub fn insert(&mut self, client: IpAddr, keys: &PasswordKeys, password: &str) {
+        if self.recent.len() >= LOGINS_REMEMBERED_MAX / 2 {
+            self.older = std::mem::take(&mut self.recent);
+        }
+        self.recent.insert(self.hash(client, keys, password));
+    }
+
+    fn hash(&self, client: IpAddr, keys: &PasswordKeys, password: &str) -> Hash {
+        let client = match client {
+            IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+            IpAddr::V6(ip) => ip,
+        };
+        let mut hash = hmac::Context::with_key(&self.key);
+        hash.update(&client.octets());
+        hash.update(&keys.sha256.stored);
+        hash.update(password.as_bytes());
+        array(hash.sign())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Counting;
+
+    #[test]
+    fn a_success_holds_for_its_client_password_and_keys() {
+        let entropy = Counting::default();
+        let [keys, renewed] = [(); 2].map(|()| PasswordKeys::new("secret", &entropy));
+        let [here, there] = [[192, 0, 2, 1], [192, 0, 2, 2]].map(IpAddr::from);
+        let mut verified = Verified::new(&entropy);
+        verified.insert(here, &keys, "secret");
+        assert!(verified.contains(here, &keys, "secret"));
+        assert!(!verified.contains(there, &keys, "secret"));
+        assert!(!verified.contains(here, &keys, "secreT"));
+        assert!(!verified.contains(here, &renewed, "secret"));
+
+        for n in 0..LOGINS_REMEMBERED_MAX {
+            verified.insert(there, &keys, &n.to_string());
+        }
+        assert!(!verified.contains(here, &keys, "secret"), "it is bounded");
+    }
+}

@@ -1,0 +1,40 @@
+//! Any bytes as the start of a connection and, line by line, as its login headers. A login that is read is written and read
+//! again as the same.
+
+#![no_main]
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hark_fuzz::{begin_with, in_proportion};
+use libfuzzer_sys::fuzz_target;
+use listener::Protocol;
+use login::Proof;
+
+begin_with!(|| {
+    let token = format!("hark_{}YW5u", "A".repeat(44));
+    let heads = [
+        format!(
+            "GET / HTTP/1.1\nauthorization: Basic {}",
+            STANDARD.encode("änn:a:b")
+        ),
+        format!("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nauthorization: Bearer {token}"),
+        format!(
+            "\x16\x03\x01\0\0\x01\nauthorization: basic {}",
+            STANDARD.encode(format!(":{token}"))
+        ),
+    ];
+    heads.map(String::into_bytes).into()
+});
+
+fuzz_target!(|input: &[u8]| {
+    assert!(Protocol::of(input).is_some() || input.len() < Protocol::BYTES_MAX);
+    for line in input.split(|byte| *byte == b'\n') {
+        let header = line.strip_prefix(b"authorization:").unwrap_or(line);
+        let proof = in_proportion(input, || Proof::of_header(header));
+        if let Proof::Password { user, password } = &proof {
+            let again = STANDARD.encode(format!("{user}:{}", password.exposed()));
+            assert_eq!(Proof::of_header(format!("Basic {again}").as_bytes()), proof);
+        }
+        assert_ne!(proof, Proof::None, "a header is never taken for none");
+    }
+});
