@@ -11,8 +11,8 @@ use anyhow::{Context, Result, bail};
 /// its port free when it comes back.
 const FIRST: u16 = 20_000;
 /// Each test process has a block for itself: nobody else may take the port of a node that is away.
-const BLOCKS: u16 = 60;
-const PORTS_PER_BLOCK: u16 = 200;
+const BLOCKS: u16 = 30;
+const PORTS_PER_BLOCK: u16 = 400;
 
 /// A port of this machine that nobody has, for TCP and UDP, and that this process gives only once.
 pub fn free_port() -> Result<u16> {

@@ -112,6 +112,7 @@ fn read(command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap::Err
     let matches = command.try_get_matches_from(arguments)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
+    cli.common.login.names_user = matches.value_source("user") == Some(ValueSource::CommandLine);
     Ok(cli)
 }
 

@@ -134,9 +134,23 @@ fn one_or_many<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<UrlText
 
 impl ConfigFile {
     fn read(path: &Path) -> Outcome<Self> {
-        hand_written::read(path, |text| toml::from_str(text))
+        // The parser's error quotes the line at fault.
+        let parse = |text: &str| {
+            toml::from_str(text).map_err(|error| match text.lines().any(sets_a_secret) {
+            true => "it takes no password and no token: use user-password-file or token-file in [login]".to_owned(),
+            false => error.to_string(),
+        })
+        };
+        hand_written::read(path, parse)
             .map_err(|why| Failure::config(format!("config file {}: {why}", path.display())))
     }
+}
+
+fn sets_a_secret(line: &str) -> bool {
+    let key = line
+        .split_once('=')
+        .map(|(key, _)| key.trim().to_ascii_lowercase());
+    key.is_some_and(|key| key.ends_with("password") || key.ends_with("token"))
 }
 
 #[cfg(test)]

@@ -2,14 +2,17 @@
 //! no request, and pings tell whether its client is there.
 
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum_core::body::Body;
+use bytes::Bytes;
 use futures_util::FutureExt as _;
+use http_body_util::BodyExt as _;
 use hyper::Request;
-use hyper::body::Incoming;
+use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper::header::{HOST, HeaderValue};
 use hyper::rt::Executor;
 use hyper::server::conn::http2::Builder;
@@ -20,7 +23,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::connection::Phase;
-use crate::socket::Socket;
+use crate::socket::{LINGER, Socket};
 use crate::{Handler, Limits, Reuse, UNCOUNTED_BYTES};
 
 /// After this time without a frame the client is pinged, so that a dead one does not stay in its group.
@@ -35,7 +38,10 @@ pub(crate) async fn serve(socket: Box<Socket>, handler: Arc<dyn Handler>, reuse:
     connection.enter(Phase::Upgraded);
     let (listener, requests) = (&connection.listener, Requests::default());
     let service = service_fn(|request: Request<Incoming>| {
-        let answer = handler.answer(with_host(request).map(Body::new), &connection);
+        let answer = handler.answer(
+            with_host(request).map(|body| requests.body(body)),
+            &connection,
+        );
         answer.map(Ok::<_, Infallible>)
     });
     let builder = builder(requests.clone(), listener.limits());
@@ -102,7 +108,15 @@ struct Requests(watch::Sender<usize>);
 /// A request under way, until this is dropped.
 struct UnderWay(Requests);
 
+/// The body of a request. What a door leaves unread is received and dropped for a while: the stream would be reset
+/// otherwise, and some clients then lose the answer.
+struct Lingering(Option<Incoming>, Requests);
+
 impl Requests {
+    fn body(&self, body: Incoming) -> Body {
+        Body::new(Lingering(Some(body), self.clone()))
+    }
+
     async fn idle_for(&self, time: Duration) {
         let mut count = self.0.subscribe();
         loop {
@@ -135,5 +149,36 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Requests {
 impl Drop for UnderWay {
     fn drop(&mut self) {
         self.0.0.send_modify(|count| *count -= 1);
+    }
+}
+
+impl HttpBody for Lingering {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        self.0
+            .as_mut()
+            .map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.as_ref().is_none_or(Incoming::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.as_ref().map(Incoming::size_hint).unwrap_or_default()
+    }
+}
+
+impl Drop for Lingering {
+    fn drop(&mut self) {
+        if let Some(mut body) = self.0.take().filter(|body| !body.is_end_stream()) {
+            let rest = async move { while let Some(Ok(_)) = body.frame().await {} };
+            self.1.execute(async { drop(timeout(LINGER, rest).await) });
+        }
     }
 }

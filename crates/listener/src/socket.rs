@@ -29,7 +29,7 @@ use crate::{Limits, Protocol};
 
 /// How long, and how much, a closing connection still listens: many clients read why a body was refused only once they have
 /// sent all of it.
-const LINGER: Duration = Duration::from_secs(2);
+pub(crate) const LINGER: Duration = Duration::from_secs(2);
 const LINGER_BYTES_MAX: usize = 2 * HTTP_BODY_BYTES_MAX;
 const LINGER_READ_BYTES: usize = 4096;
 

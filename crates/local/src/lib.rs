@@ -135,6 +135,10 @@ pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
 
 /// Starts what does not run, and waits until the cluster bears the loss of a node.
 fn up(args: UpArgs, out: &mut Out) -> Outcome {
+    if args.serve.iter().any(|option| option == "--tls-only") {
+        let why = "`hark local` speaks plain HTTP to its nodes: leave out --tls-only";
+        return Err(Failure::usage(why));
+    }
     let mut roster =
         Roster::open_or_make(&args.cluster.dir, args.nodes, args.base_port, args.serve)?;
     let idle: Vec<NodeId> = roster

@@ -2,7 +2,8 @@
 
 use model::TopicName;
 use model::limits::{
-    GROUP_NAME_BYTES_MAX, PASSWORD_BYTES_MAX, TOKEN_NAME_BYTES_MAX, USER_NAME_BYTES_MAX,
+    GROUP_NAME_BYTES_MAX, PASSWORD_BYTES_MAX, TOKEN_NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX,
+    USER_NAME_BYTES_MAX,
 };
 use thiserror::Error;
 
@@ -150,6 +151,7 @@ pub fn check_token_name(name: &str) -> Result<(), Invalid> {
 }
 
 fn check_topics(pattern: &str) -> Result<(), Invalid> {
+    check_length("the topic of a rule", pattern, TOPIC_NAME_BYTES_MAX + 1)?;
     // One of the names that it stands for.
     let example = match pattern.strip_suffix('*') {
         Some(prefix @ ("" | "." | "..")) => format!("{prefix}a"),
@@ -167,8 +169,10 @@ fn check_length(what: &str, text: &str, max: usize) -> Result<(), Invalid> {
     Err(Invalid(why))
 }
 
+/// No known word is as long as what this gives at most.
 fn letters(word: &str) -> String {
-    word.replace(['-', '_'], "").to_ascii_lowercase()
+    let letters = word.chars().take(32).filter(|c| !['-', '_'].contains(c));
+    letters.map(|c| c.to_ascii_lowercase()).collect()
 }
 
 fn listed(is_listed: impl Fn(Operation) -> bool) -> String {

@@ -168,7 +168,7 @@ Hark {version}{name}
         let token = quoted(&self.data.join(ADMIN_TOKEN).to_string_lossy());
         let ca = if self.tls == "off" { "" } else { " --ca FILE" };
         format!(
-            "On this machine you can always add a user:\n  hark --server {}{ca} --token-file {token} user add NAME --admin\n\n",
+            "On this machine you can always add a user:\n  hark --server {}{ca} user add NAME --admin --token-file {token}\n\n",
             self.http
         )
     }

@@ -43,19 +43,29 @@ pub struct AccessOptions {
     /// The key of --client-cert [default: in the same file].
     #[arg(long, global = true, env = "HARK_CLIENT_KEY", value_name = "FILE", help_heading = LOGIN)]
     pub client_key: Option<PathBuf>,
+    /// Whether the user stands on the command line itself, and so counts before a token in the environment.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub names_user: bool,
 }
 
 impl AccessOptions {
     /// These options; where they say nothing, those.
     #[must_use]
     pub fn over(self, below: Self) -> Self {
+        // A secret in the file of settings must not replace one from the environment, or turn a user into another.
+        let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        let has_login = self.user.is_some() || is_set(TOKEN_VARIABLE);
+        let password_file = below
+            .user_password_file
+            .filter(|_| !is_set(PASSWORD_VARIABLE));
         Self {
-            // A file of settings must not turn a named user into another.
             token_file: self
                 .token_file
-                .or_else(|| below.token_file.filter(|_| self.user.is_none())),
+                .or_else(|| below.token_file.filter(|_| !has_login)),
             user: self.user.or(below.user),
-            user_password_file: self.user_password_file.or(below.user_password_file),
+            user_password_file: self.user_password_file.or(password_file),
+            names_user: self.names_user,
             ca: self.ca.or(below.ca),
             client_cert: self.client_cert.or(below.client_cert),
             client_key: self.client_key.or(below.client_key),
@@ -85,28 +95,41 @@ impl AccessOptions {
 
     fn login(&self) -> Outcome<Option<Login>> {
         if let Some(file) = &self.token_file {
+            if file.to_string_lossy().starts_with("hark_") && !file.exists() {
+                let why =
+                    format!("--token-file names a file; the token itself goes in {TOKEN_VARIABLE}");
+                return Err(Failure::config(why));
+            }
             return token(&read_secret(file)?.0).map(Some);
+        }
+        if let Some(text) = variable(TOKEN_VARIABLE)?.filter(|_| !self.names_user) {
+            return token(&text).map(Some);
         }
         let password = match &self.user_password_file {
             Some(file) => Some(read_secret(file)?),
             None => variable(PASSWORD_VARIABLE)?.map(SecretText),
         };
-        let login = |user: &String, password| Ok(Some(Login::Password(user.clone(), password)));
-        match (&self.user, password, variable(TOKEN_VARIABLE)?) {
-            (Some(user), Some(password), _) => login(user, password),
-            (_, _, Some(text)) => token(&text).map(Some),
-            (Some(user), None, None) if has_keyboard() => login(
-                user,
-                prompt_password(&format!("Password of {user}:"), false)?,
-            ),
-            (Some(user), None, None) => Err(Failure::config(format!(
-                "user '{user}' needs a password: set {PASSWORD_VARIABLE}, or use --user-password-file"
-            ))),
-            (None, Some(_), None) => Err(Failure::config(
-                "there is a password, but no user: set HARK_USER, or use --user",
-            )),
-            (None, None, None) => Ok(None),
-        }
+        let why = match (self.user.clone(), password) {
+            (None, None) => return Ok(None),
+            (Some(user), _) if user.contains(':') => {
+                format!("--user takes only a name; the password goes in {PASSWORD_VARIABLE}")
+            }
+            (Some(user), Some(password)) => return Ok(Some(Login::Password(user, password))),
+            // The keyboard is found also when standard input has messages.
+            (Some(user), None) if stderr().is_terminal() => {
+                let password = prompt_password(&format!("Password of {user}:"), false)?;
+                return Ok(Some(Login::Password(user, password)));
+            }
+            (Some(user), None) => {
+                format!(
+                    "user '{user}' needs a password: set {PASSWORD_VARIABLE}, or use --user-password-file"
+                )
+            }
+            (None, Some(_)) => {
+                "there is a password, but no user: set HARK_USER, or use --user".to_owned()
+            }
+        };
+        Err(Failure::config(why))
     }
 }
 
@@ -114,7 +137,9 @@ impl AccessOptions {
 pub fn new_password(file: Option<&Path>) -> Outcome<SecretText> {
     match file {
         Some(file) if file != "-" || !stdin().is_terminal() => read_secret(file),
-        _ if has_keyboard() => prompt_password("New password:", true),
+        _ if stdin().is_terminal() && stderr().is_terminal() => {
+            prompt_password("New password:", true)
+        }
         _ => Err(Failure::usage(
             "there is no terminal to ask for the password: use --password-file FILE, or - for standard input",
         )),
@@ -167,10 +192,6 @@ fn variable(name: &str) -> Outcome<Option<String>> {
     value
         .map(|it| it.into_string().map_err(not_text))
         .transpose()
-}
-
-fn has_keyboard() -> bool {
-    stdin().is_terminal() && stderr().is_terminal()
 }
 
 #[cfg(test)]

@@ -2,10 +2,13 @@
 
 use std::error::Error;
 use std::path::Path;
+use std::sync::Arc;
 
+use rustls::client::WebPkiServerVerifier;
 use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
 
-use crate::files::authorities;
+use crate::files::{about, authorities, certificates};
+use crate::verifier::{Verifier, reason};
 use crate::{Identity, TlsError, provider};
 
 /// Whose certificates a client accepts.
@@ -24,25 +27,36 @@ pub fn client_config(
     trust: Trust<'_>,
     identity: Option<&Identity>,
 ) -> Result<ClientConfig, TlsError> {
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| TlsError(error.to_string()))?;
     let mut roots = RootCertStore::empty();
-    match trust {
-        Trust::Nobody => {}
+    let builder = match trust {
+        Trust::Nobody => builder.with_root_certificates(roots),
         // On a system without any, each server is refused as one of an unknown issuer.
         Trust::System => {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            builder.with_root_certificates(roots)
         }
-        Trust::File(path) => roots = authorities(path)?,
-    }
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| TlsError(error.to_string()))?
-        .with_root_certificates(roots);
+        Trust::File(path) => builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier(path)?)),
+    };
     let Some(identity) = identity else {
         return Ok(builder.with_no_client_auth());
     };
     let (chain, key) = identity.read()?;
     let config = builder.with_client_auth_cert(chain, key);
     config.map_err(|error| identity.unusable(error))
+}
+
+pub(crate) fn verifier(path: &Path) -> Result<Verifier, TlsError> {
+    let usual =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(authorities(path)?), provider());
+    Ok(Verifier {
+        usual: usual.build().map_err(about(path))?,
+        trusted: certificates(path)?,
+    })
 }
 
 /// What to tell a person, if TLS is the cause of this error.
@@ -54,6 +68,11 @@ pub fn explain(error: &(dyn Error + 'static)) -> Option<String> {
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => {
             "its certificate is signed by an unknown authority; name that with --ca FILE".to_owned()
+        }
+        rustls::Error::InvalidCertificate(why)
+            if reason(why) == Some(&webpki::Error::CaUsedAsEndEntity) =>
+        {
+            "its certificate is self-signed; name that file with --ca".to_owned()
         }
         rustls::Error::InvalidCertificate(why) => format!("its certificate is refused: {why}"),
         rustls::Error::AlertReceived(Alert::CertificateExpired) => {

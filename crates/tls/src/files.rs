@@ -8,6 +8,8 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
 
+use crate::verifier::reason;
+
 /// Why TLS cannot be used with these files.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0}")]
@@ -41,6 +43,13 @@ impl Identity {
     /// Why rustls has refused the two.
     pub(crate) fn unusable(&self, error: rustls::Error) -> TlsError {
         let certificate = self.certificate.display();
+        if let rustls::Error::InvalidCertificate(why) = &error
+            && reason(why) == Some(&webpki::Error::UnsupportedCertVersion)
+        {
+            return about(&self.certificate)(
+                "it is a certificate of version 1; sign it with an extension, as `openssl x509 -extfile` does",
+            );
+        }
         about(&self.key)(match error {
             rustls::Error::InconsistentKeys(_) => {
                 format!("it is not the key of the first certificate in {certificate}")
@@ -59,7 +68,7 @@ pub(crate) fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-fn certificates(path: &Path) -> Result<Chain, TlsError> {
+pub(crate) fn certificates(path: &Path) -> Result<Chain, TlsError> {
     let text = textfile::read(path, TLS_FILE_BYTES_MAX).map_err(about(path))?;
     let found: Result<Chain, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let none = "there is no certificate in it, in the format PEM";

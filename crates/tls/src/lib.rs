@@ -4,6 +4,7 @@ mod certificate;
 mod client;
 mod files;
 mod server;
+mod verifier;
 
 use std::sync::Arc;
 

@@ -25,6 +25,10 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     for path in files(root, "rs")? {
         let text = read(&path)?;
         let name = shown(root, &path);
+        // A test of their crate keeps those equal to their source.
+        if name.contains("/src/generated/") {
+            continue;
+        }
         let lines = own_lines(&text);
         if name.starts_with("crates/model/src") {
             model_lines += lines;

@@ -27,14 +27,16 @@ impl<'a> Client {
         })
     }
 
-    /// Changes a user. Each may change its own password, but not with a token: a stolen one must not outlive its expiry.
+    /// Changes a user. Each may change its own password, but not with a token.
     pub fn change_user(
         &'a self,
         name: &'a str,
         changes: UserChanges,
     ) -> Change<'a, UserDescription> {
-        let is_own_business = changes.is_admin.is_none() && !self.caller().principal.is_by_token();
-        let granted = self.authorize_for_user(name, is_own_business);
+        let granted = match changes.is_admin {
+            Some(_) => self.authorize_for_user(name, false),
+            None => self.authorize_secret_of(name),
+        };
         call(granted, |access| async move {
             let is_new = changes.password.is_some();
             let user = access.set_user(name, changes, false).await?;
@@ -60,7 +62,7 @@ impl<'a> Client {
         name: &'a str,
         lifetime: Option<Duration>,
     ) -> Change<'a, (TokenDescription, Secret)> {
-        let granted = self.authorize_for_user(user, !self.caller().principal.is_by_token());
+        let granted = self.authorize_secret_of(user);
         call(granted, |access| async move {
             let token = access.add_token(user, name, lifetime).await?;
             self.log("added a token", user, name);

@@ -13,9 +13,10 @@ use wire::cursor::Cursor;
 use super::{Call, Caller, Operation, Resource};
 use crate::access::{Access, Principal};
 use crate::api::{
-    GroupList, LoginMode, LoginOptions, TopicDescription, TopicSubscribers, UserDescription,
+    GroupDescription, GroupList, GroupMember, LoginMode, LoginOptions, TopicDescription,
+    TopicSubscribers, UserDescription,
 };
-use crate::error::{AccessError, Denied};
+use crate::error::{AccessError, Denied, FetchError};
 use crate::services::Services;
 
 /// The broker as one caller may use it. Cheap to clone.
@@ -97,6 +98,19 @@ impl Client {
         Ok(&self.services.access)
     }
 
+    /// The same for what gives a user a new secret. A stolen token must not outlive its expiry that way.
+    pub(super) fn authorize_secret_of(&self, user: &str) -> Result<&Access, Denied> {
+        let principal = &self.caller.principal;
+        let granted = self.authorize_for_user(user, !principal.is_by_token());
+        granted.map_err(|denied| match denied {
+            Denied::Right(_) if principal.user() == Some(user) => Denied::Right(
+                "a token cannot create tokens or change the password; log in with the password"
+                    .to_owned(),
+            ),
+            denied => denied,
+        })
+    }
+
     /// The result of a read that may wait, unless `check` fails before it is there.
     pub(super) async fn while_allowed<T, E: From<Denied>>(
         &self,
@@ -114,6 +128,31 @@ impl Client {
     pub async fn until_denied(&self, check: impl Fn() -> Result<(), Denied>) -> Denied {
         let access = &self.services.access;
         access.until_denied(&self.caller.principal, check).await
+    }
+
+    /// Refuses a cursor of a topic that the caller may not read. One of no topic is refused, or ignored, later.
+    pub(super) async fn check_cursor(&self, cursor: &Cursor) -> Result<(), FetchError> {
+        if self.has_all_rights()? || cursor.positions().is_empty() {
+            return Ok(());
+        }
+        self.services.topics.look_for(cursor.topic()).await?;
+        let catalog = self.services.node.catalog();
+        let name = catalog
+            .topic_by_id(cursor.topic())
+            .map(|it| catalog.public_name(it));
+        Ok(name.map_or(Ok(()), |name| {
+            self.check(Operation::Read, Resource::Topic(&name))
+        })?)
+    }
+
+    /// A group without the topics that the caller may not describe.
+    pub(super) fn visible_of(&self, mut group: GroupDescription) -> GroupDescription {
+        group.commits = self.visible(group.commits, |it| Resource::Topic(&it.topic));
+        group.uncommitted = self.visible(group.uncommitted, |it| Resource::Topic(&it.topic));
+        for GroupMember { partitions, .. } in &mut group.members {
+            *partitions = self.visible(std::mem::take(partitions), |it| Resource::Topic(&it.0));
+        }
+        group
     }
 
     /// Drops the entries of a list that the caller may not describe.
@@ -206,7 +245,8 @@ impl Client {
     pub fn groups(&self) -> BoxFuture<'_, GroupList> {
         Box::pin(async {
             let mut list = self.services.groups.all_groups().await;
-            list.groups = self.visible(list.groups, |it| Resource::Group(&it.name));
+            let groups = self.visible(list.groups, |it| Resource::Group(&it.name));
+            list.groups = groups.into_iter().map(|it| self.visible_of(it)).collect();
             list
         })
     }

@@ -50,8 +50,12 @@ impl Client {
             self.authorize(Read, Group(&group))
         };
         let address = self.caller().address;
-        let read = call(granted(), |services| {
-            services.groups.group_poll_of(address, poll, after)
+        let read = call(granted(), |services| async move {
+            // It may be of another topic than the one that is read.
+            if let Some(done) = &poll.done {
+                Box::pin(self.check_cursor(done)).await?;
+            }
+            services.groups.group_poll_of(address, poll, after).await
         });
         Box::pin(self.while_allowed(read, move || granted().map(drop)))
     }
@@ -59,14 +63,19 @@ impl Client {
     /// Records progress, durably.
     pub fn commit(&self, commit: Commit) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(&commit.group));
-        call(granted, |services| services.groups.commit_of(commit))
+        call(granted, |services| async move {
+            self.check_cursor(&commit.cursor).await?;
+            services.groups.commit_of(commit).await
+        })
     }
 
     /// One group.
     pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
         let granted = self.authorize(Describe, Group(name));
         let ask = GroupAsk::Describe { group: name.into() };
-        call(granted, |services| services.groups.group_in_full(ask))
+        call(granted, |services| async {
+            Ok(self.visible_of(services.groups.group_in_full(ask).await?))
+        })
     }
 
     /// Sets an empty group's progress on one topic to `start`.
@@ -83,7 +92,9 @@ impl Client {
             topic: topic.clone(),
             start: start.clone(),
         };
-        call(granted, |services| services.groups.group_in_full(ask))
+        call(granted, |services| async {
+            Ok(self.visible_of(services.groups.group_in_full(ask).await?))
+        })
     }
 
     /// Deletes an empty group.

@@ -16,7 +16,7 @@ const BYTES_BESIDE: usize = 2 << 20;
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const CASES: [Case; 38] = [
+const CASES: [Case; 44] = [
     ("POST /subscribe", [r#"{"topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"group":"g","consumer":"c","topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"consumer":"c","topic":"t","group":""#, "g", r#""}"#]),
@@ -56,6 +56,12 @@ const CASES: [Case; 38] = [
     ("POST /internal/brokers", [r#"{"version":1,"brokers":[{"peer":"","http":""}"#, r#",{"peer":"","http":""}"#, "]}"]),
     ("POST /internal/brokers", [r#"{"version":1,"brokers":[{"http":"","peer":""#, "p", r#""}]}"#]),
     ("POST /internal/brokers", ["[", "[", "["]),
+    ("POST /admin/users", [r#"{"name":""#, "n", r#""}"#]),
+    ("POST /admin/users", [r#"{"name":"n","password":""#, "p", r#""}"#]),
+    ("PATCH /admin/users/{user}", [r#"{"password":""#, "p", r#""}"#]),
+    ("POST /admin/users/{user}/tokens", [r#"{"expires_in_ms":1,"name":""#, "n", r#""}"#]),
+    ("POST /admin/acls", [r#"{"principal":"p","resource":"cluster","operation":""#, "o", r#""}"#]),
+    ("POST /admin/acls", [r#"{"principal":"p","operation":"all","resource":"topic","name":""#, "n", r#"*"}"#]),
 ];
 
 #[test]

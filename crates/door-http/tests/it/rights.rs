@@ -42,7 +42,8 @@ POST /subscribe | {"topics":["t","u"],"group":"g","consumer":"c"} | read topic t
 POST /subscribe | {"topic":"t"} | alter topic t
 POST /unsubscribe | {"group":"g","consumer":"c"} | read group g
 POST /unsubscribe | {"topic":"t"} | alter topic t
-POST /commit | {"group":"g","cursor":"CURSOR"} | read group g
+POST /commit | {"group":"g","cursor":"CURSOR"} | read group g, read topic t
+POST /poll | {"topic":"u","group":"g","consumer":"c","cursor":"CURSOR"} | read topic t
 POST /admin/topics?name=u | | create topic u
 GET /admin/topics/{topic} | | describe topic t
 GET /replicas/{topic} | | describe topic t
@@ -186,6 +187,13 @@ async fn lists_leave_out_what_the_client_may_not_see() {
         )
         .await;
     }
+    for name in ["open", "secret"] {
+        node.publish(name, "m").await;
+        let member = format!("/poll?topic={name}&group=open&consumer=c");
+        let polled = node.get_ok(&member).await;
+        node.get_ok(&format!("{member}&timeout_ms=0&cursor={}", cursor(&polled)))
+            .await;
+    }
     let of_root =
         json!({"principal": "root", "operation": "read", "resource": "topic", "name": "secret"});
     node.post_ok("/admin/acls", of_root).await;
@@ -194,6 +202,7 @@ async fn lists_leave_out_what_the_client_may_not_see() {
         "/topics",
         "/admin/topics",
         "/admin/groups",
+        "/admin/groups/open",
         "/subscribers",
         "/admin/acls",
     ] {

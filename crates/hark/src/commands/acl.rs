@@ -8,7 +8,7 @@ use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Table, note};
 
-use super::user::users;
+use super::user::{call, users};
 
 const PATH: [&str; 2] = ["admin", "acls"];
 
@@ -31,7 +31,6 @@ pub(crate) enum AclCommand {
 
 /// One rule for each operation and each resource that has it.
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
 pub(crate) struct RuleArgs {
     /// A user, `*` for all users, or `anonymous` for clients without a login.
     who: String,
@@ -40,21 +39,16 @@ pub(crate) struct RuleArgs {
     #[arg(value_name = "OPERATION,…", value_parser = operations)]
     operations: Operations,
     /// Topics; a name that ends with `*` stands for all that begin so.
-    #[arg(value_name = "TOPIC", group = "what")]
+    #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     /// A group, or a prefix and `*`; can be repeated.
-    #[arg(long, env = "HARK_ACL_GROUP", value_name = "GROUP", group = "what")]
+    #[arg(long, env = "HARK_ACL_GROUP", value_name = "GROUP")]
     group: Vec<String>,
     /// The cluster: its status, nodes, users and rules.
-    #[arg(long, env = "HARK_ACL_CLUSTER", group = "what")]
+    #[arg(long, env = "HARK_ACL_CLUSTER")]
     cluster: bool,
     /// An id of transactional producers, or a prefix and `*`; can be repeated.
-    #[arg(
-        long,
-        env = "HARK_ACL_TRANSACTIONAL_ID",
-        value_name = "ID",
-        group = "what"
-    )]
+    #[arg(long, env = "HARK_ACL_TRANSACTIONAL_ID", value_name = "ID")]
     transactional_id: Vec<String>,
 }
 
@@ -90,19 +84,20 @@ pub(crate) async fn run(command: AclCommand, mut context: Context) -> Outcome {
 async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<Vec<Acl>> {
     let mut added = Vec::new();
     for rule in args.rules(effect)? {
-        added.push(
-            context
-                .client
-                .call(&Request::post(&PATH).json(&rule).harmless())
-                .await?,
-        );
+        added.push(call(context, &Request::post(&PATH).json(&rule).harmless()).await?);
     }
-    // A mistyped name would go unnoticed. The rules are there whether or not this can be asked.
-    if let Ok(known) = users(context).await
-        && ![EVERYBODY, ANONYMOUS].contains(&args.who.as_str())
-        && !known.users.iter().any(|user| user.name == args.who)
-    {
-        note(&format!("hark: there is no user '{}' yet", args.who));
+    // The rules are there whether or not this can be asked.
+    if let Ok(known) = users(context).await {
+        let who = args.who.as_str();
+        match known.users.iter().find(|user| user.name == who) {
+            None if ![EVERYBODY, ANONYMOUS].contains(&who) => {
+                note(&format!("hark: there is no user '{who}' yet"));
+            }
+            Some(user) if user.admin => note(&format!(
+                "hark: rules do not apply to '{who}', an administrator"
+            )),
+            _ => {}
+        }
     }
     Ok(added)
 }
@@ -131,16 +126,14 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
             .query("operation", &rule.operation)
             .query("resource", &rule.resource)
             .query_opt("name", rule.name.as_ref());
-        context.client.call::<Acl>(&request).await?;
+        call::<Acl>(context, &request).await?;
     }
     note("hark: these rules were removed");
     Ok(present)
 }
 
 async fn list(context: &Context) -> Outcome<Vec<Acl>> {
-    Ok(context
-        .client
-        .call::<AclsAnswer>(&Request::get(&PATH))
+    Ok(call::<AclsAnswer>(context, &Request::get(&PATH))
         .await?
         .acls)
 }
@@ -149,6 +142,9 @@ impl RuleArgs {
     /// All are checked before the first is sent.
     fn rules(&self, effect: EffectName) -> Outcome<Vec<Acl>> {
         let (Operations(operations), resources) = (&self.operations, self.resources());
+        if resources.is_empty() {
+            return Err(Failure::usage("name a topic, or give --group or --cluster"));
+        }
         let mut rules = Vec::new();
         for resource in &resources {
             for &operation in operations {

@@ -10,7 +10,7 @@ use terminal::output::{Format, Table, note};
 use terminal::time::rfc3339;
 use terminal::units::Span;
 
-use super::user::{line, user_name, users, whoami};
+use super::user::{call, line, user_name, users, whoami};
 
 /// What to do with tokens.
 #[derive(Debug, Subcommand)]
@@ -27,7 +27,7 @@ pub(crate) enum TokenCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct OwnerArgs {
-    /// Of this user [default: the one that is logged in; all in a list].
+    /// Whose; a new or revoked token is otherwise that of the user who is logged in.
     #[arg(long = "for", env = "HARK_TOKEN_FOR", value_name = "USER", value_parser = user_name)]
     owner: Option<String>,
 }
@@ -61,7 +61,7 @@ pub(crate) async fn run(command: TokenCommand, mut context: Context) -> Outcome 
             let user = of.or_own(&context).await?;
             let request =
                 Request::delete(&["admin", "users", &user, "tokens"]).query("name", &name);
-            let answer: DeletedAnswer = context.client.call(&request).await?;
+            let answer: DeletedAnswer = call(&context, &request).await?;
             context
                 .out
                 .show(&answer, || line(format!("revoked token {name} of {user}")))
@@ -77,7 +77,7 @@ async fn add(AddArgs { token, expires }: AddArgs, context: &mut Context) -> Outc
         name: token.name,
         expires_in_ms: expires.0,
     });
-    let answer: TokenAnswer = context.client.call(&request).await?;
+    let answer: TokenAnswer = call(context, &request).await?;
     if context.out.format == Format::Json {
         return context.out.json(&answer);
     }

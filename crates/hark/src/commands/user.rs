@@ -7,11 +7,14 @@ use client::Request;
 use http_api::{
     ChangeUserRequest, CreateUserRequest, DeletedAnswer, UserAnswer, UsersAnswer, WhoamiAnswer,
 };
+use serde::de::DeserializeOwned;
 use terminal::access::new_password;
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Table, note};
 use terminal::text::quoted;
+
+const NO_ADMINISTRATOR: &str = "hark: no user is an administrator; manage users and rules with --token-file and admin.token from a node's data directory";
 
 /// What to do with users.
 #[derive(Debug, Subcommand)]
@@ -87,11 +90,17 @@ pub(crate) async fn run(command: UserCommand, mut context: Context) -> Outcome {
             .await
         }
         UserCommand::Promote(whom) => set_admin(&whom.name, true, &mut context).await,
-        UserCommand::Demote(whom) => set_admin(&whom.name, false, &mut context).await,
+        UserCommand::Demote(whom) => {
+            let is_last = is_last_administrator(&whom.name, &context).await?;
+            let demoted = set_admin(&whom.name, false, &mut context).await;
+            demoted.inspect(|()| note_if(is_last))
+        }
         UserCommand::Delete(args) => {
+            let is_last = !args.last && is_last_administrator(&args.whom.name, &context).await?;
             let request = Request::delete(&["admin", "users", &args.whom.name]);
             let request = request.query_opt("last", args.last.then_some(true));
-            let answer: DeletedAnswer = context.client.call(&request).await?;
+            let answer: DeletedAnswer = call(&context, &request).await?;
+            note_if(is_last);
             context
                 .out
                 .show(&answer, || line(format!("deleted user {}", answer.deleted)))
@@ -116,7 +125,7 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
         &user,
         user.password.is_some(),
     );
-    let answer: UserAnswer = context.client.call(&request).await?;
+    let answer: UserAnswer = call(context, &request).await?;
     let kind = if answer.admin {
         "administrator"
     } else {
@@ -131,6 +140,7 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
             "hark: this is the first user, so clients have to log in from now on: set HARK_USER and HARK_PASSWORD",
         );
     }
+    note_if(before.login == "off" && !answer.admin);
     if !answer.admin {
         let (program, name) = (&context.program, quoted(&answer.name));
         note(&format!(
@@ -174,8 +184,23 @@ async fn change(
 ) -> Outcome {
     let request = Request::patch(&["admin", "users", name]);
     let request = with_body(request, changes, changes.password.is_some());
-    let answer: UserAnswer = context.client.call(&request).await?;
+    let answer: UserAnswer = call(context, &request).await?;
     context.out.show(&answer, || line(format!("{name} {now}")))
+}
+
+async fn is_last_administrator(name: &str, context: &Context) -> Outcome<bool> {
+    let users = users(context).await?.users;
+    Ok(users
+        .iter()
+        .filter(|user| user.admin)
+        .map(|user| &user.name)
+        .eq([name]))
+}
+
+fn note_if(has_no_administrator: bool) {
+    if has_no_administrator {
+        note(NO_ADMINISTRATOR);
+    }
 }
 
 fn with_body(request: Request, body: &impl serde::Serialize, has_password: bool) -> Request {
@@ -186,14 +211,16 @@ fn with_body(request: Request, body: &impl serde::Serialize, has_password: bool)
 }
 
 pub(super) async fn users(context: &Context) -> Outcome<UsersAnswer> {
-    Ok(context
-        .client
-        .call(&Request::get(&["admin", "users"]))
-        .await?)
+    call(context, &Request::get(&["admin", "users"])).await
 }
 
 pub(super) async fn whoami(context: &Context) -> Outcome<WhoamiAnswer> {
-    match context.client.call(&Request::get(&["whoami"])).await {
+    call(context, &Request::get(&["whoami"])).await
+}
+
+/// The answer of a route that earlier releases lack.
+pub(super) async fn call<T: DeserializeOwned>(context: &Context, request: &Request) -> Outcome<T> {
+    match context.client.call(request).await {
         Err(error) if error.code() == Some("not_found") => Err(Failure::failed(
             "the node runs a release without users; upgrade all nodes first",
         )),

@@ -183,3 +183,55 @@ async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn the_nearest_login_counts_and_no_mistake_shows_a_secret() {
+    let it = Secured::start(&[]).await;
+    for name in ["alice", "bob"] {
+        it.add_user(name, "read t");
+    }
+    let of_bob = it.admin("token add ci --for bob").ok();
+    let (of_bob, write) = (of_bob.trim(), |name, text| {
+        std::fs::write(it.path(name), text).unwrap();
+    });
+    write("password", PASSWORD);
+    write(
+        "user.toml",
+        "[login]\nuser = 'alice'\nuser-password-file = 'password'",
+    );
+    write("token.toml", "[login]\ntoken-file = 'node/admin.token'");
+    write("wrong.toml", "[login]\npassword = 'SECRET'");
+    let list = |more: &str| it.hark(format!("user list {more}").trim());
+    let rows = [
+        (list("--config user.toml"), "alice"),
+        (list("--config user.toml").env("HARK_TOKEN", of_bob), "bob"),
+        (list("--config token.toml").env("HARK_TOKEN", of_bob), "bob"),
+        (list("--config token.toml").login("bob", PASSWORD), "bob"),
+        (
+            list("").login("alice", PASSWORD).env("HARK_TOKEN", of_bob),
+            "bob",
+        ),
+        (
+            list("--user alice")
+                .login("bob", PASSWORD)
+                .env("HARK_TOKEN", of_bob),
+            "alice",
+        ),
+    ];
+    for (run, expected) in rows {
+        let seen = run.ok();
+        let users = seen
+            .lines()
+            .skip(1)
+            .filter_map(|line| line.split(' ').next());
+        assert_eq!(Vec::from_iter(users), [expected]);
+    }
+    for mistake in [
+        "--user alice:SECRET",
+        "--token-file hark_SECRET",
+        "--config wrong.toml",
+    ] {
+        let (code, _, warned) = list(mistake).output();
+        assert!(code == 78 && !warned.contains("SECRET"), "{warned}");
+    }
+}

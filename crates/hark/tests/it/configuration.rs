@@ -121,7 +121,7 @@ fn an_absent_file_ends_with_78() {
 
 #[test]
 fn a_wrong_server_ends_with_78() {
-    for server in ["https://secure:1", "ftp://x", " , ", "http://"] {
+    for server in ["ftp://x", " , ", "http://"] {
         let answer = run(&mut hark(&["--server", server, "status"]));
         assert_eq!(answer.code, Some(78), "{server}: {answer:?}");
     }

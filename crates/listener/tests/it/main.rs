@@ -80,6 +80,34 @@ async fn each_protocol_is_answered_in_its_own_terms() {
     assert_eq!(ask(address, b"PRI", 1).await, b"", "the header timeout");
 }
 
+/// The handler reads no body. Some clients lose the answer if the stream is reset.
+#[tokio::test]
+async fn an_early_answer_of_http2_lets_the_body_arrive() {
+    const RESET: u8 = 3;
+    let mut stream = TcpStream::connect(listen(100, Reuse::KeepAlive).await)
+        .await
+        .unwrap();
+    let mut unfinished = HTTP2.to_vec();
+    // The flags of the head: its stream does not end with it.
+    unfinished.splice(37..38, [4]);
+    stream.write_all(&unfinished).await.unwrap();
+    let (mut head, mut is_answered) = ([0; 9], false);
+    while stream.read_exact(&mut head).await.is_ok() {
+        let [_, high, low, kind, ..] = head;
+        assert_ne!(kind, RESET);
+        let mut payload = vec![0; u16::from_be_bytes([high, low]).into()];
+        stream.read_exact(&mut payload).await.unwrap();
+        if has(&payload, b"/this") {
+            stream
+                .write_all(b"\0\0\x01\0\x01\0\0\0\x01m")
+                .await
+                .unwrap();
+            is_answered = true;
+        }
+    }
+    assert!(is_answered);
+}
+
 #[tokio::test]
 async fn clients_beyond_the_limit_are_refused_unless_requests_are_short() {
     let address = listen(1, Reuse::KeepAlive).await;

@@ -260,7 +260,11 @@ fn written(name: &str, cursor: &str) -> String {
         // Joins, and takes partitions from the other member.
         "consumer" => return format!("consumer=new&group={GROUP}"),
         "acks" => "all",
-        "lose_partitions" => "true",
+        "lose_partitions" | "last" => "true",
+        "principal" => "anonymous",
+        "effect" => "allow",
+        "operation" => "all",
+        "resource" => "topic",
         "topic_id" => "00000000000000000000000000000000",
         "after" => return format!("after={cursor}&group={GROUP}&consumer=new"),
         "session_timeout_ms" => return format!("session_timeout_ms=1000&group={GROUP}&consumer=c"),

@@ -1,0 +1,109 @@
+//! Verifies servers against a file of authorities. A server may also show one of those certificates itself.
+//!
+//! `openssl req -x509` marks a self-signed certificate as an authority. rustls refuses that as a server's, and curl does not.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+
+use crate::files::Chain;
+
+#[derive(Debug)]
+pub(crate) struct Verifier {
+    pub(crate) usual: Arc<WebPkiServerVerifier>,
+    pub(crate) trusted: Chain,
+}
+
+/// The reason behind an error that rustls has no name for.
+pub(crate) fn reason(error: &CertificateError) -> Option<&webpki::Error> {
+    match error {
+        CertificateError::Other(other) => other.0.downcast_ref(),
+        _ => None,
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        match self
+            .usual
+            .verify_server_cert(shown, intermediates, name, ocsp, now)
+        {
+            // Its dates are checked before this.
+            Err(Error::InvalidCertificate(why))
+                if reason(&why) == Some(&webpki::Error::CaUsedAsEndEntity)
+                    && self.trusted.contains(shown) =>
+            {
+                verify_server_name(&ParsedCertificate::try_from(shown)?, name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            verdict => verdict,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls12_signature(message, shown, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls13_signature(message, shown, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    fn self_signed(until: i32) -> rcgen::Certificate {
+        let mut params = CertificateParams::new(["node.example".to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = date_time_ymd(until, 1, 1);
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn an_authority_serves_only_with_its_own_name_and_within_its_time() {
+        let [valid, expired, foreign] = [2200, 2001, 2200].map(self_signed);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, valid.pem() + &expired.pem()).unwrap();
+        let verifier = crate::client::verifier(file.path()).unwrap();
+        let rows = [
+            (&valid, "node.example", true),
+            (&valid, "other.example", false),
+            (&expired, "node.example", false),
+            (&foreign, "node.example", false),
+        ];
+        for (shown, name, is_accepted) in rows {
+            let name = name.try_into().unwrap();
+            let verdict =
+                verifier.verify_server_cert(shown.der(), &[], &name, &[], UnixTime::now());
+            assert_eq!(verdict.is_ok(), is_accepted, "{verdict:?}");
+        }
+    }
+}
