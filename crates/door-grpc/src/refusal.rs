@@ -155,7 +155,13 @@ impl From<LimitError> for Refusal {
             PlainText => (Status::FailedPrecondition, "tls_required"),
             Closing => (Status::Unavailable, "shutting_down"),
         };
-        Self::new(status, code, error.to_string())
+        match error {
+            InvalidGzip => {
+                let why = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
+                Self::new(status, code, why)
+            }
+            _ => Self::new(status, code, error.to_string()),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Adds, changes and removes users, their tokens, and rules.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::Access;
 use super::principal::account_of;
 use crate::api::{TokenDescription, UserChanges, UserDescription};
 use crate::blocking::unblock;
-use crate::error::{AccessError, TopicError};
+use crate::error::AccessError;
 use crate::remote::version::VERSION_OF_USERS;
 use crate::seams::ProposeError;
 
@@ -37,6 +38,11 @@ impl Access {
         is_new: bool,
     ) -> Result<UserDescription, AccessError> {
         login::check_user_name(name)?;
+        if is_new && self.catalog_to_change().await?.users().next().is_none() {
+            // A node that does not learn of the first user stays open to everybody.
+            let agreed = self.remote.agree_on_version(VERSION_OF_USERS).await;
+            agreed.map_err(unavailable)?;
+        }
         let keys = match changes.password {
             Some(password) => Some(self.keys_of(password).await?),
             None => None,
@@ -58,8 +64,9 @@ impl Access {
         if self.catalog_to_change().await?.user(&name).is_none() {
             return Err(AccessError::UnknownUser(name));
         }
-        self.propose(Command::RemoveUser { name, may_be_last })
-            .await
+        Ok(self
+            .propose(Command::RemoveUser { name, may_be_last })
+            .await?)
     }
 
     /// The new token, and its text, which is stored nowhere.
@@ -108,14 +115,14 @@ impl Access {
     pub(crate) async fn add_rule(&self, rule: AclEntry) -> Result<(), AccessError> {
         login::check_rule(&rule)?;
         self.catalog_to_change().await?;
-        self.propose(Command::PutAcl(rule)).await
+        Ok(self.propose(Command::PutAcl(rule)).await?)
     }
 
     pub(crate) async fn remove_rule(&self, rule: AclEntry) -> Result<(), AccessError> {
         if !self.catalog_to_change().await?.acls().any(|it| *it == rule) {
             return Err(AccessError::UnknownRule);
         }
-        self.propose(Command::DeleteAcl(rule)).await
+        Ok(self.propose(Command::DeleteAcl(rule)).await?)
     }
 
     /// Applies `change` to the newest account, and again if another change came first.
@@ -140,14 +147,9 @@ impl Access {
                 credential: account.encode(),
             };
             let before = before.map(|user| user.credential.clone());
-            match self
-                .node
-                .cluster
-                .propose(Command::SwapUser { user, before })
-                .await
-            {
+            match self.propose(Command::SwapUser { user, before }).await {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
-                swapped => return Ok(swapped.map(|_| account)?),
+                swapped => return Ok(swapped.map(|()| account)?),
             }
         }
     }
@@ -156,13 +158,27 @@ impl Access {
     async fn catalog_to_change(&self) -> Result<Arc<Catalog>, AccessError> {
         self.node.registration.check()?;
         let known = self.remote.know_version(VERSION_OF_USERS).await;
-        known.map_err(|error: TopicError| AccessError::Unavailable(error.to_string()))?;
-        let catalog = self.node.cluster.fresh().await;
-        catalog.map_err(|error| AccessError::Unavailable(error.to_string()))
+        known.map_err(unavailable)?;
+        self.node.cluster.fresh().await.map_err(unavailable)
     }
 
-    async fn propose(&self, command: Command) -> Result<(), AccessError> {
+    /// Makes a change that also holds on a node that crashes at once and restarts without a majority.
+    async fn propose(&self, command: Command) -> Result<(), ProposeError> {
         self.node.cluster.propose(command).await?;
+        // A node stores that a command is committed with the next one that it stores. The controller knows it now, the
+        // others after one more. These commands change nothing, and the change stands without them.
+        for _ in 0..2 {
+            let version = VERSION_OF_USERS;
+            if self
+                .node
+                .cluster
+                .propose(Command::RaiseVersion { version })
+                .await
+                .is_err()
+            {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -177,6 +193,10 @@ impl Access {
         let stopping = |_| AccessError::Unavailable("the node is stopping".to_owned());
         keys.await.map_err(stopping)
     }
+}
+
+fn unavailable(error: impl Display) -> AccessError {
+    AccessError::Unavailable(error.to_string())
 }
 
 fn described(name: &str, account: Account) -> UserDescription {

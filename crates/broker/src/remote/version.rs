@@ -47,10 +47,15 @@ const NO_SESSION: Session = Session {
 impl Remote {
     /// Makes sure that all nodes understand commands and messages of this version.
     pub(crate) async fn know_version(&self, version: u8) -> Result<(), TopicError> {
-        let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
-        if catalog.version() >= version {
-            return Ok(());
+        match self.cluster.catalog().version() >= version {
+            true => Ok(()),
+            false => self.agree_on_version(version).await,
         }
+    }
+
+    /// The same, but all nodes must answer now, also if they have agreed before.
+    pub(crate) async fn agree_on_version(&self, version: u8) -> Result<(), TopicError> {
+        let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
         for node in catalog.nodes().map(|node| node.id).filter(|id| *id != me) {
             let asked = self.understands(node, version).await;
             asked.map_err(|why| {

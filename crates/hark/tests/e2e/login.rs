@@ -184,6 +184,43 @@ async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
     .await;
 }
 
+/// A node that misses the first user would stay open to everybody, and one that forgets a change would undo it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_node_misses_the_first_user_and_a_change_outlasts_a_crash() {
+    let mut cluster = Cluster::form(3).await.unwrap();
+    let url = cluster.nodes[0].url();
+    run(&url, "acl allow app read,write t").ok();
+    cluster.node(2).kill();
+    let add = || run(&url, "user add app --admin --password-file -").input(PASSWORD);
+    add().fails(6, "all nodes");
+    cluster.node(2).start().unwrap();
+    until("all nodes answer", DEADLINE, async || add().output().0 == 0).await;
+
+    let http = client::plain_http().build().unwrap();
+    let changed = http
+        .patch(url + "/admin/users/app")
+        .basic_auth("app", Some(PASSWORD))
+        .body(r#"{"password":"another password"}"#);
+    assert_eq!(changed.send().await.unwrap().status(), 200);
+    (0..3).for_each(|node| cluster.node(node).kill());
+    let mut with_the_change = 0;
+    for node in 0..3 {
+        cluster.node(node).start().unwrap();
+        let mut status = 0;
+        until("it answers, though alone", DEADLINE, async || {
+            let asked = http.get(cluster.nodes[node].url() + "/whoami");
+            let answer = asked.basic_auth("app", Some(PASSWORD)).send().await;
+            status = answer.map_or(0, |it| it.status().as_u16());
+            [200, 401].contains(&status)
+        })
+        .await;
+        with_the_change += usize::from(status == 401);
+        cluster.node(node).kill();
+    }
+    // All but the controller may lag.
+    assert!(with_the_change > 0);
+}
+
 #[tokio::test]
 async fn the_nearest_login_counts_and_no_mistake_shows_a_secret() {
     let it = Secured::start(&[]).await;
