@@ -266,6 +266,7 @@ impl Groups {
         slot: &Slot,
         positions: Positions,
     ) -> Result<(), GroupError> {
+        let _turn = slot.committing.lock().await;
         let membership = coordinator.known_membership(slot)?;
         let mine = |membership: &Membership| {
             let held = |partition| membership.partitions.binary_search(partition).is_ok();
@@ -291,6 +292,7 @@ impl Groups {
         slot: &Slot,
         positions: Positions,
     ) -> Result<(), GroupError> {
+        let _turn = slot.committing.lock().await;
         let membership = coordinator.known_membership(slot)?;
         let committed = self
             .commit_positions(coordinator, slot, &membership, positions.clone())

@@ -47,6 +47,8 @@ pub(super) struct Slot {
     pub(super) beginning: Arc<tokio::sync::Mutex<()>>,
     /// Held during a join.
     pub(super) joining: Arc<tokio::sync::Mutex<()>>,
+    /// Held during a commit, which the next one does not see until it is stored.
+    pub(super) committing: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
@@ -158,6 +160,7 @@ impl Slot {
             consumer: consumer.clone(),
             changed,
             beginning,
+            committing: tokio::sync::Mutex::default(),
             joining: Arc::default(),
             state: Mutex::new(State {
                 membership: None,

@@ -11,11 +11,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker::{Broker, Commit, GroupError, GroupPoll, GroupPolled, GroupSubscribe, Start};
+use futures_util::FutureExt as _;
 use model::TopicName;
 use tokio::task::JoinHandle;
 use wire::cursor::Cursor;
 
-use crate::node::{Engine, Node, eventually, on_both, texts};
+use crate::memory::MemoryStore;
+use crate::node::{Engine, Node, eventually, offset, on_both, texts};
 
 on_both!(
     one_member_reads_and_commits,
@@ -339,4 +341,48 @@ async fn a_new_topic_reaches_members_that_wait() {
         .map(|(name, _)| name)
         .collect();
     assert_eq!(names, [&later, &name]);
+}
+
+/// A consumer commits while it waits for a poll, and the two take different ways.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_poll_that_is_overtaken_does_not_move_a_commit_back() {
+    for is_overtaken_by_a_poll in [false, true] {
+        let store = MemoryStore::new();
+        let node = Node::on_memory(&store).await;
+        let name = node.topic("t", 1).await;
+        node.say(&name, &["a"]).await;
+        let first = poll(&node, group_poll(&name, "c")).await;
+        node.say(&name, &["b"]).await;
+        let both = poll(&node, group_poll(&name, "c")).await;
+        let poll_after = |done: &GroupPolled| {
+            let done = Some(done.polled.cursor.clone());
+            poll(
+                &node,
+                GroupPoll {
+                    done,
+                    ..group_poll(&name, "c")
+                },
+            )
+        };
+
+        store.hold();
+        let further = async {
+            match is_overtaken_by_a_poll {
+                true => drop(poll_after(&both).await),
+                false => commit(&node, Some("c"), both.polled.cursor.clone())
+                    .await
+                    .unwrap(),
+            }
+        };
+        let overtaken = async {
+            eventually("the commit is on its way", || store.queued() == 1).await;
+            let mut overtaken = Box::pin(poll_after(&first));
+            assert!((&mut overtaken).now_or_never().is_none());
+            store.release();
+            overtaken.await
+        };
+        tokio::join!(further, overtaken);
+        let commits = node.broker.group("g").await.unwrap().commits;
+        assert_eq!(commits[0].offset, offset(2));
+    }
 }
