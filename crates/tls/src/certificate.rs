@@ -19,6 +19,7 @@ impl Subject {
     /// Reads a certificate in DER, without verifying it.
     #[must_use]
     pub fn of(certificate: &[u8]) -> Option<Self> {
+        check_lengths(certificate)?;
         let signed = fields(certificate)?.into_iter().next()?;
         let fields = fields(&signed)?;
         // The version may be left out. Serial number, algorithm and issuer follow.
@@ -35,6 +36,35 @@ impl Subject {
             expires: Timestamp::from_millis(end.saturating_mul(1000)).unwrap_or_default(),
         })
     }
+}
+
+/// Fails if an element, at any depth, is longer than its parent. yasna overflows when it skips such an element.
+fn check_lengths(certificate: &[u8]) -> Option<()> {
+    const CONSTRUCTED: u8 = 0x20;
+    /// The tag continues in further bytes. No field of a certificate has such a tag.
+    const LONG_TAG: u8 = 0x1f;
+    let mut unchecked = vec![certificate];
+    while let Some(elements) = unchecked.pop() {
+        let [tag, first, after @ ..] = elements else {
+            continue;
+        };
+        let (length, contents) = match first.checked_sub(0x80) {
+            _ if tag & LONG_TAG == LONG_TAG => return None,
+            None => (usize::from(*first), after),
+            Some(count) => {
+                let (digits, contents) = after.split_at_checked(count.into())?;
+                let append =
+                    |sum: usize, digit: &u8| Some(sum.checked_mul(256)? + usize::from(*digit));
+                (digits.iter().try_fold(0, append)?, contents)
+            }
+        };
+        let (contents, next) = contents.split_at_checked(length)?;
+        unchecked.push(next);
+        if tag & CONSTRUCTED != 0 {
+            unchecked.push(contents);
+        }
+    }
+    Some(())
 }
 
 fn fields(sequence: &[u8]) -> Option<Vec<Vec<u8>>> {
@@ -87,6 +117,20 @@ mod tests {
         params.not_after = date_time_ymd(until, 1, 1);
         let signed = params.self_signed(&KeyPair::generate().unwrap());
         signed.unwrap().der().to_vec()
+    }
+
+    #[test]
+    fn a_huge_length_is_refused_wherever_it_stands() {
+        let huge = [&[0x88][..], &[0xff; 8]].concat();
+        let bytes = certificate(Some("ann".into()), 2030);
+        let mut refused = 0;
+        for at in 0..bytes.len() - huge.len() {
+            let mut damaged = bytes.clone();
+            damaged[at..at + huge.len()].copy_from_slice(&huge);
+            // In the key or the signature it is no length.
+            refused += usize::from(Subject::of(&damaged).is_none());
+        }
+        assert!(refused > 100, "{refused}");
     }
 
     #[test]
