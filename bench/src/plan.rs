@@ -50,7 +50,7 @@ pub(crate) enum Load {
     Batches,
     /// 64 publishers with one message in flight each.
     Singles,
-    /// One connection with single messages: 256 in flight, but one over HTTP/1.1, which allows no more.
+    /// One connection with 256 single messages in flight; HTTP/1.1 allows only one.
     Stream,
     /// One message every 5 ms, while another publisher sends 20 MB/s of 1 KB messages to another topic or stream.
     Beside,

@@ -35,7 +35,7 @@ pub enum Proof {
         /// The end of its validity.
         expires: Timestamp,
     },
-    /// Something that is none of these, and why.
+    /// An invalid login, with the reason.
     Malformed(&'static str),
 }
 

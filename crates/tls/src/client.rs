@@ -14,7 +14,7 @@ use crate::{Identity, TlsError, provider};
 /// Whose certificates a client accepts.
 #[derive(Debug, Clone, Copy)]
 pub enum Trust<'a> {
-    /// Nobody's: it uses plain HTTP only.
+    /// No certificates: the client uses plain HTTP only.
     Nobody,
     /// Those that the authorities of the system have signed.
     System,

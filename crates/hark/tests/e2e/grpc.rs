@@ -53,7 +53,7 @@ async fn next(stream: &mut Streaming<SubscribeResponse>) -> SubscribeResponse {
         .unwrap()
 }
 
-/// At least so many records, and the cursor after them.
+/// Reads at least `count` records, and returns them with the next cursor.
 async fn records(stream: &mut Streaming<SubscribeResponse>, count: usize) -> (Vec<Record>, String) {
     let mut records = Vec::new();
     loop {
