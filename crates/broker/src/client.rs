@@ -20,7 +20,7 @@ use login::{Operation, Resource};
 use tokio::time::Instant;
 
 pub use self::cluster::Monitor;
-pub use self::gate::{Client, Readiness};
+pub use self::gate::{Client, Obstacle, Readiness};
 pub use self::publish::TopicProducer;
 use crate::access::Principal;
 use crate::error::Denied;

@@ -11,6 +11,7 @@ mod error;
 pub mod escape;
 mod hedge;
 mod liveness;
+mod overview;
 pub mod producer;
 pub mod ranges;
 mod request;
@@ -24,7 +25,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
-use http_api::{StatusAnswer, WhoamiAnswer};
 use parking_lot::Mutex;
 use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;
@@ -36,6 +36,7 @@ use crate::url::{ServerUrl, UrlText};
 pub use access::{Access, Login, plain_http};
 pub use backoff::Backoff;
 pub use error::{CallError, InvalidServer};
+pub use overview::Overview;
 pub use request::Request;
 pub use tls::Identity;
 
@@ -66,17 +67,6 @@ pub struct Client {
     servers: Arc<Mutex<Servers>>,
     hedging: Arc<Hedging>,
     access: Arc<Access>,
-}
-
-/// What every client may know of a cluster.
-#[derive(Debug, Clone)]
-pub struct Overview {
-    /// Its identity, once it has one.
-    pub cluster: Option<String>,
-    /// Where clients reach its nodes, as `host:port`.
-    pub servers: Vec<String>,
-    /// Its time in milliseconds since 1970. The first release does not say it.
-    pub time: Option<i64>,
 }
 
 impl Client {
@@ -256,49 +246,6 @@ impl Client {
         }
         let why = format!("{}: it is of another cluster", server.url);
         Err(CallError::Unreachable(why))
-    }
-
-    /// What every client may know of the cluster, from the server whose turn it is.
-    pub async fn overview(&self) -> Result<Overview, CallError> {
-        let first = self.servers.lock().in_turn().into_iter().next();
-        let none = || CallError::Unreachable("no server is named".to_owned());
-        self.overview_at(&first.ok_or_else(none)?.url).await
-    }
-
-    /// What a server says of its cluster, if it does so soon; else it is as if it were not there.
-    async fn overview_at(&self, server: &ServerUrl) -> Result<Overview, CallError> {
-        let ask = async |path| {
-            let request = Request::get(&[path]).answers_within(LEARN_TIMEOUT);
-            read_body(self.send(server, &request).await?).await
-        };
-        // Earlier releases have only the status, and not every user may see it.
-        let overview = match ask("status").await {
-            Ok(body) => decode::<StatusAnswer>(&body).map(|status| Overview {
-                servers: status
-                    .cluster
-                    .nodes
-                    .into_iter()
-                    .map(|node| node.http)
-                    .collect(),
-                cluster: status.cluster.cluster,
-                time: status.time,
-            }),
-            Err(error) if error.is_about_login() => {
-                let answer = ask("whoami")
-                    .await
-                    .and_then(|body| decode::<WhoamiAnswer>(&body));
-                answer.map(|it| Overview {
-                    servers: it.servers,
-                    cluster: it.cluster,
-                    time: Some(it.time),
-                })
-            }
-            Err(error) => Err(error),
-        };
-        overview.map_err(|error| match error {
-            CallError::Unreachable(why) | CallError::Insecure(why) => CallError::Unreachable(why),
-            error => CallError::Unreachable(format!("{server}: {error}")),
-        })
     }
 
     /// Takes note of what became of a request. A server that cannot now is not asked next.

@@ -53,7 +53,9 @@ pub(crate) async fn watch(door: Door, payload: Payload, outgoing: Outgoing) -> R
 
 fn status(door: &Door, request: &HealthCheckRequest) -> ServingStatus {
     match request.service.as_str() {
-        "" | "hark.v1.Hark" if door.client().readiness().is_ready() => ServingStatus::Serving,
+        "" | "hark.v1.Hark" if door.client().readiness().obstacle().is_none() => {
+            ServingStatus::Serving
+        }
         "" | "hark.v1.Hark" => ServingStatus::NotServing,
         _ => ServingStatus::ServiceUnknown,
     }

@@ -19,7 +19,7 @@ use crate::frames;
 use crate::incoming::{Incoming, Messages, Payload};
 use crate::outgoing::Outgoing;
 use crate::refusal::{Refusal, Status};
-use crate::words::{given, mode_name, topic_name};
+use crate::words::{given, topic_name};
 
 /// A round takes no further message once it has this many, or this many bytes.
 const ROUND_MESSAGES_MAX: usize = 4096;
@@ -193,7 +193,7 @@ fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
         partition: receipt.partition.0,
         offset: receipt.offset.get(),
         timestamp: receipt.timestamp.as_millis(),
-        mode: mode_name(receipt.mode).to_owned(),
+        mode: receipt.mode.as_str().to_owned(),
         epoch: receipt.leader_epoch.0,
         copies: receipt.copies.into(),
     }

@@ -9,6 +9,7 @@ use listener::LimitError;
 
 /// Longest message, so that no answer repeats a large input.
 const MESSAGE_CHARS_MAX: usize = 400;
+const NOT_GZIP: &str = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
 
 /// The status codes of gRPC that this door uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -146,7 +147,8 @@ impl From<LimitError> for Refusal {
         let (status, code) = match error {
             RequestMemory(_) | AnswerMemory | TooSlow => (Status::Unavailable, "busy"),
             BodyTimeout => (Status::DeadlineExceeded, "body_timeout"),
-            BodyBroken | InvalidGzip => (Status::InvalidArgument, "body_incomplete"),
+            BodyBroken => (Status::InvalidArgument, "body_incomplete"),
+            InvalidGzip => return Self::invalid("body_incomplete", NOT_GZIP),
             BodyTooLarge(_) | ExpandsTooMuch(_) => (Status::ResourceExhausted, "body_too_large"),
             DecompressionFailed => (Status::Internal, "internal_error"),
             Connections(_) | Readers(_) | Descriptors => {
@@ -155,13 +157,7 @@ impl From<LimitError> for Refusal {
             PlainText => (Status::FailedPrecondition, "tls_required"),
             Closing => (Status::Unavailable, "shutting_down"),
         };
-        match error {
-            InvalidGzip => {
-                let why = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
-                Self::new(status, code, why)
-            }
-            _ => Self::new(status, code, error.to_string()),
-        }
+        Self::new(status, code, error.to_string())
     }
 }
 

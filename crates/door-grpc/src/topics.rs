@@ -13,7 +13,7 @@ use grpc_api::{
 };
 
 use crate::refusal::Refusal;
-use crate::words::{self, given, mode_name, small, topic_name};
+use crate::words::{self, given, small, topic_name};
 
 const CLEANUP: [&str; 2] = ["delete", "compact"];
 const INTEGRITY: [&str; 2] = ["link", "signed"];
@@ -163,7 +163,7 @@ fn topic(topic: &TopicDescription) -> Topic {
     Topic {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
-        mode: mode_name(topic.mode).to_owned(),
+        mode: topic.mode.as_str().to_owned(),
         replication_factor: topic.replication_factor().into(),
         created: topic.created.as_millis(),
         config: Some(config),
@@ -178,7 +178,7 @@ fn summary(topic: &TopicDescription) -> TopicSummary {
     TopicSummary {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
-        mode: mode_name(topic.mode).to_owned(),
+        mode: topic.mode.as_str().to_owned(),
         partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
         replication_factor: topic.replication_factor().into(),
         records: partitions().filter_map(PartitionDescription::records).sum(),

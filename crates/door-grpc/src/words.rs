@@ -2,7 +2,7 @@
 
 use broker::Start;
 use grpc_api::Assignment;
-use http_api::{STARTS, StartAt, parse_start};
+use http_api::STARTS;
 use model::{Mode, NodeId, PartitionIndex, Timestamp, TopicName};
 use wire::cursor::Cursor;
 
@@ -24,12 +24,7 @@ pub(crate) fn cursor(text: &str) -> Result<Cursor, Refusal> {
 
 pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, Refusal> {
     let invalid = || Refusal::invalid("invalid_from", format!("'start' is {STARTS}"));
-    Ok(match parse_start(text, now).ok_or_else(invalid)? {
-        StartAt::Earliest => Start::Earliest,
-        StartAt::Latest => Start::Latest,
-        StartAt::Offset(offset) => Start::Offset(offset),
-        StartAt::Time(time) => Start::Time(time),
-    })
+    door::parse_start(text, now).ok_or_else(invalid)
 }
 
 /// Protobuf has no numbers of 16 bits.
@@ -40,15 +35,8 @@ pub(crate) fn small(field: &str, number: Option<u32>) -> Result<Option<u16>, Ref
 
 pub(crate) fn mode(text: &str) -> Result<Mode, Refusal> {
     let mut modes = [Mode::Leader, Mode::Gossip].into_iter();
-    let found = modes.find(|mode| mode_name(*mode) == text);
+    let found = modes.find(|mode| mode.as_str() == text);
     found.ok_or_else(|| Refusal::request("'mode' is 'leader' or 'gossip'"))
-}
-
-pub(crate) const fn mode_name(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Leader => "leader",
-        Mode::Gossip => "gossip",
-    }
 }
 
 pub(crate) fn node(id: NodeId) -> u32 {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use axum::http::StatusCode;
-use broker::{Condition, Counters, Health};
+use broker::{Condition, Counters, Health, Obstacle};
 use http_api::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
 use model::NodeId;
 
@@ -67,12 +67,12 @@ pub(crate) async fn healthz(_: NoQuery) -> Reply {
 /// better: they may know more.
 pub(crate) async fn readyz(door: Door, _: NoQuery) -> Reply {
     let status = door.client().readiness();
-    match (status.health, status.waits_for) {
-        (Health::Failed(why), _) => Err(Refusal::not_ready(why)),
-        (_, Some(what)) => Err(Refusal::not_registered(&what)),
-        _ if !status.has_majority => Err(Refusal::without_majority()),
-        (serving, None) => reply::ok(&HealthAnswer {
-            status: Cow::Borrowed(health(&serving).0),
+    match status.obstacle() {
+        Some(Obstacle::StoreFailed(why)) => Err(Refusal::not_ready(why.to_owned())),
+        Some(Obstacle::NotRegistered(what)) => Err(Refusal::not_registered(what)),
+        Some(Obstacle::NoMajority) => Err(Refusal::without_majority()),
+        None => reply::ok(&HealthAnswer {
+            status: Cow::Borrowed(health(&status.health).0),
         }),
     }
 }

@@ -17,7 +17,7 @@ use listener::{Budget, Connection, Handler, LimitError, Limits, Listener, Reader
 use tokio::net::TcpListener;
 
 pub use follow::{Follower, Item, Member, cost};
-pub use read_options::ReadOptions;
+pub use read_options::{ReadOptions, parse_start};
 pub use tally::Tally;
 pub use visitor::Visitor;
 

@@ -1,7 +1,8 @@
-//! From which copy, and in which order, a reader without a group reads.
+//! Where a read begins, which copy it reads, and in which order.
 
-use broker::{Order, Poll, ReadRequest};
-use model::NodeId;
+use broker::{Order, Poll, ReadRequest, Start};
+use http_api::StartAt;
+use model::{NodeId, Timestamp};
 
 use crate::Door;
 
@@ -32,4 +33,14 @@ impl ReadOptions {
         }
         request
     }
+}
+
+/// Parses the start of a read: one of [`http_api::STARTS`].
+pub fn parse_start(text: &str, now: Timestamp) -> Option<Start> {
+    Some(match http_api::parse_start(text, now)? {
+        StartAt::Earliest => Start::Earliest,
+        StartAt::Latest => Start::Latest,
+        StartAt::Offset(offset) => Start::Offset(offset),
+        StartAt::Time(time) => Start::Time(time),
+    })
 }

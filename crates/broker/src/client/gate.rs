@@ -38,11 +38,26 @@ pub struct Readiness {
     pub has_majority: bool,
 }
 
+/// Why a node is not ready.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Obstacle<'a> {
+    /// Its store has stopped, for this reason.
+    StoreFailed(&'a str),
+    /// The cluster has not registered its start; it waits for this.
+    NotRegistered(&'a str),
+    /// It reaches no majority of the voters.
+    NoMajority,
+}
+
 impl Readiness {
-    /// Whether clients should use this node. One with a full disk still serves readers.
+    /// Why clients should not use this node, if there is a reason. A node with a full disk still serves readers.
     #[must_use]
-    pub const fn is_ready(&self) -> bool {
-        !matches!(self.health, Health::Failed(_)) && self.waits_for.is_none() && self.has_majority
+    pub fn obstacle(&self) -> Option<Obstacle<'_>> {
+        match (&self.health, &self.waits_for) {
+            (Health::Failed(why), _) => Some(Obstacle::StoreFailed(why)),
+            (_, Some(what)) => Some(Obstacle::NotRegistered(what)),
+            _ => (!self.has_majority).then_some(Obstacle::NoMajority),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use axum::extract::{FromRequestParts, Path};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use broker::Start;
-use http_api::{STARTS, StartAt, parse_start, plain_words};
+use http_api::{STARTS, plain_words};
 use model::{Timestamp, TopicName};
 use serde::de::DeserializeOwned;
 
@@ -141,12 +141,7 @@ impl FromRequestParts<()> for NoQuery {
 /// Reads the parameter `from`.
 pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, Refusal> {
     let invalid = || Refusal::new(Code::InvalidFrom, format!("'from' is {STARTS}"));
-    Ok(match parse_start(text, now).ok_or_else(invalid)? {
-        StartAt::Earliest => Start::Earliest,
-        StartAt::Latest => Start::Latest,
-        StartAt::Offset(offset) => Start::Offset(offset),
-        StartAt::Time(time) => Start::Time(time),
-    })
+    door::parse_start(text, now).ok_or_else(invalid)
 }
 
 #[cfg(test)]

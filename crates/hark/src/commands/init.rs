@@ -68,7 +68,9 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     let holders = args.holders()?;
     let sides = args.sides()?;
     let made = pki::make(&args.dir, &holders).map_err(refused)?;
-    pki::make_for_clients(&args.dir, &sides).map_err(refused)?;
+    if !sides.is_empty() {
+        pki::make_for_clients(&args.dir, &sides).map_err(refused)?;
+    }
     if let Some(open) = made.is_open {
         output::note(&format!("warning: {}: {open}", args.dir.display()));
     }
