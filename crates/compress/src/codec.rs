@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 
+use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
@@ -36,15 +37,11 @@ pub fn compress(codec: Compression, input: &[u8]) -> Vec<u8> {
 }
 
 /// The bytes that `input` was made of, if they are at most `max`. The whole input must be used.
-pub fn decompress(
-    codec: Compression,
-    input: &[u8],
-    max: usize,
-) -> Result<Vec<u8>, DecompressError> {
+pub fn decompress(codec: Compression, input: &[u8], max: usize) -> Result<Bytes, DecompressError> {
     let result = match codec {
         _ if input.is_empty() => Err(failed("no bytes at all")),
         Compression::None if input.len() > max => Err(ReadError::TooLarge),
-        Compression::None => Ok(input.to_vec()),
+        Compression::None => Ok(Bytes::copy_from_slice(input)),
         Compression::Gzip => capped::read_to_end(MultiGzDecoder::new(input), max),
         Compression::Snappy => snappy::decompress(input, max),
         Compression::Lz4 => unlz4(input, max),
@@ -81,7 +78,7 @@ fn lz4(input: &[u8]) -> io::Result<Vec<u8>> {
 
 /// The decoder takes the end of its input for the end of the frame, wherever it comes; and it knows
 /// an older format, which no client of Kafka writes.
-fn unlz4(input: &[u8], max: usize) -> Result<Vec<u8>, ReadError> {
+fn unlz4(input: &[u8], max: usize) -> Result<Bytes, ReadError> {
     if !input.starts_with(&LZ4_FRAME_MAGIC) {
         return Err(failed("not an LZ4 frame"));
     }
@@ -110,7 +107,7 @@ impl Read for Watched<'_> {
     }
 }
 
-fn unzstd(input: &[u8], max: usize) -> Result<Vec<u8>, ReadError> {
+fn unzstd(input: &[u8], max: usize) -> Result<Bytes, ReadError> {
     let decoder = zstd::Decoder::with_buffer(input).and_then(|mut decoder| {
         decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
         Ok(decoder)

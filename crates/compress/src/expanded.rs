@@ -25,7 +25,7 @@ static LARGE: Mutex<Vec<Weak<Expanded>>> = Mutex::new(Vec::new());
 struct Expanded {
     codec: Compression,
     packed: Bytes,
-    records: Vec<u8>,
+    records: Bytes,
     _memory: Hold,
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn expand(codec: Compression, packed: Bytes) -> Result<Bytes, Decompr
 
 /// Records that nobody else looks for.
 struct Counted(
-    Vec<u8>,
+    Bytes,
     #[expect(dead_code, reason = "counts until it is dropped")] Hold,
 );
 

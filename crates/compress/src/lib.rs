@@ -9,6 +9,7 @@
 mod capped;
 mod codec;
 mod expanded;
+mod output;
 mod snappy;
 
 use thiserror::Error;

@@ -12,10 +12,12 @@
 //!
 //! No raw block begins like the magic: its first element would copy from before the beginning.
 
+use bytes::Bytes;
 use snap::raw::{Decoder, Encoder, decompress_len};
 
 use crate::capped::ReadError;
 use crate::codec::failed;
+use crate::output::Output;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
@@ -43,11 +45,11 @@ pub(crate) fn compress(input: &[u8]) -> Vec<u8> {
     out
 }
 
-pub(crate) fn decompress(input: &[u8], max: usize) -> Result<Vec<u8>, ReadError> {
-    let mut out = Vec::new();
+pub(crate) fn decompress(input: &[u8], max: usize) -> Result<Bytes, ReadError> {
+    let mut out = Output::new(max);
     let Some(framed) = input.strip_prefix(&MAGIC) else {
-        append_block(&mut out, input, max)?;
-        return Ok(out);
+        append_block(&mut out, input)?;
+        return Ok(out.into_bytes());
     };
     let (_, mut rest) = framed
         .split_at_checked(VERSIONS.len())
@@ -55,11 +57,11 @@ pub(crate) fn decompress(input: &[u8], max: usize) -> Result<Vec<u8>, ReadError>
     while let Some((length, after)) = rest.split_first_chunk::<4>() {
         let length = u32::from_be_bytes(*length) as usize;
         let (block, after) = after.split_at_checked(length).ok_or_else(cut_off)?;
-        append_block(&mut out, block, max)?;
+        append_block(&mut out, block)?;
         rest = after;
     }
     if rest.is_empty() {
-        Ok(out)
+        Ok(out.into_bytes())
     } else {
         Err(cut_off())
     }
@@ -67,20 +69,18 @@ pub(crate) fn decompress(input: &[u8], max: usize) -> Result<Vec<u8>, ReadError>
 
 /// The length that the block states is compared with the cap, and with what a block of this size can
 /// give, before there is room for it.
-fn append_block(out: &mut Vec<u8>, block: &[u8], max: usize) -> Result<(), ReadError> {
+fn append_block(out: &mut Output, block: &[u8]) -> Result<(), ReadError> {
     let stated = decompress_len(block).map_err(snap_failed)?;
     if stated / EXPANSION_MAX > block.len() {
         return Err(failed("a block cannot give as much as it states"));
     }
-    let start = out.len();
-    if stated > max - start {
+    if stated > out.left() {
         return Err(ReadError::TooLarge);
     }
-    out.resize(start + stated, 0);
-    let room = out.get_mut(start..).unwrap_or_default();
     Decoder::new()
-        .decompress(block, room)
+        .decompress(block, out.room(stated))
         .map_err(snap_failed)?;
+    out.advance(stated);
     Ok(())
 }
 

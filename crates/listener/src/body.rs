@@ -199,5 +199,5 @@ pub async fn gunzip(
         DecompressError::Corrupt { .. } => LimitError::InvalidGzip,
     })?;
     memory.shrink_to(bytes.len());
-    Ok((bytes.into(), memory))
+    Ok((bytes, memory))
 }

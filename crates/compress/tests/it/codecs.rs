@@ -86,7 +86,10 @@ fn the_first_bytes_are_those_of_the_format() {
 #[test]
 fn snappy_is_read_raw_and_framed() {
     let raw = b"\x05\x10hello";
-    assert_eq!(decompress(Compression::Snappy, raw, CAP).unwrap(), b"hello");
+    assert_eq!(
+        decompress(Compression::Snappy, raw, CAP).unwrap(),
+        b"hello"[..]
+    );
     let framed = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x07\x05\x10hello\0\0\0\x02\x01\0\x21";
     let block_too_long = decompress(Compression::Snappy, framed, CAP);
     assert!(
@@ -96,7 +99,7 @@ fn snappy_is_read_raw_and_framed() {
     let framed = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x07\x05\x10hello\0\0\0\x03\x01\0\x21";
     assert_eq!(
         decompress(Compression::Snappy, framed, CAP).unwrap(),
-        b"hello!"
+        b"hello!"[..]
     );
 }
 
