@@ -3,6 +3,8 @@
 //! Its records are read before the answer begins. They become text piece by piece, as the client takes it, so that no
 //! large answer keeps others waiting. If the node needs their memory for others meanwhile, they are read again.
 
+mod places;
+
 use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
@@ -17,13 +19,14 @@ use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Kept;
 use model::limits::HTTP_ANSWER_SHARE_MIN;
-use model::{Offset, PartitionIndex, TopicId, TopicName};
+use model::{PartitionIndex, TopicId, TopicName};
 use wire::Batch;
 use wire::cursor::Cursor;
 
+use self::places::{Place, Places};
 use crate::door::Door;
 use crate::error::{Code, Refusal};
-use crate::record_text::{self, Kinds, RecordText};
+use crate::record_text::{Kinds, RecordText, TextPosition};
 use crate::reply::{self, Reply};
 
 /// After this many bytes others are served, however fast this client is.
@@ -38,19 +41,6 @@ pub(crate) enum Item {
     Record(Delivered),
     /// Goes out as it is stored.
     Batch(PartitionIndex, Batch),
-}
-
-/// Where an item is read again.
-#[derive(Debug)]
-struct Entry {
-    partition: PartitionIndex,
-    offset: Offset,
-    is_batch: bool,
-    bytes: usize,
-    /// Text that comes before the item.
-    before: Bytes,
-    /// How it is written, once that is known.
-    kinds: Option<Kinds>,
 }
 
 /// Items in memory: the first of those that the client has yet to take.
@@ -72,15 +62,23 @@ pub(crate) struct Paced {
     /// Text before the first item.
     begin: Vec<u8>,
     /// Of all items that the client has not taken whole.
-    entries: VecDeque<Entry>,
+    places: Places,
+    has_batches: bool,
+    /// Text between two items.
+    separator: &'static [u8],
     /// How much of the first it has taken.
-    taken: record_text::TextPosition,
+    taken: TextPosition,
+    /// How the first is written, once that is known.
+    kinds: Option<Kinds>,
     items: Kept<Items>,
-    /// Bytes given since others were served.
-    given: usize,
+    turn: Turn,
     /// Text after the last item.
     end: Vec<u8>,
 }
+
+/// Bytes given to one client since others were served.
+#[derive(Debug, Default)]
+pub(crate) struct Turn(usize);
 
 /// The rest of an answer is no longer to be had.
 #[derive(Debug)]
@@ -108,24 +106,20 @@ impl Paced {
             topic,
             id,
             begin,
-            entries: items.iter().map(|item| item.entry(Bytes::new())).collect(),
-            taken: record_text::TextPosition::default(),
+            places: items.iter().map(Item::place).collect(),
+            has_batches: matches!(items.front(), Some(Item::Batch(..))),
+            separator: b"",
+            taken: TextPosition::default(),
+            kinds: None,
             items: door.budget().keep(Items::new(items), bytes),
-            given: 0,
+            turn: Turn::default(),
             end: Vec::new(),
             door: door.clone(),
         }
     }
 
-    /// The same with text before each item, and behind the last one.
-    pub(crate) fn with_text(
-        mut self,
-        before: impl IntoIterator<Item = Bytes>,
-        end: Vec<u8>,
-    ) -> Self {
-        for (entry, before) in self.entries.iter_mut().zip(before) {
-            entry.before = before;
-        }
+    /// The same with text after the last item.
+    pub(crate) fn with_end(self, end: Vec<u8>) -> Self {
         Self { end, ..self }
     }
 
@@ -138,7 +132,7 @@ impl Paced {
     /// The next piece, until there is none.
     pub(crate) async fn next(&mut self) -> Option<Result<Bytes, Lost>> {
         let mut piece = std::mem::take(&mut self.begin);
-        while !self.entries.is_empty() && piece.len() < PIECE_BYTES {
+        while !self.places.is_empty() && piece.len() < PIECE_BYTES {
             if self.write(&mut piece) {
                 continue;
             }
@@ -150,36 +144,34 @@ impl Paced {
                 return Some(Err(lost));
             }
         }
-        if self.entries.is_empty() {
+        if self.places.is_empty() {
             piece.append(&mut self.end);
         }
-        self.given += piece.len();
-        if self.given > TURN_BYTES {
-            self.given = 0;
-            tokio::task::yield_now().await;
-        }
-        (!piece.is_empty()).then(|| Ok(Bytes::from(piece)))
+        let piece = self.turn.give(piece).await;
+        (!piece.is_empty()).then_some(Ok(piece))
     }
 
     /// Writes what is in memory, up to a whole piece; false when there is nothing. It is copied: a piece that waits for
     /// its client must not keep all that was read with it.
     fn write(&mut self, piece: &mut Vec<u8>) -> bool {
-        let (entries, taken) = (&mut self.entries, &mut self.taken);
         let write = |items: &mut Items| {
             let before = piece.len();
-            while let (Some(item), Some(entry)) = (items.queue.front(), entries.front_mut())
+            while let Some(item) = items.queue.front()
                 && piece.len() < PIECE_BYTES
             {
                 let text = items.text.take();
-                let text = text.unwrap_or_else(|| item.text(entry));
-                if let Some(next) = text.write(*taken, piece, PIECE_BYTES) {
-                    *taken = next;
+                let text = text.unwrap_or_else(|| item.text(&mut self.kinds));
+                if let Some(next) = text.write(self.taken, piece, PIECE_BYTES) {
+                    self.taken = next;
                     items.text = Some(text);
                     break;
                 }
-                *taken = record_text::TextPosition::default();
-                entries.pop_front();
+                (self.taken, self.kinds) = Default::default();
+                self.places.next();
                 items.queue.pop_front();
+                if !self.places.is_empty() {
+                    piece.extend_from_slice(self.separator);
+                }
             }
             let is_first = !std::mem::replace(&mut items.is_begun, true);
             (piece.len() > before, is_first)
@@ -194,17 +186,17 @@ impl Paced {
 
     /// Reads the next items again, which the node has forgotten.
     async fn read_again(&mut self) -> Result<(), Lost> {
-        let first = self.entries.front().ok_or(Lost)?;
+        let first = self.places.clone().next().ok_or(Lost)?;
         let mut next = first.offset;
         let mut bytes = 0;
-        let follows = |entry: &&Entry| {
-            let is_next = entry.partition == first.partition && entry.offset >= next;
-            let fits = bytes == 0 || bytes + entry.bytes <= HTTP_ANSWER_SHARE_MIN;
-            next = entry.offset.saturating_add(1);
-            bytes += entry.bytes;
+        let follows = |place: &Place| {
+            let is_next = place.partition == first.partition && place.offset >= next;
+            let fits = bytes == 0 || bytes + place.bytes <= HTTP_ANSWER_SHARE_MIN;
+            next = place.offset.saturating_add(1);
+            bytes += place.bytes;
             is_next && fits
         };
-        let count = self.entries.iter().take_while(follows).count();
+        let count = self.places.clone().take_while(follows).count();
         let position = (first.partition, first.offset);
         let poll = Poll {
             topic: self.topic.clone(),
@@ -213,18 +205,32 @@ impl Paced {
             max_records: count,
             wait: AGAIN_WAIT,
         };
-        let wanted = self.entries.iter().take(count);
-        let bytes = cost(wanted.map(|entry| entry.bytes));
+        let bytes = cost(self.places.clone().take(count).map(|place| place.bytes));
         let memory = self.door.budget().answer_memory(bytes).await;
-        let found = read_items(&self.door, poll, first.is_batch).await;
-        let found = found.map_err(|_| Lost)?.into_iter().zip(&self.entries);
-        let is_same = |(item, entry): &(Item, &Entry)| item.is_at(entry);
+        let found = read_items(&self.door, poll, self.has_batches).await;
+        let wanted = self.places.clone().take(count);
+        let found = found.map_err(|_| Lost)?.into_iter().zip(wanted);
+        let is_same = |(item, place): &(Item, Place)| item.place() == *place;
         let items: VecDeque<_> = found.take_while(is_same).map(|(item, _)| item).collect();
         if items.is_empty() {
             return Err(Lost);
         }
         self.items = self.door.budget().keep_in(memory, Items::new(items));
         Ok(())
+    }
+}
+
+impl Turn {
+    /// Makes a piece ready for its connection, and lets others be served from time to time.
+    pub(crate) async fn give(&mut self, mut piece: Vec<u8>) -> Bytes {
+        // Nothing counts the pieces that wait for a slow client, so they keep no spare room.
+        piece.shrink_to_fit();
+        self.0 += piece.len();
+        if self.0 > TURN_BYTES {
+            self.0 = 0;
+            tokio::task::yield_now().await;
+        }
+        piece.into()
     }
 }
 
@@ -246,7 +252,7 @@ pub(crate) fn last(
     let mut begin = serde_json::to_vec(rest).unwrap_or_default();
     begin.truncate(begin.len().saturating_sub(NONE.len()));
     let paced = Paced::new(door, topic, id, begin, [Item::Record(record)].into());
-    let paced = paced.with_text([Bytes::new()], b"}".to_vec());
+    let paced = paced.with_end(b"}".to_vec());
     Ok(reply::plain(
         StatusCode::OK,
         "application/json",
@@ -270,9 +276,10 @@ pub(crate) fn poll(
         return Err(Refusal::new(Code::Internal, message));
     };
     let items = records.into_iter().map(Item::Record).collect();
-    let commas = std::iter::repeat(Bytes::from_static(b","));
-    let before = std::iter::once(Bytes::new()).chain(commas);
-    let paced = Paced::new(door, topic, id, BEGIN.to_vec(), items).with_text(before, end.to_vec());
+    let paced = Paced {
+        separator: b",",
+        ..Paced::new(door, topic, id, BEGIN.to_vec(), items).with_end(end.to_vec())
+    };
     Ok(reply::plain(
         StatusCode::OK,
         "application/json",
@@ -288,18 +295,15 @@ impl Item {
         })
     }
 
-    fn entry(&self, before: Bytes) -> Entry {
-        let (partition, offset, is_batch) = match self {
-            Self::Record(record) => (record.partition, record.offset, false),
-            Self::Batch(partition, batch) => (*partition, batch.header().base_offset, true),
+    fn place(&self) -> Place {
+        let (partition, offset) = match self {
+            Self::Record(record) => (record.partition, record.offset),
+            Self::Batch(partition, batch) => (*partition, batch.header().base_offset),
         };
-        Entry {
+        Place {
             partition,
             offset,
-            is_batch,
             bytes: self.bytes(),
-            before,
-            kinds: None,
         }
     }
 
@@ -310,16 +314,10 @@ impl Item {
         }
     }
 
-    fn is_at(&self, entry: &Entry) -> bool {
-        let own = self.entry(Bytes::new());
-        let key = |entry: &Entry| (entry.partition, entry.offset, entry.is_batch, entry.bytes);
-        key(&own) == key(entry)
-    }
-
-    fn text(&self, entry: &mut Entry) -> RecordText {
+    fn text(&self, kinds: &mut Option<Kinds>) -> RecordText {
         match self {
             Self::Batch(_, batch) => RecordText::of_bytes(batch.bytes().clone()),
-            Self::Record(record) => RecordText::new(&entry.before, record, &mut entry.kinds),
+            Self::Record(record) => RecordText::new(record, kinds),
         }
     }
 }

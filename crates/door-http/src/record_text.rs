@@ -9,7 +9,7 @@ use model::Header;
 use serde::Serialize;
 
 /// A record up to this size is written at once.
-const SMALL_BYTES: usize = 16 * 1024;
+pub(crate) const WHOLE_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of a text that are written at once, a multiple of what base64 takes together.
 const STEP_BYTES: usize = 3 * 1024;
 
@@ -46,13 +46,11 @@ impl RecordText {
         Self(vec![Part::Made(bytes)])
     }
 
-    /// A record behind some text. It takes time to see whether a large one is text, so that is remembered in `kinds`.
-    pub(crate) fn new(before: &Bytes, delivered: &Delivered, kinds: &mut Option<Kinds>) -> Self {
+    /// A record. It takes time to see whether a large one is text, so that is remembered in `kinds`.
+    pub(crate) fn new(delivered: &Delivered, kinds: &mut Option<Kinds>) -> Self {
         let record = &delivered.record;
-        if record.size() <= SMALL_BYTES {
-            let mut text = Vec::with_capacity(before.len() + record.size() + 128);
-            text.extend_from_slice(before);
-            text.extend_from_slice(&json(&record_answer(delivered)));
+        if record.size() <= WHOLE_BYTES_MAX {
+            let text = json(&record_answer(delivered));
             return Self(vec![Part::Made(text.into())]);
         }
         let kinds = kinds.get_or_insert_with(|| Kinds {
@@ -71,7 +69,7 @@ impl RecordText {
             message_encoding: kinds.message,
         });
         let mut parts = Parts {
-            parts: vec![Part::Made(before.clone())],
+            parts: Vec::new(),
             rest: frame.into(),
         };
         parts.up_to(b"\"key\":", b"null");
@@ -264,7 +262,7 @@ mod tests {
                 offset: Offset::new(7).unwrap(),
                 record: Record { key, value, headers, timestamp: Timestamp::from_millis(5) },
             };
-            let text = RecordText::new(&Bytes::from_static(b"before "), &delivered, &mut None);
+            let text = RecordText::new(&delivered, &mut None);
             let (mut written, mut next) = (Vec::new(), Some(TextPosition::default()));
             while let Some(from) = next {
                 let mut piece = Vec::new();
@@ -272,8 +270,7 @@ mod tests {
                 prop_assert!(piece.len() <= max + 6 * STEP_BYTES);
                 written.extend(piece);
             }
-            let expected = [&b"before "[..], &json(&record_answer(&delivered))].concat();
-            prop_assert!(written == expected);
+            prop_assert!(written == json(&record_answer(&delivered)));
         }
     }
 }

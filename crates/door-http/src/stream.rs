@@ -4,7 +4,6 @@
 //! A stream begins with an id of its own, so that a client cut off before the first record does not
 //! miss what is published meanwhile.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -13,8 +12,8 @@ use broker::GroupError;
 use bytes::Bytes;
 use door::{Follower, Item};
 use futures_util::stream;
-use http_api::SocketFrame;
-use listener::Connection;
+use http_api::{SocketFrame, record_answer};
+use listener::{Connection, PIECE_BYTES};
 use serde::Serialize;
 
 use crate::convert::{gap_answer, unavailable};
@@ -23,7 +22,8 @@ use crate::error::{Code, Refusal};
 use crate::event_source::EVENTS;
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, Topic};
-use crate::paced::{self, Lost, Paced};
+use crate::paced::{self, Lost, Paced, Turn};
+use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::{self, Reply};
 
 /// How long a browser waits before it connects again.
@@ -52,8 +52,12 @@ pub(crate) async fn stream(
     } else {
         reader.check_kept(&door, &topic)?;
         let follower = follow(&door, topic, query).await?;
-        let connection = reader.connection;
-        let begin = Step::Begin(Client { door, connection }, follower);
+        let client = Client {
+            door,
+            connection: reader.connection,
+            turn: Turn::default(),
+        };
+        let begin = Step::Begin(client, follower);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
         reply::plain(StatusCode::OK, EVENTS, body)
     };
@@ -68,8 +72,8 @@ pub(crate) async fn stream(
 enum Step {
     Begin(Client, Follower),
     Follow(Client, Follower),
-    /// The client has yet to take what was read.
-    Tell(Paced, Client, Follower),
+    /// The client has yet to take a large record.
+    Tell(Box<Paced>, Client, Follower),
     End,
 }
 
@@ -77,6 +81,7 @@ enum Step {
 struct Client {
     door: Door,
     connection: Arc<Connection>,
+    turn: Turn,
 }
 
 impl Client {
@@ -99,7 +104,7 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, Lost>, Step)> {
                 let head = format!("retry: {RETRY_MS}\nid: {}\n\n", follower.cursor());
                 (Bytes::from(head), Step::Follow(client, follower))
             }
-            Step::Follow(client, mut follower) => {
+            Step::Follow(mut client, mut follower) => {
                 let wait = client.wait(&mut follower);
                 match client.door.unless_closing(wait).await {
                     Err(_) => return None,
@@ -108,11 +113,15 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, Lost>, Step)> {
                         event(&mut block, "error", None, &Refusal::from(error).into_body());
                         (Bytes::from(block), Step::End)
                     }
-                    Ok(Ok(true)) => {
-                        let paced = burst(&client.door, &mut follower);
-                        step = Step::Tell(paced, client, follower);
-                        continue;
-                    }
+                    Ok(Ok(true)) => match next_events(&client.door, &mut follower) {
+                        Events::Small(text) => {
+                            (client.turn.give(text).await, Step::Follow(client, follower))
+                        }
+                        Events::Large(paced) => {
+                            step = Step::Tell(paced, client, follower);
+                            continue;
+                        }
+                    },
                     Ok(Ok(false)) => {
                         // The topic may have become another one, from which the client is to continue.
                         let id = follower.cheap_cursor().map(|id| format!("id: {id}\n"));
@@ -135,18 +144,33 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, Lost>, Step)> {
     }
 }
 
-/// What was read ahead, as events.
-fn burst(door: &Door, follower: &mut Follower) -> Paced {
-    let topic = follower.cursor().topic();
-    let (mut records, mut between, mut text) = (VecDeque::new(), Vec::new(), Vec::new());
-    while let Some((item, id)) = follower.pop_with_cursor() {
+/// Consecutive events.
+enum Events {
+    Small(Vec<u8>),
+    /// The last one is a large record.
+    Large(Box<Paced>),
+}
+
+/// About one piece of events. The rest stays with the follower, where it is counted and can be forgotten.
+fn next_events(door: &Door, follower: &mut Follower) -> Events {
+    let mut text = Vec::new();
+    while text.len() < PIECE_BYTES
+        && let Some((item, id)) = follower.pop_with_cursor()
+    {
         match item {
-            Item::Record(record) => {
+            Item::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
                 begin_event(&mut text, "", id.as_deref());
-                between.push(Bytes::from(std::mem::take(&mut text)));
-                records.push_back(paced::Item::Record(record));
-                text.extend_from_slice(END_OF_EVENT);
+                let (name, topic) = (follower.topic().clone(), follower.cursor().topic());
+                let paced = Paced::new(
+                    door,
+                    name,
+                    topic,
+                    text,
+                    [paced::Item::Record(record)].into(),
+                );
+                return Events::Large(Box::new(paced.with_end(END_OF_EVENT.to_vec())));
             }
+            Item::Record(record) => event(&mut text, "", id.as_deref(), &record_answer(&record)),
             Item::Gap(gap) => event(&mut text, "gap", id.as_deref(), &gap_answer(&gap)),
             Item::Unavailable(away) => {
                 let unavailable = unavailable(&away);
@@ -155,8 +179,7 @@ fn burst(door: &Door, follower: &mut Follower) -> Paced {
             }
         }
     }
-    let name = follower.topic().clone();
-    Paced::new(door, name, topic, Vec::new(), records).with_text(between, text)
+    Events::Small(text)
 }
 
 /// Writes one event.

@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 
 use axum::Extension;
 use broker::{Delivered, GroupError, Operation, Resource};
-use bytes::Bytes;
 use door::{Follower, Item};
 use http_api::{Receipt, SocketFrame, record_answer};
 use listener::{Connection, LimitError};
@@ -28,6 +27,7 @@ use crate::error::{Code, Refusal};
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Query, Topic};
 use crate::paced::{self, Paced};
+use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::Reply;
 
 #[cfg(feature = "testing")]
@@ -45,8 +45,6 @@ const SILENT_HEARTBEATS_MAX: u32 = 3;
 const FAREWELL_MAX: Duration = Duration::from_secs(5);
 /// Longest reason of a close frame (RFC 6455, section 5.5).
 const CLOSE_REASON_BYTES_MAX: usize = 123;
-/// A record that is larger is sent in parts.
-const WHOLE_BYTES_MAX: usize = 16 * 1024;
 
 /// Where a client begins that only publishes.
 const NOWHERE: &str = "none";
@@ -269,7 +267,7 @@ impl Conversation {
         let begin = b"{\"record\":".to_vec();
         let items = [paced::Item::Record(record)].into();
         let paced = Paced::new(&self.door, name, topic, begin, items);
-        let mut paced = paced.with_text([Bytes::new()], end.into_bytes());
+        let mut paced = paced.with_end(end.into_bytes());
         let mut kind = Kind::Text;
         while let Some(part) = paced.next().await {
             let Ok(part) = part else {

@@ -1,6 +1,7 @@
 //! Values that their owner can make again, and that are forgotten when others need the memory.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,11 +15,12 @@ pub struct Kept<T> {
     entry: Option<Entry>,
 }
 
-/// Its entry among the pool's holders, until this is dropped.
+/// Counts among the pool's keepers until this is dropped.
 #[derive(Debug)]
 struct Entry {
     pool: Pool,
-    number: u64,
+    /// Its number among the holders, if it got memory.
+    number: Option<u64>,
 }
 
 impl<T: Send> GiveBack for Mutex<Option<(T, Hold)>> {
@@ -38,13 +40,9 @@ impl Pool {
         let value = Arc::new(Mutex::new(Some((value, memory))));
         let memory = Arc::clone(&value) as Arc<dyn GiveBack>;
         let number = self.enter(memory, tenure);
-        let entry = Entry {
-            pool: self.clone(),
-            number,
-        };
         Kept {
             value,
-            entry: Some(entry),
+            entry: Some(Entry::new(self, Some(number))),
         }
     }
 
@@ -54,7 +52,10 @@ impl Pool {
             Some(memory) => self.keep(value, memory, tenure),
             None => {
                 self.count_taken_back();
-                Kept::gone()
+                Kept {
+                    value: Arc::default(),
+                    entry: Some(Entry::new(self, None)),
+                }
             }
         }
     }
@@ -80,7 +81,11 @@ impl<T> Kept<T> {
 
     /// Keeps it for another moment.
     pub fn renew(&self) {
-        if let Some(Entry { pool, number }) = &self.entry {
+        if let Some(Entry {
+            pool,
+            number: Some(number),
+        }) = &self.entry
+        {
             pool.renew(*number);
         }
     }
@@ -91,9 +96,22 @@ impl<T> Kept<T> {
     }
 }
 
+impl Entry {
+    fn new(pool: &Pool, number: Option<u64>) -> Self {
+        pool.count_keepers().fetch_add(1, Ordering::Relaxed);
+        Self {
+            pool: pool.clone(),
+            number,
+        }
+    }
+}
+
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.pool.leave(self.number);
+        self.pool.count_keepers().fetch_sub(1, Ordering::Relaxed);
+        if let Some(number) = self.number {
+            self.pool.leave(number);
+        }
     }
 }
 
@@ -120,8 +138,9 @@ mod tests {
         let all = [&first, &third, &fourth, &fifth].map(left);
         assert_eq!(all, [None, None, Some(4), Some(5)]);
         assert_eq!((pool.bytes(), pool.taken_back()), (3 * KEPT, 2));
+        assert_eq!((pool.holders(), pool.keepers()), (2, 4));
         drop((first, third, fourth, fifth));
-        assert_eq!((pool.bytes(), pool.holders()), (0, 0));
+        assert_eq!((pool.bytes(), pool.holders(), pool.keepers()), (0, 0, 0));
     }
 
     #[tokio::test]
@@ -131,6 +150,7 @@ mod tests {
         let first = pool.keep_now(1, KEPT, hour);
         let second = pool.keep_now(2, KEPT, hour);
         assert_eq!([&first, &second].map(left), [Some(1), None]);
+        assert_eq!(pool.keepers(), 2);
         drop(first);
         let memory = pool.take(KEPT).await;
         let third = pool.keep(3, memory, hour);

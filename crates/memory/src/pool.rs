@@ -29,6 +29,8 @@ struct Shared {
     bytes_max: usize,
     bytes: AtomicUsize,
     holders: Mutex<Holders>,
+    /// Values that are kept, or were until others needed the memory.
+    keepers: AtomicUsize,
     /// How often a holder had to give memory back.
     taken_back: AtomicU64,
     /// Held by the first waiter.
@@ -85,6 +87,7 @@ impl Pool {
             bytes_max: bytes_max.max(1),
             bytes: AtomicUsize::new(0),
             holders: Mutex::default(),
+            keepers: AtomicUsize::new(0),
             taken_back: AtomicU64::new(0),
             line: tokio::sync::Mutex::default(),
             freed: Notify::new(),
@@ -105,9 +108,19 @@ impl Pool {
     }
 
     /// How many hold memory that can be taken back.
-    #[must_use]
-    pub fn holders(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn holders(&self) -> usize {
         self.0.holders.lock().all.len()
+    }
+
+    /// How many want to keep a value, whether they have the memory for it or not.
+    #[must_use]
+    pub fn keepers(&self) -> usize {
+        self.0.keepers.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_keepers(&self) -> &AtomicUsize {
+        &self.0.keepers
     }
 
     /// How often memory was taken back.

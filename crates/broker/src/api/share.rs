@@ -60,7 +60,7 @@ impl Share {
         let readers = self.0.readers.load(Ordering::Relaxed).max(1);
         let mut fair = READ_AT_ONCE_BYTES / readers;
         if let Some(answers) = &self.0.answers {
-            fair = fair.min(answers.bytes_max() / (answers.holders() + 1));
+            fair = fair.min(answers.bytes_max() / (answers.keepers() + 1));
         }
         self.0.bytes.min(fair.max(HTTP_ANSWER_SHARE_MIN))
     }
