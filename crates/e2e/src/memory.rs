@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A control group with a limit, as a container has one. Removed when dropped, after its processes.
 #[derive(Debug)]
@@ -16,7 +17,9 @@ impl MemoryGroup {
             ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
             ("/sys/fs/cgroup", "memory.max"),
         ];
-        let name = format!("hark-test-{}", std::process::id());
+        static MADE: AtomicU32 = AtomicU32::new(0);
+        let number = MADE.fetch_add(1, Ordering::Relaxed);
+        let name = format!("hark-test-{}-{number}", std::process::id());
         versions.into_iter().find_map(|(root, limit)| {
             let group = Self(Path::new(root).join(&name));
             fs::create_dir(&group.0).ok()?;

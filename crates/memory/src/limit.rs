@@ -22,7 +22,7 @@ pub enum Source {
     ControlGroup,
     /// `ulimit -v`, which also counts what is only mapped.
     AddressSpace,
-    /// `ulimit -d`.
+    /// `ulimit -d`, which counts most of that too.
     Data,
     /// The memory of the machine.
     Machine,

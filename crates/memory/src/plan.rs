@@ -12,7 +12,7 @@ pub(crate) const ALL: u64 = 4096 << 20;
 /// The least with which a node serves messages of every size, whatever its clients do.
 const LEAST: u64 = 512 << 20;
 
-/// What the program, its threads and the allocator map without using it, about. `ulimit -v` counts that too.
+/// What the program, its threads and the allocator map without using it, about. `ulimit -v` and `-d` count that too.
 const MAPPED: u64 = 384 << 20;
 
 /// The memory of a node, in bytes.
@@ -38,7 +38,7 @@ pub struct Plan {
     pub unflushed: usize,
     /// Reads from the disk at once, each of which may take a whole batch.
     pub disk_reads: usize,
-    /// Connections of clients. Each may take about 100 KiB that no part counts.
+    /// Connections of clients. Each may take up to 200 KiB that no part counts.
     pub connections: usize,
     /// Bytes of an answer that the system holds for a connection before they are sent.
     pub unsent: usize,
@@ -80,7 +80,7 @@ impl Plan {
     pub fn shortage(&self) -> Option<String> {
         let Limit { bytes, source } = self.limit;
         let needed = match source {
-            Source::AddressSpace => LEAST + MAPPED,
+            Source::AddressSpace | Source::Data => LEAST + MAPPED,
             _ => LEAST,
         };
         (bytes < needed).then(|| {
@@ -95,9 +95,9 @@ impl Plan {
 }
 
 /// What is left for the node's own data.
-const fn usable(limit: Limit) -> u64 {
+pub(crate) const fn usable(limit: Limit) -> u64 {
     match limit.source {
-        Source::AddressSpace => limit.bytes.saturating_sub(MAPPED),
+        Source::AddressSpace | Source::Data => limit.bytes.saturating_sub(MAPPED),
         _ => limit.bytes,
     }
 }
@@ -185,6 +185,8 @@ mod tests {
             (512, Source::Machine, false),
             (895, Source::AddressSpace, true),
             (896, Source::AddressSpace, false),
+            (895, Source::Data, true),
+            (896, Source::Data, false),
         ];
         for (mib, source, is_told) in rows {
             let told = plan(mib, source).shortage();

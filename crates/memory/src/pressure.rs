@@ -8,11 +8,13 @@ use std::thread;
 use std::time::Duration;
 
 use crate::limit::{Limit, Source};
-use crate::plan::ALL;
+use crate::plan::{ALL, usable};
 use crate::pool::{Known, Pool};
 
 /// The part of the limit from which on memory is short, in hundredths.
 const SHORT_FROM: u64 = 60;
+/// With less memory the process does without huge pages.
+const HUGE_PAGES_FROM: u64 = 1024 << 20;
 /// The interval between checks, and the interval once half of the memory is taken.
 const CALM: Duration = Duration::from_millis(500);
 const BUSY: Duration = Duration::from_millis(25);
@@ -35,6 +37,11 @@ pub(crate) fn add(pool: &Pool) {
 pub fn watch(limit: Limit) {
     if limit.bytes >= ALL {
         return;
+    }
+    if usable(limit) < HUGE_PAGES_FROM {
+        // One byte in use keeps a huge page of 2 MiB, which adds up to 100 MiB under many clients. A system that has none may
+        // refuse.
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
     let watch = move || {
         loop {

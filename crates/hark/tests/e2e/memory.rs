@@ -4,9 +4,11 @@ use std::time::{Duration, Instant};
 
 use e2e::{MemoryGroup, Node};
 use model::{Record, Timestamp};
+use tempfile::TempDir;
 use test_support::allow_open_files;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
 use wire::{BatchBuilder, Compression};
 
 /// Of the node, in bytes.
@@ -15,24 +17,20 @@ const LIMIT: u64 = 512 << 20;
 const CLIENTS: usize = 60;
 const LARGE: usize = 1 << 20;
 const SMALL_PUBLISHES: usize = 300;
-/// How long a receipt may take in 99 of 100 cases.
-const RECEIPT_WITHIN: Duration = Duration::from_millis(100);
+/// How long a receipt may take in 99 of 100 cases. One that waits for the memory of slow clients takes five seconds.
+const RECEIPT_WITHIN: Duration = Duration::from_secs(1);
+/// Readers of one kind: most of the connections that the node takes.
+const READERS: usize = 1700;
+const DEADLINE: Duration = Duration::from_secs(180);
 
 const WEBSOCKET: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                          sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
 /// Slow readers, writers and WebSockets, large lists and batches that expand a thousandfold: each alone would take more
-/// than there is. The node lives, and a quiet client hardly notices.
+/// than there is. The node lives, and a quiet client does not wait for them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_that_takes_memory_at_once() {
-    allow_open_files(20_000);
-    let group = MemoryGroup::new(LIMIT);
-    // Where no group can be made, what is only mapped counts too.
-    let limit = group.as_ref().map_or_else(
-        || format!("ulimit -v {}", 2 * LIMIT / 1024),
-        MemoryGroup::join,
-    );
-    let (_dir, mut node) = e2e::single(&[], Some(&limit)).await.unwrap();
+    let (_group, _dir, mut node) = small_node().await;
     prepare(&node).await;
     let mut slow = Vec::new();
     for _ in 0..CLIENTS {
@@ -76,6 +74,63 @@ async fn all_that_takes_memory_at_once() {
         receipts < RECEIPT_WITHIN + 2 * disk,
         "{receipts:?}, and the disk {disk:?}"
     );
+}
+
+/// What the node remembers about each record of an answer adds up when the records are small.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn readers_stall_in_a_backlog_of_small_records() {
+    for (path, headers) in [
+        ("/poll?topic=small&from=earliest&max=10000", ""),
+        ("/topics/small/stream?from=earliest", ""),
+        ("/topics/small/ws?from=earliest", WEBSOCKET),
+        ("/topics/small/batches?from=earliest", ""),
+    ] {
+        let (_group, _dir, mut node) = small_node().await;
+        fill_with_small_records(&node).await;
+        let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
+        let mut readers = Vec::new();
+        for _ in 0..READERS {
+            readers.push(connect(&node, &head).await);
+        }
+        for reader in &mut readers {
+            // More than a head, or a refusal.
+            let mut records = [0; 2000];
+            let read = timeout(DEADLINE, reader.read_exact(&mut records)).await;
+            let (ended, printed) = (node.exit_status(), || node.printed());
+            assert!(
+                matches!(read, Ok(Ok(_))),
+                "{path}: {read:?}, {ended:?}\n{}",
+                printed()
+            );
+        }
+        node.status().await.unwrap();
+    }
+}
+
+async fn small_node() -> (Option<MemoryGroup>, TempDir, Node) {
+    allow_open_files(20_000);
+    let group = MemoryGroup::new(LIMIT);
+    // Where no group can be made, what is only mapped counts too.
+    let limit = group.as_ref().map_or_else(
+        || format!("ulimit -v {}", 2 * LIMIT / 1024),
+        MemoryGroup::join,
+    );
+    let (dir, node) = e2e::single(&[], Some(&limit)).await.unwrap();
+    (group, dir, node)
+}
+
+/// With as many partitions as give each event of a stream the longest cursor.
+async fn fill_with_small_records(node: &Node) {
+    let create = "/admin/topics?name=small&partitions=64";
+    node.post(create, None).await.unwrap();
+    let line = |key| format!("{{\"key\":\"{key}\",\"message\":\"{key:050}\"}}\n");
+    let client = client::plain_http().build().unwrap();
+    let request = client.post(format!("{}/topics/small/records", node.url()));
+    let request = request.header("content-type", "application/x-ndjson");
+    let answer = request
+        .body((0..50_000).map(line).collect::<String>())
+        .send();
+    answer.await.unwrap().error_for_status().unwrap();
 }
 
 /// Topics of which the answers are large.
