@@ -34,9 +34,9 @@ const LAW: &[(&str, &str)] = &[
         "model wire system memory compress overlay catalog replica groups login durable statedb seglog",
     ),
     ("listener", "model wire memory compress tls"),
-    ("door", "model wire memory login broker listener"),
     ("grpc-api", ""),
     ("http-api", "model"),
+    ("door", "model wire memory login broker listener http-api"),
     (
         "door-http",
         "model wire memory compress textfile login broker listener door http-api",
