@@ -13,7 +13,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use broker::{Delivered, FetchError, Part, Poll, ReadRequest, Share, Start};
 use bytes::Bytes;
-use door::cost;
+use door::{Follower, cost};
 use futures_util::stream;
 use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
@@ -116,6 +116,17 @@ impl Paced {
             end: Vec::new(),
             door: door.clone(),
         }
+    }
+
+    /// A large record that was taken from a follower, after this text.
+    pub(crate) fn followed(
+        door: &Door,
+        follower: &Follower,
+        begin: Vec<u8>,
+        record: Delivered,
+    ) -> Self {
+        let (name, id) = (follower.topic().clone(), follower.cursor().topic());
+        Self::new(door, name, id, begin, [Item::Record(record)].into())
     }
 
     /// The same with text after the last item.

@@ -22,7 +22,7 @@ use crate::error::{Code, Refusal};
 use crate::event_source::EVENTS;
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, Topic};
-use crate::paced::{self, Lost, Paced, Turn};
+use crate::paced::{Lost, Paced, Turn};
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::{self, Reply};
 
@@ -160,14 +160,7 @@ fn next_events(door: &Door, follower: &mut Follower) -> Events {
         match item {
             Item::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
                 begin_event(&mut text, "", id.as_deref());
-                let (name, topic) = (follower.topic().clone(), follower.cursor().topic());
-                let paced = Paced::new(
-                    door,
-                    name,
-                    topic,
-                    text,
-                    [paced::Item::Record(record)].into(),
-                );
+                let paced = Paced::followed(door, follower, text, record);
                 return Events::Large(Box::new(paced.with_end(END_OF_EVENT.to_vec())));
             }
             Item::Record(record) => event(&mut text, "", id.as_deref(), &record_answer(&record)),

@@ -26,7 +26,7 @@ use crate::door::Door;
 use crate::error::{Code, Refusal};
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Query, Topic};
-use crate::paced::{self, Paced};
+use crate::paced::Paced;
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::Reply;
 
@@ -263,10 +263,8 @@ impl Conversation {
             Some(cursor) => format!(",\"cursor\":\"{cursor}\"}}"),
             None => "}".to_owned(),
         };
-        let (name, topic) = (follower.topic().clone(), follower.cursor().topic());
         let begin = b"{\"record\":".to_vec();
-        let items = [paced::Item::Record(record)].into();
-        let paced = Paced::new(&self.door, name, topic, begin, items);
+        let paced = Paced::followed(&self.door, follower, begin, record);
         let mut paced = paced.with_end(end.into_bytes());
         let mut kind = Kind::Text;
         while let Some(part) = paced.next().await {
