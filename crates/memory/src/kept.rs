@@ -1,7 +1,6 @@
 //! Values that their owner can make again, and that are forgotten when others need the memory.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -98,7 +97,7 @@ impl<T> Kept<T> {
 
 impl Entry {
     fn new(pool: &Pool, number: Option<u64>) -> Self {
-        pool.count_keepers().fetch_add(1, Ordering::Relaxed);
+        pool.add_keeper();
         Self {
             pool: pool.clone(),
             number,
@@ -108,7 +107,7 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.pool.count_keepers().fetch_sub(1, Ordering::Relaxed);
+        self.pool.remove_keeper();
         if let Some(number) = self.number {
             self.pool.leave(number);
         }

@@ -119,8 +119,12 @@ impl Pool {
         self.0.keepers.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn count_keepers(&self) -> &AtomicUsize {
-        &self.0.keepers
+    pub(crate) fn add_keeper(&self) {
+        self.0.keepers.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn remove_keeper(&self) {
+        self.0.keepers.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// How often memory was taken back.
