@@ -38,7 +38,7 @@ pub struct Plan {
     pub unflushed: usize,
     /// Reads from the disk at once, each of which may take a whole batch.
     pub disk_reads: usize,
-    /// Connections of clients. Each may take up to 200 KiB that no part counts.
+    /// Connections of clients. Each takes memory that no part counts, most when its reader stalls.
     pub connections: usize,
     /// Bytes of an answer that the system holds for a connection before they are sent.
     pub unsent: usize,
