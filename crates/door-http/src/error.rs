@@ -159,9 +159,19 @@ impl Refusal {
 
     /// No majority of the voters answers the node, as the same answer.
     pub(crate) fn without_majority() -> Self {
+        Self::unavailable("no majority of the voters answers this node; see /status")
+    }
+
+    /// Copies on the node still catch up, as the same answer.
+    pub(crate) fn not_in_sync(copies: usize) -> Self {
+        Self::unavailable(&format!(
+            "copies on this node are not in sync yet: {copies}"
+        ))
+    }
+
+    fn unavailable(why: &str) -> Self {
         let mut refusal = Self::from(TopicError::Unavailable(String::new()));
-        let why = "not ready: no majority of the voters answers this node; see /status";
-        refusal.0.body.message = why.to_owned();
+        refusal.0.body.message = format!("not ready: {why}");
         refusal
     }
 

@@ -6,17 +6,26 @@ use axum::http::StatusCode;
 use broker::{Condition, Counters, Health, Obstacle};
 use http_api::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
 use model::NodeId;
+use serde::Deserialize;
 
 use crate::convert::cluster_answer;
 use crate::door::Door;
 use crate::error::Refusal;
-use crate::input::NoQuery;
+use crate::input::{NoQuery, Query};
 use crate::reply::{self, Reply};
 use crate::route::ROUTES;
 use crate::subscriptions::names;
 
 /// The committed description of this door.
 const OPENAPI: &str = include_str!("../openapi.json");
+
+/// What a node must be besides ready.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReadyQuery {
+    #[serde(default)]
+    in_sync: bool,
+}
 
 /// `GET /status`
 pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
@@ -65,12 +74,17 @@ pub(crate) async fn healthz(_: NoQuery) -> Reply {
 /// `GET /readyz`: the node serves. A full disk still serves readers, so it is ready and says so. One that
 /// its cluster has not registered since its start, or that no majority answers, serves readers too, but others serve them
 /// better: they may know more.
-pub(crate) async fn readyz(door: Door, _: NoQuery) -> Reply {
+pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply {
     let status = door.client().readiness();
     match status.obstacle() {
         Some(Obstacle::StoreFailed(why)) => Err(Refusal::not_ready(why.to_owned())),
         Some(Obstacle::NotRegistered(what)) => Err(Refusal::not_registered(what)),
         Some(Obstacle::NoMajority) => Err(Refusal::without_majority()),
+        None if query.in_sync
+            && let behind @ 1.. = door.client().copies_behind() =>
+        {
+            Err(Refusal::not_in_sync(behind))
+        }
         None => reply::ok(&HealthAnswer {
             status: Cow::Borrowed(health(&status.health).0),
         }),

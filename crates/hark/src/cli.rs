@@ -17,7 +17,7 @@ use pubsub::{export, last, publish, subscribe};
 use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::commands::{
-    acl, completions, discovery, group, init, node, subscription, token, topic, user,
+    acl, completions, discovery, group, init, node, ready, subscription, token, topic, user,
 };
 use crate::config::CommonOptions;
 
@@ -76,6 +76,8 @@ pub(crate) enum Command {
     Export(export::ExportArgs),
     /// Show the state of a node and of its cluster.
     Status,
+    /// Tell by the exit code whether a node serves; needs no login.
+    Ready(ready::ReadyArgs),
     /// Run a cluster on this machine, to try things out.
     #[command(subcommand)]
     Local(local::LocalCommand),

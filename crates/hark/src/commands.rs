@@ -6,6 +6,7 @@ pub(crate) mod discovery;
 pub(crate) mod group;
 pub(crate) mod init;
 pub(crate) mod node;
+pub(crate) mod ready;
 pub(crate) mod status;
 pub(crate) mod subscription;
 pub(crate) mod token;
@@ -43,6 +44,7 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOpti
         Command::Acl(command) => with_client(&settings, |context| acl::run(command, context)),
         Command::Export(args) => export::run(args, &settings, serve),
         Command::Status => with_client(&settings, status::run),
+        Command::Ready(args) => ready::run(&args, &settings, serve.http),
         Command::Local(command) => local::run(command, &settings),
         Command::Verify(args) => verify::run(*args, settings),
         Command::Bench(args) => bench::run(args, &settings),

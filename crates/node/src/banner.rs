@@ -202,7 +202,7 @@ Hark {version}{name}
 }
 
 /// The URL under which a program on this machine reaches a listener.
-fn local_url(address: SocketAddr, has_tls: bool) -> String {
+pub fn local_url(address: SocketAddr, has_tls: bool) -> String {
     let ip = match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
         IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),

@@ -25,8 +25,9 @@ mod storage;
 mod transport;
 
 pub use access::ADMIN_TOKEN;
-pub use banner::Banner;
+pub use banner::{Banner, local_url};
 pub use options::{ServeOptions, http_address};
+pub use plan::peers_file::PeersFile;
 pub use plan::{KEY_VARIABLE, read_keys};
 pub use serve::serve;
 pub use storage::{

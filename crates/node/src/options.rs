@@ -148,6 +148,10 @@ pub struct ServeOptions {
     /// it listens on].
     #[arg(help_heading = CLUSTER, long, env = "HARK_ADVERTISE", value_name = "HOST")]
     pub advertise: Option<String>,
+    /// Address at which clients reach this node, if that is another one: a published port of a
+    /// container, or a public address [default: the host of --advertise and the port of --http].
+    #[arg(help_heading = CLUSTER, long, env = "HARK_ADVERTISE_HTTP", value_name = "HOST:PORT")]
+    pub advertise_http: Option<String>,
     /// What fails together with this node, such as a rack; copies are spread over different ones.
     #[arg(help_heading = CLUSTER, long, env = "HARK_RACK", value_name = "NAME")]
     #[serde(deserialize_with = "name")]
@@ -211,6 +215,7 @@ impl ServeOptions {
             bootstrap: self.bootstrap || below.bootstrap,
             peer_address: self.peer_address.or(below.peer_address),
             advertise: self.advertise.or(below.advertise),
+            advertise_http: self.advertise_http.or(below.advertise_http),
             rack: self.rack.or(below.rack),
             cluster_dir: self.cluster_dir.or(below.cluster_dir),
             log_level: self.log_level.or(below.log_level),

@@ -1,7 +1,7 @@
 //! From options to a plan: defaults are filled in, and what makes no sense is refused.
 
 mod cluster;
-mod peers_file;
+pub(crate) mod peers_file;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,6 +21,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::cluster::ClusterPlan;
 use crate::access::AccessPlan;
+use crate::join::PeerAddress;
 use crate::{Engine, ServeOptions};
 
 /// Copies of each partition, as far as there are nodes.
@@ -40,6 +41,8 @@ pub(crate) struct NodePlan {
     pub data: PathBuf,
     /// Where the HTTP door is.
     pub http: SocketAddr,
+    /// Where clients are told that it is, unless that follows from where it listens.
+    pub advertised_http: Option<PeerAddress>,
     /// Names by which clients may call it.
     pub hosts: Vec<HostName>,
     /// Other sites whose pages may use it.
@@ -76,13 +79,20 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     check_partitions(partitions)?;
     let copies = options.default_replication_factor.unwrap_or(COPIES_DEFAULT);
     check_copies(copies)?;
-    let advertised = cluster.advertise.as_ref().and_then(|it| it.parse().ok());
+    let advertised_http = options.advertise_http.as_deref().map(client_address);
+    let advertised_http = advertised_http.transpose()?;
+    let advertised = [
+        cluster.advertise.as_deref(),
+        advertised_http.as_ref().map(PeerAddress::host),
+    ];
+    let advertised = advertised.into_iter().filter_map(|it| it?.parse().ok());
     Ok(NodePlan {
         data: options.data.unwrap_or_else(|| PathBuf::from("hark-data")),
         http: options
             .http
             .unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7070))),
         hosts: options.allow_host.into_iter().chain(advertised).collect(),
+        advertised_http,
         origins: options.allow_origin,
         access,
         engine: options.store.unwrap_or_default(),
@@ -105,6 +115,17 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
             topic_defaults,
             memory: Plan::now(),
         },
+    })
+}
+
+/// An address with its port: the default port of a peer would be wrong here.
+fn client_address(text: &str) -> Outcome<PeerAddress> {
+    let has_port = |it: &PeerAddress| it.to_string().eq_ignore_ascii_case(text.trim());
+    let address = text.parse().ok().filter(has_port);
+    address.ok_or_else(|| {
+        Failure::config(format!(
+            "advertise-http '{text}': write HOST:PORT, as in hark.example.com:7070"
+        ))
     })
 }
 

@@ -161,7 +161,10 @@ impl Own {
             own.ok_or_else(|| Failure::config(format!("advertise '{host}': it is no host")))?;
         let addresses = Addresses {
             peer: own.to_string(),
-            http: http_for_others(http, &host),
+            http: match &plan.advertised_http {
+                Some(advertised) => advertised.to_string(),
+                None => http_for_others(http, &host),
+            },
         };
         Ok(Self {
             http,

@@ -53,7 +53,8 @@ pub enum Holder {
 }
 
 impl Holder {
-    fn dir_name(self) -> String {
+    /// The name of its directory.
+    pub fn dir_name(self) -> String {
         match self {
             Self::Node(id) => format!("node-{id}"),
             Self::Any => "node-any".to_owned(),

@@ -143,6 +143,18 @@ impl Admin {
         partitions.filter(is_away).count()
     }
 
+    /// How many copies on this node are not in sync although their leader is up.
+    pub(crate) fn copies_behind(&self) -> usize {
+        let (catalog, me) = (self.node.catalog(), self.node.id());
+        let is_behind = |state: &&Arc<PartitionState>| {
+            state.replicas.contains(&me)
+                && !state.isr.contains(&me)
+                && state.leader.is_some_and(|id| self.node.is_up(id))
+        };
+        let partitions = catalog.topics().flat_map(|topic| &topic.partitions);
+        partitions.filter(is_behind).count()
+    }
+
     /// How many partitions of users lack copies in sync.
     pub(crate) fn partitions_lacking(&self) -> usize {
         let catalog = self.node.catalog();

@@ -241,7 +241,13 @@ impl Client {
             .collect()
     }
 
-    /// The same, with what the leaders of their partitions hold.
+    /// Only their names.
+    pub fn topic_names(&self) -> Vec<model::TopicName> {
+        let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
+        topics.iter().map(|it| it.name.clone()).collect()
+    }
+
+    /// The topics, with what the leaders of their partitions hold.
     pub fn topics_detailed(&self) -> BoxFuture<'_, Vec<TopicDescription>> {
         Box::pin(async {
             let topics = self.services.admin.topics_detailed().await;
@@ -304,6 +310,11 @@ impl Client {
             waits_for: node.registration.waits_for(),
             has_majority: node.cluster.overview().has_majority,
         }
+    }
+
+    /// How many copies on this node still have to catch up. Another node should not be stopped before they have.
+    pub fn copies_behind(&self) -> usize {
+        self.services.admin.copies_behind()
     }
 
     /// Whether the topic of a cursor exists. It may have another name by now, after a change of its mode.

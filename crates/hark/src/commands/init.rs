@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use model::NodeId;
 use peer::SecurityError;
 use peer::pki::{self, ClientSide, Holder, Made};
@@ -61,12 +62,18 @@ pub(crate) struct InitArgs {
         value_delimiter = ','
     )]
     pub users: Vec<String>,
+    /// Leave certificates that exist as they are, and make only the others. Otherwise they are an
+    /// error.
+    #[arg(long, env = "HARK_INIT_IF_MISSING", value_parser = BoolishValueParser::new())]
+    pub if_missing: bool,
 }
 
 /// Makes it, and says what goes where.
 pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
-    let holders = args.holders()?;
-    let sides = args.sides()?;
+    let (mut holders, sides) = (args.holders()?, args.sides()?);
+    if args.if_missing {
+        holders.retain(|holder| !args.dir.join(holder.dir_name()).exists());
+    }
     let made = pki::make(&args.dir, &holders).map_err(refused)?;
     if !sides.is_empty() {
         pki::make_for_clients(&args.dir, &sides).map_err(refused)?;
@@ -82,6 +89,12 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
             "for_clients": sides.iter().map(|(_, path)| path).collect::<Vec<_>>(),
             "nodes": made.nodes.iter().map(|(_, path)| path).collect::<Vec<_>>(),
         }))?,
+        Format::Table if holders.is_empty() && sides.is_empty() => {
+            out.line(&format!(
+                "{} has all these certificates.",
+                args.dir.display()
+            ))?;
+        }
         Format::Table => out.line(&text(&args.dir, &made, &sides))?,
     }
     out.flush()
@@ -98,10 +111,12 @@ impl InitArgs {
             .into_iter()
             .chain(self.users.iter().cloned().map(ClientSide::User))
         {
-            let path = side.place(&self.dir).map_err(|error| match error {
-                SecurityError::Making(why) => Failure::usage(why),
-                error => refused(error),
-            })?;
+            let path = match side.place(&self.dir) {
+                Ok(path) => path,
+                Err(SecurityError::Exists(_)) if self.if_missing => continue,
+                Err(SecurityError::Making(why)) => return Err(Failure::usage(why)),
+                Err(error) => return Err(refused(error)),
+            };
             if sides.iter().any(|(_, other)| *other == path) {
                 return Err(Failure::usage("users: one of them is listed twice"));
             }

@@ -4,7 +4,7 @@ use expect_test::expect_file;
 
 use crate::support::{hark, nobody, run, run_with_input};
 
-const EVERY_COMMAND: [&[&str]; 15] = [
+const EVERY_COMMAND: [&[&str]; 20] = [
     &[],
     &["serve"],
     &["init"],
@@ -17,6 +17,7 @@ const EVERY_COMMAND: [&[&str]; 15] = [
     &["node"],
     &["node", "add"],
     &["node", "remove"],
+    &["ready"],
     &["verify"],
     &["bench"],
     &["simulate"],

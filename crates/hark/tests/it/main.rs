@@ -24,6 +24,7 @@ mod missing;
 mod node;
 mod outage;
 mod reading;
+mod ready;
 mod several;
 mod simulate;
 mod support;

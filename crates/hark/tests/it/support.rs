@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write as _, read_to_string};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -117,6 +117,38 @@ pub(crate) fn next_line(from: &mut impl BufRead) -> String {
     let mut line = String::new();
     from.read_line(&mut line).unwrap();
     line
+}
+
+/// A command that runs, and the lines that it has printed so far.
+#[derive(Debug)]
+pub(crate) struct Running {
+    pub(crate) process: Process,
+    lines: Arc<Mutex<Vec<String>>>,
+}
+
+impl Running {
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let (output, lines) = (
+            child.stdout.take().unwrap(),
+            Arc::<Mutex<Vec<_>>>::default(),
+        );
+        let printed = Arc::clone(&lines);
+        let keep = move |line: Result<_, _>| printed.lock().unwrap().push(line.unwrap());
+        thread::spawn(move || BufReader::new(output).lines().for_each(keep));
+        Self {
+            process: Process(child),
+            lines,
+        }
+    }
+
+    pub(crate) fn lines(&self) -> Vec<String> {
+        self.lines.lock().unwrap().clone()
+    }
+
+    pub(crate) fn until_printed(&self, line: &str) {
+        eventually(line, PATIENCE, || self.lines().iter().any(|it| it == line));
+    }
 }
 
 /// A running node whose banner and pipes a test reads.

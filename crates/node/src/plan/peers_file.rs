@@ -22,13 +22,13 @@ const ENTRY_BYTES_MAX: usize = 8 * ADDRESS_BYTES_MAX;
 
 /// Where every node of the cluster is, by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PeersFile {
+pub struct PeersFile {
     nodes: BTreeMap<String, PeerAddress>,
 }
 
 impl PeersFile {
     /// Reads a file.
-    pub(crate) fn read(path: &Path) -> Outcome<Self> {
+    pub fn read(path: &Path) -> Outcome<Self> {
         hand_written::read_json(path)
             .map_err(|why| Failure::config(format!("peers file {}: {why}", path.display())))
     }
@@ -36,6 +36,12 @@ impl PeersFile {
     /// The addresses, in the order of the names.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = &PeerAddress> {
         self.nodes.values()
+    }
+
+    /// The name and the host of each node, in the order of the names.
+    pub fn hosts(&self) -> impl Iterator<Item = (&str, &str)> {
+        let nodes = self.nodes.iter();
+        nodes.map(|(name, address)| (name.as_str(), address.host()))
     }
 
     /// The node of this name: its id and its address. Where every name in the file is itself an id,

@@ -1,0 +1,22 @@
+# The image of a Hark node: the program and the libraries that it needs, without a shell.
+#     docker build -t hark .
+# docs/deploy.md says how to run it.
+ARG RUST_IMAGE=rust:1.95-bookworm
+FROM $RUST_IMAGE AS build
+WORKDIR /source
+COPY . .
+RUN cargo build --release --locked && deploy/image-root target/release/hark /root-of-image
+
+FROM scratch
+COPY --from=build /root-of-image/system /
+COPY --from=build --chown=7070:7070 /root-of-image/own /var/lib
+# A number, so that Kubernetes can see that it is not root.
+USER 7070:7070
+ENV HARK_DATA=/var/lib/hark HARK_HTTP=0.0.0.0:7070
+WORKDIR /var/lib/hark
+VOLUME /var/lib/hark
+EXPOSE 7070 7946 7946/udp
+HEALTHCHECK --interval=5s --timeout=6s --start-period=60s CMD ["hark", "ready"]
+# On SIGTERM the node hands its partitions to others. Give it 30 seconds: --stop-timeout 30.
+ENTRYPOINT ["hark"]
+CMD ["serve"]

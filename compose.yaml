@@ -1,0 +1,64 @@
+# Four nodes, A to D, with HTTP and gRPC on localhost:8000 to 8003:
+#     docker compose up --build
+# The cluster has no user, so its ports are published on loopback only. See docs/deploy.md.
+
+x-container: &container
+  image: ${HARK_IMAGE:-hark:local}
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+x-node: &node
+  <<: *container
+  # The service "keys" builds it.
+  pull_policy: never
+  depends_on:
+    keys: { condition: service_completed_successfully }
+  environment:
+    # Names, which the nodes look up again and again: containers get new addresses.
+    HARK_PEERS: a,b,c,d
+    HARK_PEER_ADDRESS: 0.0.0.0:7946
+    HARK_CLUSTER_DIR: /var/lib/hark-keys/node-any
+  restart: unless-stopped
+  stop_grace_period: 30s
+
+services:
+  # Makes the certificate and the key with which the nodes protect their connections, at the first start.
+  keys:
+    <<: *container
+    build:
+      context: .
+      args:
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+    command: init --any --if-missing --dir /var/lib/hark-keys
+    network_mode: none
+    healthcheck: { disable: true }
+    tmpfs: [/var/lib/hark]
+    volumes: ["keys:/var/lib/hark-keys"]
+  a:
+    <<: *node
+    command: serve --id 0 --node-name A --advertise a --advertise-http localhost:${HARK_PORT_A:-8000}
+    ports: ["127.0.0.1:${HARK_PORT_A:-8000}:7070"]
+    volumes: ["a:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
+  b:
+    <<: *node
+    command: serve --id 1 --node-name B --advertise b --advertise-http localhost:${HARK_PORT_B:-8001}
+    ports: ["127.0.0.1:${HARK_PORT_B:-8001}:7070"]
+    volumes: ["b:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
+  c:
+    <<: *node
+    command: serve --id 2 --node-name C --advertise c --advertise-http localhost:${HARK_PORT_C:-8002}
+    ports: ["127.0.0.1:${HARK_PORT_C:-8002}:7070"]
+    volumes: ["c:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
+  d:
+    <<: *node
+    command: serve --id 3 --node-name D --advertise d --advertise-http localhost:${HARK_PORT_D:-8003}
+    ports: ["127.0.0.1:${HARK_PORT_D:-8003}:7070"]
+    volumes: ["d:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
+
+volumes:
+  keys:
+  a:
+  b:
+  c:
+  d:

@@ -1,0 +1,89 @@
+//! `hark ready`: whether one node serves, for health checks and for scripts that restart nodes.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use client::{Access, CallError, Client, Request};
+use http_api::HealthAnswer;
+use terminal::access::AccessOptions;
+use terminal::context::{Settings, block_on};
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::{Format, Out};
+use terminal::units::Span;
+use tokio::time::{Instant, sleep};
+
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Options of `hark ready`.
+#[derive(Debug, Args)]
+pub(crate) struct ReadyArgs {
+    /// Also require that the node's copies are in sync, so that the next node may be restarted.
+    #[arg(long, env = "HARK_READY_IN_SYNC", value_parser = BoolishValueParser::new())]
+    in_sync: bool,
+    /// Ask again until the node is ready, for at most this time.
+    #[arg(long, short, env = "HARK_READY_TIMEOUT", value_name = "DURATION")]
+    timeout: Option<Span>,
+    /// Ask the node that listens on this address, unless --server names another [default: that of
+    /// `hark serve` with the same settings].
+    #[arg(long, env = "HARK_HTTP", value_name = "ADDR", value_parser = node::http_address)]
+    http: Option<SocketAddr>,
+}
+
+/// Asks, and answers with the exit code. `http` is the address in the settings file.
+pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<SocketAddr>) -> Outcome {
+    // Servers that are named for all commands may be other nodes.
+    let server = match (&settings.server_on_command_line, args.http.or(http)) {
+        (None, Some(own)) => node::local_url(own, settings.access.prefers_tls()).into(),
+        _ => settings.server.clone(),
+    };
+    let client = Client::with_access(&server, without_login(&settings.access))?;
+    let mut out = Out::new(settings.format)?;
+    block_on(Box::pin(async {
+        let answer = wait(&client, args).await?;
+        match (out.format, &*answer.status) {
+            (Format::Json, _) => out.json(&answer)?,
+            (Format::Table, "ok") => out.line("ready")?,
+            (Format::Table, health) => out.line(&format!("ready, but {health}"))?,
+        }
+        out.flush()
+    }))
+}
+
+/// The question needs no login, and a token file may not exist before the node has started.
+fn without_login(options: &AccessOptions) -> Access {
+    Access {
+        authorities: options.ca.clone(),
+        ..Access::default()
+    }
+}
+
+async fn wait(client: &Client, args: &ReadyArgs) -> Outcome<HealthAnswer> {
+    let begun = Instant::now();
+    loop {
+        let error = match ask(client, args.in_sync).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        match args.timeout {
+            Some(most) if error.may_pass() && begun.elapsed() < most.0 => sleep(PAUSE).await,
+            Some(most) if error.may_pass() => {
+                let why = format!("not ready after {most}: {error}");
+                return Err(Failure::new(Exit::Timeout, why));
+            }
+            _ => return Err(error.into()),
+        }
+    }
+}
+
+async fn ask(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> {
+    let request = || Request::get(&["readyz"]).answers_within(ANSWER_MAX);
+    let asked = request().query_opt("in_sync", in_sync.then_some(true));
+    match client.ask(&asked).await {
+        // An earlier release can only say that it is ready.
+        Err(error) if error.code() == Some("invalid_query") => client.ask(&request()).await,
+        answer => answer,
+    }
+}

@@ -1,0 +1,127 @@
+//! `hark ready`, and what else containers need of a node.
+
+use std::fs;
+
+use test_support::eventually;
+
+use crate::several::cluster;
+use crate::support::{Node, PATIENCE, Running, hark, nobody, run};
+
+#[test]
+fn it_finds_the_node_by_its_settings_and_needs_no_login() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(&directory.path().join("data"), &["--require-login"]);
+    let (address, config) = (
+        node.url.trim_start_matches("http://"),
+        directory.path().join("toml"),
+    );
+    let every = address.replace("127.0.0.1", "0.0.0.0");
+    fs::write(
+        &config,
+        format!("[serve]\nhttp = '{every}'\n[login]\ntoken-file = '/not/yet'"),
+    )
+    .unwrap();
+    run(hark(&["ready"]).env("HARK_CONFIG", &config))
+        .exits(0)
+        .prints("ready");
+    run(hark(&["ready", "--in-sync"])
+        .env("HARK_HTTP", address)
+        .env("HARK_SERVER", nobody()))
+    .exits(0);
+    run(hark(&["ready", "--server", &nobody()]).env("HARK_HTTP", address)).exits(3);
+    run(&mut hark(&["ready", "--server", &nobody(), "-t", "200ms"])).exits(7);
+}
+
+#[test]
+fn a_node_that_returns_is_in_sync_only_when_it_has_caught_up() {
+    let (directory, mut nodes) = cluster();
+    nodes[0].ok(&["topic", "create", "t"]);
+    let leader = nodes[0].json(&["topic", "describe", "t"])["partitions"][0]["leader"].clone();
+    let at = nodes
+        .iter()
+        .rposition(|node| node.banner["id"] != leader)
+        .unwrap();
+    let follower = nodes.remove(at);
+    let peer = follower.banner["peer"].as_str().unwrap().to_owned();
+    follower.signal("TERM");
+    follower.wait();
+    nodes[0].ok(&[
+        "load",
+        "t",
+        "-n",
+        "200",
+        "--size",
+        "512KiB",
+        "--receivers",
+        "0",
+    ]);
+
+    let (address, data) = (nobody(), directory.path().join(format!("d{at}")));
+    let mut serve = hark(&[
+        "serve",
+        "--http",
+        address.trim_start_matches("http://"),
+        "--peer-address",
+        &peer,
+    ]);
+    let _follower = Running::start(serve.arg("--data").arg(data).args(["--log-level", "error"]));
+    run(&mut hark(&[
+        "ready",
+        "--in-sync",
+        "-t",
+        "1m",
+        "--server",
+        &address,
+    ]))
+    .exits(0);
+    let topic = run(&mut hark(&[
+        "topic", "describe", "t", "--output", "json", "--server", &address,
+    ]));
+    let topic: serde_json::Value = serde_json::from_str(&topic.stdout).unwrap();
+    assert_eq!(
+        topic["partitions"][0]["isr"].as_array().unwrap().len(),
+        3,
+        "{topic}"
+    );
+}
+
+#[test]
+fn clients_are_told_the_advertised_address() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let refused = run(hark(&["serve", "--advertise-http", "hark.example"])
+        .arg("--data")
+        .arg(&data));
+    refused.exits(78).warns("HOST:PORT");
+    let node = Node::start(&data, &["--advertise-http", "localhost:1"]);
+    eventually("it is registered", PATIENCE, || {
+        node.json(&["status"])["nodes"][0]["http"] == "localhost:1"
+    });
+    // It is not there, so the name that the user gave counts.
+    node.ok(&["verify", "--duration", "100ms"]);
+}
+
+#[test]
+fn certificates_that_exist_stay_if_only_missing_ones_are_asked_for() {
+    let directory = tempfile::tempdir().unwrap();
+    let init = |nodes| {
+        run(
+            hark(&["init", "--if-missing", "--hosts", "h", "--nodes", nodes])
+                .current_dir(directory.path()),
+        )
+        .exits(0)
+    };
+    let key = |node| {
+        fs::read(
+            directory
+                .path()
+                .join(format!("hark-cluster/node-{node}/node.key")),
+        )
+        .unwrap()
+    };
+    init("1");
+    let first = key(0);
+    init("1").prints("has all these certificates");
+    init("2");
+    assert!(key(0) == first && key(1) != first);
+}
