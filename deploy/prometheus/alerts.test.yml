@@ -1,0 +1,48 @@
+# The rules that depend on time. Run with: promtool test rules alerts.test.yml
+rule_files: [alerts.yml]
+
+tests:
+  - name: a restart is no alarm, a longer absence is
+    interval: 1m
+    input_series:
+      - { series: 'hark_partitions_lacking{job="hark",instance="a"}', values: 0 6 6 0 0 6x10 }
+      - { series: 'hark_partitions_lacking{job="hark",instance="b"}', values: 0 6 6 0 0 6x10 }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 2m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples: [{ labels: '{alertname="HarkPartitionsUnderReplicated"}', value: 1 }]
+
+  - name: a group that is stuck or too slow is an alarm, one that catches up is not
+    interval: 1m
+    input_series:
+      - { series: 'hark_group_lag{job="hark",instance="a",group="stuck",topic="t",partition="0"}', values: 600x30 }
+      - { series: 'hark_group_lag{job="hark",instance="a",group="stuck",topic="t",partition="1"}', values: 600x30 }
+      - { series: 'hark_group_lag{job="hark",instance="a",group="slow",topic="t",partition="0"}', values: 0+500x30 }
+      - { series: 'hark_group_lag{job="hark",instance="a",group="catches-up",topic="t",partition="0"}', values: 90000-1000x30 }
+      - { series: 'hark_group_lag{job="hark",instance="a",group="keeps-up",topic="t",partition="0"}', values: 20x30 }
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname="HarkGroupFallsBehind",alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{ labels: '{group="stuck"}', value: 1 }, { labels: '{group="slow"}', value: 1 }]
+
+  - name: a disk that fills up is one alarm, however many nodes report it
+    interval: 1m
+    input_series:
+      - { series: 'hark_node_disk_free_bytes{job="hark",instance="a",node="0"}', values: 1000-4x60 }
+      - { series: 'hark_node_disk_free_bytes{job="hark",instance="b",node="0"}', values: 1000-4x60 }
+      - { series: 'hark_node_disk_free_bytes{job="hark",instance="a",node="1"}', values: 1000-1x60 }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{ labels: '{alertname="HarkDiskFillsUp",node="0"}', value: 1 }]
+
+  - name: a clock may be wrong in both directions
+    interval: 1m
+    input_series:
+      - { series: 'hark_clock_ahead_seconds{job="hark",instance="a"}', values: 0.2x15 }
+      - { series: 'hark_clock_ahead_seconds{job="hark",instance="b"}', values: -30x15 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{ labels: '{alertname="HarkClockIsWrong",instance="b"}', value: 1 }]

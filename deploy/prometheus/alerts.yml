@@ -1,0 +1,113 @@
+# Alert rules for Hark. Each cluster is one job, whose name begins with "hark".
+groups:
+  - name: hark
+    rules:
+      - alert: HarkNodeDown
+        expr: max by (job) (hark_cluster_nodes{liveness="down"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Nodes that are down: {{ $value }}"
+          description: "hark node list names them. Their partitions have one copy less until they return or are removed."
+
+      - alert: HarkNodeUnreachable
+        expr: up{job=~"hark.*"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus gets no metrics from {{ $labels.instance }}"
+          description: "The node is down or cut off, or the token of Prometheus has expired."
+
+      - alert: HarkClusterUnreachable
+        expr: max by (job) (up{job=~"hark.*"}) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus gets metrics from no node"
+          description: "All nodes are down or cut off, or the token of Prometheus has expired. No other rule can tell."
+
+      - alert: HarkNoController
+        expr: max by (job) (hark_cluster_has_controller) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster has no controller"
+          description: "No majority of the voters answers, so failed leaders are not replaced. hark status names the missing voters."
+
+      - alert: HarkPartitionsUnavailable
+        expr: max by (job) (hark_partitions_unavailable) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Partitions that cannot be read or written: {{ $value }}"
+          description: "All nodes with a complete copy are down. Start one of them."
+
+      - alert: HarkPartitionsUnderReplicated
+        expr: max by (job) (hark_partitions_lacking) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Partitions that lack copies in sync: {{ $value }}"
+          description: "hark topic describe shows which copies are behind, and why."
+
+      - alert: HarkGroupFallsBehind
+        expr: |
+          sum by (job, group, topic) (max by (job, group, topic, partition) (hark_group_lag)) > 1000
+          and
+          sum by (job, group, topic) (max by (job, group, topic, partition) (hark_group_lag))
+            >= sum by (job, group, topic) (max by (job, group, topic, partition) (min_over_time(hark_group_lag[5m] offset 5m)))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value }} messages behind in {{ $labels.topic }}"
+          description: "It does not catch up. hark group describe shows its members, and when each was last heard."
+
+      - alert: HarkDiskAlmostFull
+        expr: |
+          max by (job, node) (hark_node_disk_free_bytes)
+            / (max by (job, node) (hark_node_disk_free_bytes) + max by (job, node) (hark_node_disk_used_bytes)) < 0.15
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of node {{ $labels.node }} has {{ $value | humanizePercentage }} left"
+          description: "Shorten the retention, delete topics, or add space."
+
+      - alert: HarkDiskFillsUp
+        expr: max by (job, node) (predict_linear(hark_node_disk_free_bytes[1h], 4 * 3600)) < 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of node {{ $labels.node }} will be full within four hours"
+          description: "Shorten the retention, delete topics, or add space."
+
+      - alert: HarkStoreRefusesMessages
+        expr: hark_store_ok == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} accepts no messages"
+          description: "Its disk is full or has failed. hark status says which."
+
+      - alert: HarkCertificateExpiresSoon
+        expr: hark_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within two weeks"
+          description: "Replace the files of --tls-cert and --tls-key. The node needs no restart."
+
+      - alert: HarkCertificateExpires
+        expr: hark_tls_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within two days, or has expired"
+          description: "Replace the files of --tls-cert and --tls-key. The node needs no restart."
+
+      - alert: HarkClockIsWrong
+        expr: abs(hark_clock_ahead_seconds) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off"
+          description: "Correct it, for example with NTP."
