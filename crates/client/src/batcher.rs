@@ -11,6 +11,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use envelope::{BatchKey, Recipients, RecipientsError};
 use model::limits::PRODUCER_BATCHES_REMEMBERED;
 use model::{PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence};
 use thiserror::Error;
@@ -53,6 +54,9 @@ pub enum Unfit {
     /// A batch cannot hold it.
     #[error("{0} [invalid_batch]")]
     Invalid(#[from] BatchError),
+    /// Its batch got no key.
+    #[error("cannot seal it: {0}")]
+    Unsealed(#[from] RecipientsError),
 }
 
 /// Collects records into numbered batches, in one lane for each partition.
@@ -63,6 +67,8 @@ pub struct Batcher {
     fixed: Option<PartitionIndex>,
     /// Where records without a key go.
     spread: Spread,
+    /// For whom messages are sealed, if they are.
+    recipients: Option<Recipients>,
     lanes: BTreeMap<PartitionIndex, Lane>,
     /// The lane that had its turn last.
     last: PartitionIndex,
@@ -76,7 +82,7 @@ struct Lane {
     next: Sequence,
     open: Option<Open>,
     /// Full batches, in order.
-    full: VecDeque<SealedBatch>,
+    full: VecDeque<ClosedBatch>,
     /// How many were sent and have no answer yet.
     under_way: usize,
     /// Whether the server knows this publisher here: of one that is new it takes whatever comes first.
@@ -89,13 +95,15 @@ struct Lane {
 #[derive(Debug)]
 struct Open {
     builder: BatchBuilder,
+    /// Seals its messages.
+    key: Option<BatchKey>,
     lines: Ranges,
     message_bytes: usize,
 }
 
 /// A batch to be sent, as often as it takes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SealedBatch {
+pub struct ClosedBatch {
     /// Where it goes.
     pub partition: PartitionIndex,
     /// The encoded batch.
@@ -117,10 +125,19 @@ impl Batcher {
                 terms.partitions,
                 terms.producer.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32,
             ),
+            recipients: None,
             lanes: BTreeMap::new(),
             last: PartitionIndex(0),
             bytes: 0,
         }
+    }
+
+    /// Seals the messages from now on for these recipients, each batch with a key of its own.
+    pub fn seal_for(&mut self, recipients: Recipients) {
+        for (partition, lane) in &mut self.lanes {
+            lane.close(*partition);
+        }
+        self.recipients = Some(recipients);
     }
 
     /// Takes the next line. One that is refused is in no batch.
@@ -128,16 +145,18 @@ impl Batcher {
         let partition = self.partition_of(record);
         let lane = self.lanes.entry(partition).or_insert_with(Lane::new);
         let room = BATCH_BYTES.min(self.terms.max_bytes);
-        if lane.is_full_for(size_at_most(record), room) {
+        let recipients = self.recipients.as_ref();
+        let size = size_at_most(record) + recipients.map_or(0, Recipients::overhead);
+        if lane.is_full_for(size, room) {
             lane.close(partition);
         }
-        self.bytes += lane.push(line, record, &self.terms)?;
+        self.bytes += lane.push(line, record, &self.terms, recipients)?;
         Ok(())
     }
 
     /// The next batch to send, with every lane getting its turn: full ones, and if `all`, also those
     /// that could still grow. [`Self::done`] makes room for more of its lane.
-    pub fn next(&mut self, all: bool) -> Option<SealedBatch> {
+    pub fn next(&mut self, all: bool) -> Option<ClosedBatch> {
         let after = self
             .lanes
             .range((Bound::Excluded(self.last), Bound::Unbounded));
@@ -154,7 +173,7 @@ impl Batcher {
     }
 
     /// This batch is acknowledged: its lane may send the next.
-    pub fn done(&mut self, load: &SealedBatch) {
+    pub fn done(&mut self, load: &ClosedBatch) {
         self.bytes = self.bytes.saturating_sub(load.bytes.len());
         if let Some(lane) = self.lanes.get_mut(&load.partition) {
             debug_assert!(lane.under_way > 0, "an answer to what was not sent");
@@ -202,12 +221,22 @@ impl Lane {
     }
 
     /// Adds a record to the open batch, which has room for it or is new; by how much that grew.
-    fn push(&mut self, line: u64, record: &Record, terms: &BatchSettings) -> Result<usize, Unfit> {
-        let open = self.open.get_or_insert_with(|| Open {
-            builder: new_builder(terms, self.next, record, self.last_bytes),
-            lines: Ranges::default(),
-            message_bytes: 0,
-        });
+    fn push(
+        &mut self,
+        line: u64,
+        record: &Record,
+        terms: &BatchSettings,
+        recipients: Option<&Recipients>,
+    ) -> Result<usize, Unfit> {
+        let open = match &mut self.open {
+            Some(open) => open,
+            none => none.insert(Open {
+                builder: new_builder(terms, self.next, record, self.last_bytes),
+                key: recipients.map(Recipients::batch_key).transpose()?,
+                lines: Ranges::default(),
+                message_bytes: 0,
+            }),
+        };
         let before = open.size();
         let fits = open.push(record, terms.max_bytes);
         if let Err(unfit) = fits {
@@ -221,12 +250,13 @@ impl Lane {
         Ok(open.size() - before)
     }
 
-    /// Seals the open batch.
+    /// Ends the open batch.
     fn close(&mut self, partition: PartitionIndex) {
         let Some(Open {
             builder,
             lines,
             message_bytes,
+            ..
         }) = self.open.take()
         else {
             return;
@@ -234,7 +264,7 @@ impl Lane {
         let batch = builder.build();
         debug_assert!(batch.is_some(), "an open batch has a record");
         self.last_bytes = batch.as_ref().map_or(0, |batch| batch.bytes().len());
-        let load = batch.map(|batch| SealedBatch {
+        let load = batch.map(|batch| ClosedBatch {
             partition,
             bytes: batch.bytes().clone(),
             lines: Arc::new(lines),
@@ -255,6 +285,13 @@ impl Open {
     }
 
     fn push(&mut self, record: &Record, max: usize) -> Result<(), Unfit> {
+        // A message that is `null` stays so, or compaction could not delete its key.
+        let sealed = self.key.as_mut().zip(record.value.as_ref());
+        let sealed = sealed.map(|(key, message)| Record {
+            value: Some(key.seal(record.key.as_deref(), message).into()),
+            ..record.clone()
+        });
+        let record = sealed.as_ref().unwrap_or(record);
         self.builder.push(record).map_err(|error| match error {
             BatchError::TooLarge { bytes } => Unfit::TooLarge { bytes, max },
             error => error.into(),

@@ -10,7 +10,7 @@ use http_api::{BatchReceipt, ModeName, ProducerAnswer, ProducerTopic};
 use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use tokio::time::Instant;
 
-use super::batcher::{BatchSettings, SealedBatch};
+use super::batcher::{BatchSettings, ClosedBatch};
 use super::{Backoff, CallError, Client, Request};
 
 /// Time that a server has to acknowledge a batch, before the same is sent to another.
@@ -140,7 +140,7 @@ impl<'a> Producer<'a> {
     }
 
     /// Sends a batch until it is acknowledged or refused, or the time for trying again is over.
-    pub async fn deliver(&self, load: &SealedBatch) -> Result<BatchReceipt, Undelivered> {
+    pub async fn deliver(&self, load: &ClosedBatch) -> Result<BatchReceipt, Undelivered> {
         let request = self.request(load);
         let mut backoff = None;
         let mut perhaps_there = false;
@@ -182,7 +182,7 @@ impl<'a> Producer<'a> {
         self.stopped.set(true);
     }
 
-    fn request(&self, load: &SealedBatch) -> Request {
+    fn request(&self, load: &ClosedBatch) -> Request {
         let body: Bytes = load.bytes.clone();
         let request = Request::post(&["topics", &self.topic.name, "batches"]);
         let request = match &self.acks {
@@ -208,7 +208,7 @@ impl<'a> Producer<'a> {
 }
 
 impl<'a> UnderWay<'a> {
-    fn new(producer: &'a Producer<'a>, load: &SealedBatch) -> Self {
+    fn new(producer: &'a Producer<'a>, load: &ClosedBatch) -> Self {
         let batch = (load.partition, load.lines.first());
         producer.under_way.borrow_mut().insert(batch);
         Self { producer, batch }

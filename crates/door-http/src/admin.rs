@@ -4,7 +4,7 @@ use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
 use http_api::{
     ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer, LastAnswer, ModeName,
-    ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicsAnswer, record_answer,
+    ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicNamesAnswer, TopicsAnswer, record_answer,
 };
 use listener::UNCOUNTED_BYTES;
 use model::{Offset, PartitionIndex};
@@ -73,6 +73,14 @@ pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let topics = door.client().topics_detailed().await;
     reply::ok(&TopicsAnswer {
         topics: topics.iter().map(topic_summary).collect(),
+    })
+}
+
+/// `GET /topic-names`: asks no other node, so that readers can look for new topics every second.
+pub(crate) async fn names(door: Door, _: NoQuery) -> Reply {
+    let names = door.client().topic_names();
+    reply::ok(&TopicNamesAnswer {
+        topics: names.iter().map(ToString::to_string).collect(),
     })
 }
 

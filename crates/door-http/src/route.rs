@@ -32,6 +32,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST", "/poll", || post(poll::poll)),
     route("POST", "/subscribe", || post(groups::subscribe)),
     route("POST", "/unsubscribe", || post(groups::unsubscribe)),
+    route("GET", "/topic-names", || get(admin::names)),
     route("GET", "/subscribers", || get(subscriptions::list)),
     route("POST", "/commit", || post(groups::commit)),
     route("GET", "/topics", || get(admin::list)),

@@ -13,7 +13,7 @@ use std::ffi::OsString;
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use measure::{bench, simulate, verify};
-use pubsub::{export, last, publish, subscribe};
+use pubsub::{export, key, last, publish, subscribe};
 use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::commands::{
@@ -47,10 +47,13 @@ pub(crate) enum Command {
     Topic(topic::TopicCommand),
     /// Publish messages: one, or the lines of standard input.
     Pub(publish::PublishArgs),
-    /// Follow a topic.
+    /// Follow topics.
     Sub(subscribe::SubscribeArgs),
     /// Show the newest message of a topic, or of one of its keys.
     Last(last::LastArgs),
+    /// Make, rotate and show keys for sealed messages, which no node can read.
+    #[command(subcommand)]
+    Key(key::KeyCommand),
     /// Subscribe a node to a gossiped topic.
     Subscribe(subscription::SubscribeNodeArgs),
     /// Unsubscribe a node from a gossiped topic.

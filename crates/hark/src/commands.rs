@@ -14,7 +14,7 @@ pub(crate) mod topic;
 pub(crate) mod user;
 
 use measure::{bench, simulate, verify};
-use pubsub::{export, last, publish, subscribe};
+use pubsub::{export, key, last, publish, subscribe};
 use terminal::context::{Settings, with_client};
 use terminal::exit::Outcome;
 
@@ -30,6 +30,7 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOpti
         Command::Pub(args) => publish::run(args, settings.context()?),
         Command::Sub(args) => subscribe::run(args, settings.context()?),
         Command::Last(args) => with_client(&settings, |context| last::run(args, context)),
+        Command::Key(command) => key::run(&command, settings.format),
         Command::Subscribe(args) => {
             with_client(&settings, |context| subscription::subscribe(args, context))
         }

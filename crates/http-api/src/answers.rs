@@ -79,6 +79,14 @@ pub struct TopicsAnswer {
     pub topics: Vec<TopicSummary>,
 }
 
+/// `GET /topic-names`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicNamesAnswer {
+    /// In order.
+    #[serde(deserialize_with = "list::<AllTopics, _, _>")]
+    pub topics: Vec<String>,
+}
+
 /// One topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicAnswer {

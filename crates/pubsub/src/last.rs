@@ -1,5 +1,6 @@
 //! `hark last`: the newest message of a topic, or of one of its keys.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,7 +12,8 @@ use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
 
-use super::subscribe::Printer;
+use crate::sealing::{OpenArgs, Opening};
+use crate::subscribe::{Output, Printer, Style};
 
 /// A key that was written long ago takes its time to be found.
 const SEARCH_MAX: Duration = Duration::from_secs(600);
@@ -27,10 +29,13 @@ pub struct LastArgs {
     /// One line of JSON, with partition, offset, key and headers.
     #[arg(long, env = "HARK_LAST_JSON", value_parser = BoolishValueParser::new())]
     json: bool,
+    #[command(flatten)]
+    open: OpenArgs,
 }
 
 /// Fetches the message and prints it.
 pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
+    let opening = Opening::new(&args.open)?;
     let topic = args.topic.as_str();
     let mut request = Request::get(&["topics", topic, "last"]);
     if let Some(key) = &args.key {
@@ -49,6 +54,12 @@ pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
         let why = "the newest message is null: its key was deleted";
         return Err(Failure::new(Exit::NotFound, why));
     }
-    Printer::new(json, None, None).record(&mut context.out, record)?;
+    let style = Style {
+        json,
+        ..Style::default()
+    };
+    let mut printer = Printer::new(&args.topic, Rc::new(Output::new(style, opening, None)));
+    printer.record(&mut context.out, record)?;
+    printer.refusal()?;
     context.out.flush()
 }

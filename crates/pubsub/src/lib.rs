@@ -1,8 +1,10 @@
-//! The commands that move messages: `hark pub`, `sub`, `last` and `export`. They must be fast.
+//! The commands that move messages: `hark pub`, `sub`, `last` and `export`, which must be fast, and `hark key`.
 
 pub mod export;
+pub mod key;
 pub mod last;
 pub mod publish;
+mod sealing;
 pub mod subscribe;
 pub mod unavailable;
 

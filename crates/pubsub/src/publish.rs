@@ -35,6 +35,8 @@ use terminal::time::timestamp;
 use terminal::units::Span;
 use tokio::sync::mpsc::Receiver;
 
+use crate::sealing::Sealing;
+
 /// How long to try again, where nobody says.
 const RETRY_DEFAULT: Duration = Duration::from_secs(60);
 
@@ -72,6 +74,10 @@ pub struct PublishArgs {
     /// Partition [default: chosen by key; without a key, spread].
     #[arg(long, short, env = "HARK_PUB_PARTITION", value_name = "N")]
     partition: Option<u32>,
+    /// Encrypt the messages for this public key, or for the keys in this file (see `hark key new`);
+    /// can be repeated. Keys of messages and headers stay readable.
+    #[arg(long, env = "HARK_SEAL", value_name = "KEY", hide_env_values = true)]
+    seal: Vec<String>,
     /// Who must have a message on disk before it counts as published: `all` in-sync copies, only
     /// the node that accepts it (`1` or `local`), or N nodes (`copies=N`, gossiped topics only)
     /// [default: all; for gossiped topics local].
@@ -112,6 +118,7 @@ pub fn run(args: PublishArgs, context: Context) -> Outcome {
 }
 
 async fn publish(args: PublishArgs, context: Context) -> Outcome {
+    let sealing = Sealing::new(&args.seal)?;
     let at_terminal = stdin().is_terminal();
     let topic = match &args.topic {
         Some(topic) => topic.clone(),
@@ -124,11 +131,11 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
         (None, given) => given.clone().map(Bytes::from),
     };
     match message {
-        Some(message) => publish_one(&topic, message, &args, context).await,
+        Some(message) => publish_one(&topic, message, &args, sealing, context).await,
         None => {
             let shape = shape(&args)?;
             let lines = input::read(stdin(), shape);
-            sender::run(topic, &args, context, lines).await
+            sender::run(topic, &args, sealing, context, lines).await
         }
     }
 }
@@ -139,7 +146,7 @@ pub(crate) async fn publish_records(
     context: Context,
     records: Receiver<Outcome<Vec<Record>>>,
 ) -> Outcome {
-    sender::run(topic, &PublishArgs::default(), context, records).await
+    sender::run(topic, &PublishArgs::default(), None, context, records).await
 }
 
 /// A file as one message.
@@ -166,6 +173,7 @@ async fn publish_one(
     topic: &TopicName,
     message: Bytes,
     args: &PublishArgs,
+    sealing: Option<Sealing>,
     mut context: Context,
 ) -> Outcome {
     if args.key_separator.is_some() {
@@ -182,6 +190,9 @@ async fn publish_one(
     )
     .await?;
     let mut batcher = Batcher::new(producer.terms(), args.partition.map(PartitionIndex));
+    if let Some(sealing) = sealing {
+        batcher.seal_for(sealing.recipients());
+    }
     let record = Record {
         key: args.key.clone().map(Bytes::from),
         value: Some(message),

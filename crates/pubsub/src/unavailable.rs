@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use http_api::UnavailableAnswer;
+use model::TopicName;
 use terminal::output::note;
 use terminal::text::counted;
 
@@ -39,6 +40,8 @@ fn numbers(partitions: &[u32]) -> String {
 /// What a reader has been told of partitions that are away.
 #[derive(Debug, Default)]
 pub struct Unavailable {
+    /// Stands before what is said, where several topics are read.
+    prefix: String,
     now: Vec<UnavailableAnswer>,
     /// Since when some are away that the reader has not been told of.
     since: Option<Instant>,
@@ -46,6 +49,14 @@ pub struct Unavailable {
 }
 
 impl Unavailable {
+    /// One that names its topic.
+    pub fn of(topic: &TopicName) -> Self {
+        Self {
+            prefix: format!("topic '{topic}': "),
+            ..Self::default()
+        }
+    }
+
     /// Takes what an answer says, and tells the person when that is news.
     pub fn hear(&mut self, unavailable: Vec<UnavailableAnswer>) {
         self.now = unavailable;
@@ -56,9 +67,13 @@ impl Unavailable {
     pub fn look_again(&mut self) {
         if self.now.is_empty() {
             if !self.told.is_empty() {
-                note("hark: all partitions can be read again");
+                note(&format!(
+                    "hark: {}all partitions can be read again",
+                    self.prefix
+                ));
             }
-            *self = Self::default();
+            self.told.clear();
+            self.since = None;
         } else if self.is_told() {
             self.since = None;
         } else if self.since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
@@ -80,7 +95,8 @@ impl Unavailable {
         self.told = self.now.iter().map(|it| it.partition).collect();
         self.since = None;
         note(&format!(
-            "hark: cannot read {}\nhark: their messages come once they are back",
+            "hark: {}cannot read {}\nhark: their messages come once they are back",
+            self.prefix,
             named(&self.now)
         ));
     }

@@ -45,7 +45,8 @@ const LAW: &[(&str, &str)] = &[
         "door-grpc",
         "model wire memory broker listener door http-api grpc-api",
     ),
-    ("client", "model wire tls http-api"),
+    ("envelope", ""),
+    ("client", "model wire tls http-api envelope"),
     ("terminal", "model textfile http-api client"),
     (
         "node",
@@ -54,7 +55,7 @@ const LAW: &[(&str, &str)] = &[
     ("harness", "model http-api client terminal"),
     (
         "pubsub",
-        "model wire compress textfile seglog broker http-api client terminal node",
+        "model wire compress textfile durable seglog broker http-api envelope client terminal node",
     ),
     (
         "local",
@@ -99,7 +100,8 @@ const HOMES: &[(&str, &str)] = &[
         "rustix",
         "memory textfile durable seglog node harness pubsub local measure test-support",
     ),
-    ("aes-gcm", "seglog"),
+    ("aes-gcm", "seglog envelope"),
+    ("hpke", "envelope"),
     (
         "serde",
         "http-api door-http client terminal node harness pubsub local measure hark",

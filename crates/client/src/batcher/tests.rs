@@ -21,7 +21,7 @@ fn record(key: Option<&'static str>, size: usize) -> Record {
 }
 
 /// Partition, first sequence, and lines of a batch.
-fn told(load: &SealedBatch) -> (u32, i32, Vec<(u64, u64)>) {
+fn told(load: &ClosedBatch) -> (u32, i32, Vec<(u64, u64)>) {
     let header = Batch::parse(load.bytes.clone()).unwrap().header();
     let producer = header.producer.unwrap();
     assert_eq!(producer.id, TERMS.producer);
@@ -164,4 +164,53 @@ fn key_of(partition: u64, prefix: &str) -> &'static str {
     let mut fitting = candidates
         .filter(|key| u64::from(wire::partition_for_key(key.as_bytes(), 4).0) == partition);
     Box::leak(fitting.next().unwrap().into_boxed_str())
+}
+
+#[test]
+fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
+    let secret = envelope::SecretKey::generate();
+    let terms = BatchSettings {
+        max_bytes: 1000,
+        ..TERMS
+    };
+    let mut lanes = Batcher::new(terms, Some(PartitionIndex(0)));
+    lanes.seal_for(Recipients::new(vec![secret.public()]).unwrap());
+    (1..=20).for_each(|line| lanes.push(line, &record(Some("k"), 100)).unwrap());
+    lanes
+        .push(
+            21,
+            &Record {
+                value: None,
+                ..record(Some("k"), 0)
+            },
+        )
+        .unwrap();
+    assert!(matches!(
+        lanes.push(22, &record(None, 900)),
+        Err(Unfit::TooLarge { .. })
+    ));
+    let mut opener = envelope::Opener::new([secret]);
+    let (mut wrapped, mut messages) = (std::collections::BTreeSet::new(), Vec::new());
+    let mut batches = 0;
+    while let Some(load) = lanes.next(true) {
+        lanes.done(&load);
+        let batch = Batch::parse(load.bytes.clone()).unwrap();
+        let values = Vec::from_iter(
+            compress::records(&batch)
+                .unwrap()
+                .map(|it| it.unwrap().1.value),
+        );
+        batches += usize::from(values[0].is_some());
+        wrapped.extend(values.iter().flatten().map(|sealed| sealed.slice(..93)));
+        assert!(wrapped.len() == batches && load.bytes.len() <= 1000);
+        messages.extend(
+            values
+                .into_iter()
+                .map(|it| it.map(|sealed| opener.open(Some(b"k"), &sealed).unwrap())),
+        );
+    }
+    assert_eq!(
+        messages,
+        [vec![Some(vec![b'x'; 100]); 20], vec![None]].concat()
+    );
 }

@@ -234,6 +234,7 @@ fn examples_are_what_the_code_reads_and_writes() {
         ("TopicConfig", round_trip::<TopicConfig>),
         ("TopicSubscribers", round_trip::<TopicSubscribersAnswer>),
         ("TopicSummary", round_trip::<TopicSummary>),
+        ("TopicNamesAnswer", round_trip::<TopicNamesAnswer>),
         ("TopicsAnswer", round_trip::<TopicsAnswer>),
         ("Unavailable", round_trip::<UnavailableAnswer>),
         ("UnsubscribeRequest", round_trip::<UnsubscribeRequest>),

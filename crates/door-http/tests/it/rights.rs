@@ -20,6 +20,7 @@ GET /topics | |
 GET /admin/topics | |
 GET /admin/groups | |
 GET /subscribers | |
+GET /topic-names | |
 GET /admin/users | |
 GET /admin/acls | |
 GET /whoami | |
@@ -204,6 +205,7 @@ async fn lists_leave_out_what_the_client_may_not_see() {
         "/admin/groups",
         "/admin/groups/open",
         "/subscribers",
+        "/topic-names",
         "/admin/acls",
     ] {
         let list = as_ann(&node, &format!("GET {path}"), "")

@@ -86,7 +86,9 @@ fn fault(line: &str) -> Option<String> {
     let ends = |word: &str| matches!(word, "|" | "&&" | "&" | ">" | "<" | "#" | "…");
     for word in line.split_whitespace().skip(1) {
         let word = word.trim_end_matches([',', ';', '.', '"', ')']);
-        if ends(word) || word == "--" {
+        // What `hark fleet run` is given in quotes is another command.
+        let is_remote = at.get_name() == "run" && word.starts_with('\'');
+        if ends(word) || word == "--" || is_remote {
             break;
         }
         // A part that differs, or the first of several commands.
@@ -148,7 +150,9 @@ fn every_command_that_is_mentioned_exists() {
         .filter(|path| !path.ends_with("cli/printed.rs"))
     {
         let text = fs::read_to_string(path).unwrap();
-        let is_command = |line: &String| !PURPOSES.iter().any(|it| line.starts_with(it));
+        let is_command = |line: &String| {
+            !PURPOSES.iter().any(|it| line.starts_with(it)) || line.starts_with("hark key ")
+        };
         for line in mentioned(&text).into_iter().filter(is_command) {
             seen += 1;
             let place = path.strip_prefix(&root).unwrap_or(path).display();

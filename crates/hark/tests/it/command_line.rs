@@ -17,6 +17,7 @@ const EVERY_COMMAND: [&[&str]; 20] = [
     &["node"],
     &["node", "add"],
     &["node", "remove"],
+    &["key"],
     &["ready"],
     &["verify"],
     &["bench"],

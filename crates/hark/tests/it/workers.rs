@@ -233,3 +233,23 @@ fn a_member_without_partitions_is_told_what_helps() {
         worker.wait().unwrap();
     }
 }
+
+#[test]
+fn a_worker_that_is_busy_while_its_topic_is_replaced_gets_all_of_the_new_one() {
+    let (_directory, node) = node();
+    node.ok(&["pub", "jobs", "old"]);
+    let mut command = node.hark(&SUB);
+    let sub = command
+        .args(["-n", "3", "-t", "30"])
+        .stdout(Stdio::piped())
+        .spawn();
+    let mut sub = Process(sub.unwrap());
+    let mut lines = BufReader::new(sub.0.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "old");
+    node.ok(&["topic", "delete", "jobs", "--yes"]);
+    run_with_input(&mut node.hark(&["pub", "jobs"]), "first\nsecond\n").exits(0);
+    assert_eq!(
+        Vec::from_iter(lines.map(Result::unwrap)),
+        ["first", "second"]
+    );
+}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use client::Client;
-use client::batcher::{Batcher, SealedBatch};
+use client::batcher::{Batcher, ClosedBatch};
 use client::producer::{Producer, Retry, Undelivered};
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -54,7 +54,7 @@ struct Sent {
 
 /// A batch and what became of it.
 struct Delivery {
-    load: SealedBatch,
+    load: ClosedBatch,
     /// When it was first sent, since the run began.
     from: Duration,
     outcome: Result<BatchReceipt, Undelivered>,

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use client::batcher::SealedBatch;
+use client::batcher::ClosedBatch;
 use client::ranges::Ranges;
 use terminal::exit::{Outcome, While as _};
 
@@ -58,23 +58,23 @@ impl Progress {
     }
 
     /// This batch goes out.
-    pub(super) fn send(&mut self, load: &SealedBatch) {
+    pub(super) fn send(&mut self, load: &ClosedBatch) {
         self.open
             .insert(load.lines.first(), Arc::clone(&load.lines));
     }
 
     /// The lines of this batch are known not to be there.
-    pub(super) fn withdraw(&mut self, load: &SealedBatch) {
+    pub(super) fn withdraw(&mut self, load: &ClosedBatch) {
         self.open.remove(&load.lines.first());
     }
 
     /// They were there already.
-    pub(super) fn recognise(&mut self, load: &SealedBatch) {
+    pub(super) fn recognise(&mut self, load: &ClosedBatch) {
         self.recognised += load.lines.count();
     }
 
     /// They are safe.
-    pub(super) fn acknowledge(&mut self, load: &SealedBatch) -> Outcome {
+    pub(super) fn acknowledge(&mut self, load: &ClosedBatch) -> Outcome {
         self.withdraw(load);
         self.bytes += load.message_bytes as u64;
         self.ahead.extend(&load.lines);
@@ -151,10 +151,10 @@ mod tests {
 
     use super::*;
 
-    fn load(numbers: &[u64]) -> SealedBatch {
+    fn load(numbers: &[u64]) -> ClosedBatch {
         let mut lines = Ranges::default();
         numbers.iter().for_each(|&number| lines.insert(number));
-        SealedBatch {
+        ClosedBatch {
             partition: PartitionIndex(0),
             bytes: Bytes::new(),
             lines: Arc::new(lines),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use client::batcher::{Batcher, SealedBatch};
+use client::batcher::{Batcher, ClosedBatch};
 use client::producer::{Producer, Undelivered};
 use client::ranges::Ranges;
 use futures_util::StreamExt as _;
@@ -23,6 +23,7 @@ use tokio::sync::mpsc::Receiver;
 use super::PublishArgs;
 use super::input::Chunk;
 use super::progress::Progress;
+use crate::sealing::Sealing;
 
 /// Batches under way at once, each to another partition.
 const SENDS_MAX: usize = 16;
@@ -64,12 +65,13 @@ struct Summary {
 pub(super) async fn run(
     topic: TopicName,
     args: &PublishArgs,
+    sealing: Option<Sealing>,
     mut context: Context,
     mut lines: Receiver<Outcome<Chunk>>,
 ) -> Outcome {
     let started = Instant::now();
     let mut progress = Progress::new(args.acks_file.as_ref())?;
-    let end = send_all(&topic, args, &context, &mut lines, &mut progress).await;
+    let end = send_all(&topic, args, sealing, &context, &mut lines, &mut progress).await;
     let elapsed = started.elapsed().as_secs_f64();
     if end.is_err() {
         count_rest(&mut lines, &mut progress).await;
@@ -109,6 +111,7 @@ async fn count_rest(lines: &mut Receiver<Outcome<Chunk>>, progress: &mut Progres
 async fn send_all(
     topic: &TopicName,
     args: &PublishArgs,
+    sealing: Option<Sealing>,
     context: &Context,
     lines: &mut Receiver<Outcome<Chunk>>,
     progress: &mut Progress,
@@ -134,10 +137,14 @@ async fn send_all(
         _ = &mut interrupt => return interrupted(),
         producer = Producer::new(&context.client, topic, args.acks.clone(), args.retry(), note_producer) => producer?,
     };
-    let fixed = args.partition.map(PartitionIndex);
+    let mut batcher = Batcher::new(producer.terms(), args.partition.map(PartitionIndex));
+    if let Some(sealing) = &sealing {
+        batcher.seal_for(sealing.recipients());
+    }
     let mut sender = Sender {
         producer: &producer,
-        batcher: Batcher::new(producer.terms(), fixed),
+        batcher,
+        sealing,
         under_way: FuturesUnordered::new(),
         lines,
         read: 0,
@@ -157,12 +164,13 @@ async fn send_all(
 }
 
 /// A batch and what became of it.
-type Delivery = (SealedBatch, Result<BatchReceipt, Undelivered>);
+type Delivery = (ClosedBatch, Result<BatchReceipt, Undelivered>);
 
 /// The state of one run.
 struct Sender<'a> {
     producer: &'a Producer<'a>,
     batcher: Batcher,
+    sealing: Option<Sealing>,
     under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
     /// Lines that went into the batcher.
@@ -231,6 +239,9 @@ impl Sender<'_> {
     }
 
     fn push_all(&mut self, chunk: Chunk) -> Outcome {
+        if let Some(recipients) = self.sealing.as_mut().and_then(Sealing::changed) {
+            self.batcher.seal_for(recipients);
+        }
         let timestamp = timestamp();
         for record in chunk {
             let line = self.read + 1;

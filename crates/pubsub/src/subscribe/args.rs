@@ -6,13 +6,21 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use http_api::{STARTS, StartAt, parse_start};
 use model::{NodeId, Timestamp, TopicName};
+use terminal::exit::{Failure, Outcome};
+use terminal::output::{Format, Out};
 use terminal::units::Span;
+
+use super::pattern::Selector;
+use super::show::Style;
+use crate::sealing::OpenArgs;
 
 /// Options of `hark sub`.
 #[derive(Debug, Args)]
 pub struct SubscribeArgs {
-    /// The topic; without it, the command asks for one.
-    pub(super) topic: Option<TopicName>,
+    /// The topics; without any, the command asks for one. In a pattern such as 'orders.*' a star
+    /// stands for any characters, and topics that are created later are followed too.
+    #[arg(value_name = "TOPIC")]
+    pub(super) topics: Vec<Selector>,
     /// Where to start: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
     /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
     /// if there is none].
@@ -51,7 +59,7 @@ pub struct SubscribeArgs {
         long,
         env = "HARK_SUB_EXEC",
         value_name = "COMMAND",
-        conflicts_with_all = ["json", "key_separator"]
+        conflicts_with_all = ["json", "key_separator", "topic_separator"]
     )]
     pub(super) exec: Option<String>,
     /// How often a command that fails runs again for the same message, after growing pauses
@@ -103,7 +111,8 @@ pub struct SubscribeArgs {
         value_parser = clap::value_parser!(u64).range(1..)
     )]
     pub(super) count: Option<u64>,
-    /// One line of JSON per message, with partition, offset, key and headers.
+    /// One line of JSON per message, with partition, offset, key and headers; of several topics also
+    /// with the topic.
     #[arg(long, env = "HARK_SUB_JSON", value_parser = BoolishValueParser::new())]
     pub(super) json: bool,
     /// Print the key and this separator before each message (`\t` for a tab).
@@ -114,6 +123,17 @@ pub struct SubscribeArgs {
         conflicts_with = "json"
     )]
     pub(super) key_separator: Option<String>,
+    /// Print the topic and this separator before each message [default: ": " for several topics
+    /// on a terminal].
+    #[arg(
+        long,
+        env = "HARK_SUB_TOPIC_SEPARATOR",
+        value_name = "TEXT",
+        conflicts_with = "json"
+    )]
+    topic_separator: Option<String>,
+    #[command(flatten)]
+    pub(super) open: OpenArgs,
     /// Stop after this time; with --count, the exit code is 7 if messages are missing. A number
     /// alone means seconds.
     #[arg(long, short, env = "HARK_SUB_TIMEOUT", value_name = "DURATION", value_parser = timeout)]
@@ -143,6 +163,53 @@ pub(super) enum Order {
 pub(super) enum Until {
     /// Everything that was published before the command began
     End,
+}
+
+impl SubscribeArgs {
+    /// The topic, unless there may be several.
+    pub(super) fn only_topic(&self) -> Option<&TopicName> {
+        match self.topics.as_slice() {
+            [only] => only.name(),
+            _ => None,
+        }
+    }
+
+    pub(super) fn has_patterns(&self) -> bool {
+        self.topics.iter().any(|it| it.name().is_none())
+    }
+
+    /// Whether it stands on the command line itself.
+    pub(super) fn names(&self, topic: &TopicName) -> bool {
+        self.topics.iter().any(|it| it.name() == Some(topic))
+    }
+
+    pub(super) fn style(&self, out: &Out) -> Style {
+        let typed = |text: &Option<String>| text.as_ref().map(|it| it.replace("\\t", "\t"));
+        let names_topic = self.only_topic().is_none();
+        let for_a_person = (names_topic && out.terminal).then(|| ": ".to_owned());
+        Style {
+            json: self.json || out.format == Format::Json,
+            names_topic,
+            topic_separator: typed(&self.topic_separator).or(for_a_person),
+            key_separator: typed(&self.key_separator),
+        }
+    }
+
+    /// Refuses what the parser cannot see.
+    pub(super) fn check(&self) -> Outcome {
+        let why = match (&self.exec, &self.failed_topic) {
+            // To the shell nothing is a command that succeeds, so every message would count as done.
+            (Some(exec), _) if exec.trim().is_empty() => "--exec: the command is empty",
+            (_, Some(failed)) if self.names(failed) => {
+                "--failed-topic: name another topic than the one that is read"
+            }
+            _ if !self.partition.is_empty() && self.only_topic().is_none() => {
+                "--partition: name one topic, without a pattern"
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::usage(why))
+    }
 }
 
 fn checked(text: &str) -> Result<String, String> {

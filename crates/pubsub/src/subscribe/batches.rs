@@ -2,6 +2,7 @@
 //!
 //! While an answer is shown, the next one is on its way.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
@@ -11,12 +12,17 @@ use memchr::memchr;
 use model::{Delivered, Offset, PartitionIndex};
 use terminal::exit::Outcome;
 use terminal::output::note;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinHandle, yield_now};
 use wire::Batch;
 
+use super::Reading;
 use super::follow::Position;
-use super::{CHUNK_BYTES, Reading};
 
+/// About how many bytes of messages are written at once.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// After an answer of this size another large one is likely to follow.
+const BACKLOG_BYTES: usize = 256 * 1024;
 /// How long the server waits for something to deliver.
 const WAIT: Duration = Duration::from_secs(20);
 /// The same for a reader that only wants what is there.
@@ -28,16 +34,18 @@ pub(super) async fn read(
     position: &mut Position,
 ) -> Outcome<Result<(), CallError>> {
     let client = reading.context.client.clone();
-    let mut next = Ahead::ask(&client, reading, position);
+    let mut next = Ahead::ask(&client, reading, position, true);
     while !reading.is_done() {
-        let (head, batches) = match next.answer().await {
-            Ok(answer) => answer,
-            Err(error) => return Ok(Err(error)),
+        let answer = reading.printer.quota().unless_used_up(next.answer()).await;
+        let (head, batches, _room) = match answer {
+            Some(Ok(answer)) => answer,
+            Some(Err(error)) => return Ok(Err(error)),
+            None => break,
         };
         reading.reached().await;
         reading.enter(&head.cursor);
         let after = Position::After(head.cursor.clone());
-        next = Ahead::ask(&client, reading, &after);
+        next = Ahead::ask(&client, reading, &after, batches.len() >= BACKLOG_BYTES);
         if let Err(error) = show(reading, &head, batches).await? {
             return Ok(Err(error));
         }
@@ -50,13 +58,18 @@ pub(super) async fn read(
     Ok(Ok(()))
 }
 
+/// Its first line, its batches, and its place among the large answers.
+type Answer = (BatchesAnswer, Bytes, Option<OwnedSemaphorePermit>);
+
 /// An answer that is on its way.
-struct Ahead(JoinHandle<Result<(BatchesAnswer, Bytes), CallError>>);
+struct Ahead(JoinHandle<Result<Answer, CallError>>);
 
 impl Ahead {
-    fn ask(client: &Client, reading: &Reading, position: &Position) -> Self {
+    /// Only a few topics read a backlog at once, and none of them waits for messages meanwhile.
+    fn ask(client: &Client, reading: &Reading, position: &Position, is_backlog: bool) -> Self {
         let topic = reading.topic.as_str();
         let wait = match reading.until {
+            _ if is_backlog => Duration::ZERO,
             Some(_) => WAIT_BEFORE_END,
             None => WAIT,
         };
@@ -71,13 +84,18 @@ impl Ahead {
                 .query("timeout_ms", wait.as_millis())
                 .waits(wait),
         };
-        let client = client.clone();
+        let (client, backlogs) = (client.clone(), Arc::clone(&reading.backlogs));
         Self(tokio::spawn(async move {
-            split(client.ask_bytes(&request).await?)
+            let room = match is_backlog {
+                true => backlogs.acquire_owned().await.ok(),
+                false => None,
+            };
+            let (head, batches) = split(client.ask_bytes(&request).await?)?;
+            Ok((head, batches, room))
         }))
     }
 
-    async fn answer(&mut self) -> Result<(BatchesAnswer, Bytes), CallError> {
+    async fn answer(&mut self) -> Result<Answer, CallError> {
         let ended = |error: tokio::task::JoinError| Err(CallError::Lost(error.to_string()));
         (&mut self.0).await.unwrap_or_else(ended)
     }
@@ -125,20 +143,20 @@ async fn show(
 async fn show_batch(reading: &mut Reading, part: &BatchesPart, batch: &Batch) -> Outcome {
     let records = match compress::records(batch) {
         Ok(records) => records,
-        Err(error) => return pass_over(part, batch, &error),
+        Err(error) => return pass_over(reading, part, batch, &error),
     };
     for item in records {
-        if reading.printer.is_done() {
-            return Ok(());
-        }
         if reading.context.out.kept().len() >= CHUNK_BYTES {
             reading.pass_on().await?;
             // Signals and timers get their turn.
             yield_now().await;
         }
+        if reading.printer.is_done() {
+            return Ok(());
+        }
         let (offset, record) = match item {
             Ok(item) => item,
-            Err(error) => return pass_over(part, batch, &error),
+            Err(error) => return pass_over(reading, part, batch, &error),
         };
         if offset.get() < part.from || reading.is_beyond_end(part.partition, offset.get()) {
             continue;
@@ -150,17 +168,22 @@ async fn show_batch(reading: &mut Reading, part: &BatchesPart, batch: &Batch) ->
         };
         reading
             .printer
-            .delivered(&mut reading.context.out, &delivered)?;
+            .delivered(&mut reading.context.out, delivered)?;
     }
     Ok(())
 }
 
 /// What its publisher encoded in a way that nobody can undo never comes.
-fn pass_over(part: &BatchesPart, batch: &Batch, why: &impl std::fmt::Display) -> Outcome {
+fn pass_over(
+    reading: &Reading,
+    part: &BatchesPart,
+    batch: &Batch,
+    why: &impl std::fmt::Display,
+) -> Outcome {
     let last: Offset = batch.header().last_offset;
     note(&format!(
-        "hark: partition {}: records up to offset {last} cannot be decoded: {why}",
-        part.partition
+        "hark: {}: records up to offset {last} cannot be decoded: {why}",
+        reading.printer.partition(part.partition)
     ));
     Ok(())
 }

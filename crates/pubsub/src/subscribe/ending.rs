@@ -1,11 +1,11 @@
 //! What ends a reading.
 
 use std::future::{Future, pending};
-use std::time::Duration;
 
 use terminal::exit::Outcome;
 use terminal::stop::StopSignal;
 use terminal::units::Span;
+use tokio::time::{Instant, sleep_until};
 
 use super::outlet::{Reader, is_reader_gone};
 
@@ -29,7 +29,7 @@ pub(super) enum End {
 pub(super) struct Ending {
     pub(super) stop: StopSignal,
     pub(super) reader: Reader,
-    timeout: Option<Duration>,
+    deadline: Option<Instant>,
 }
 
 impl Ending {
@@ -37,27 +37,44 @@ impl Ending {
         Ok(Self {
             stop: StopSignal::new()?,
             reader: Reader::new()?,
-            timeout: timeout.map(|span| span.0),
+            deadline: timeout.and_then(|span| Instant::now().checked_add(span.0)),
         })
     }
 
-    /// How the reading ends: by itself, or from outside.
-    pub(super) async fn of(&mut self, reading: impl Future<Output = Outcome<End>>) -> Outcome<End> {
+    /// The same for the reading of one more topic.
+    pub(super) fn another(&self) -> Outcome<Self> {
+        Ok(Self {
+            stop: StopSignal::new()?,
+            reader: self.reader.clone(),
+            deadline: self.deadline,
+        })
+    }
+
+    /// Returns when something from outside ends the reading.
+    pub(super) async fn reached(&mut self) -> End {
         let timer = async {
-            match self.timeout {
-                Some(time) => tokio::time::sleep(time).await,
+            match self.deadline {
+                Some(deadline) => sleep_until(deadline).await,
                 None => pending().await,
             }
         };
         tokio::select! {
-            // A topic may always have more to show.
             biased;
-            signal = self.stop.next() => Ok(match signal {
+            signal = self.stop.next() => match signal {
                 "SIGINT" => End::Interrupt,
                 _ => End::Terminate,
-            }),
-            () = self.reader.gone() => Ok(End::ReaderGone),
-            () = timer => Ok(End::Timeout),
+            },
+            () = self.reader.gone() => End::ReaderGone,
+            () = timer => End::Timeout,
+        }
+    }
+
+    /// How the reading ends: by itself, or from outside.
+    pub(super) async fn of(&mut self, reading: impl Future<Output = Outcome<End>>) -> Outcome<End> {
+        tokio::select! {
+            // A topic may always have more to show.
+            biased;
+            end = self.reached() => Ok(end),
             end = reading => match end {
                 Err(failure) if is_reader_gone(&failure) => Ok(End::ReaderGone),
                 end => end,

@@ -5,14 +5,14 @@
 
 mod command;
 mod queue;
+mod turns;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::{CallError, Request};
 use http_api::{GroupAnswer, PollAnswer, RecordAnswer};
-use model::TopicName;
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Outcome, While as _};
 use terminal::output::note;
 use terminal::stop::HURRY;
 use terminal::text::counted;
@@ -23,10 +23,12 @@ use wire::cursor::Cursor;
 
 use self::command::Work;
 use self::queue::Queue;
+pub(super) use self::turns::Turns;
 use super::idle::Idle;
 use super::membership::{Membership, cursor, go_on, is_out};
 use super::{End, Ending, Reading, SubscribeArgs};
 use crate::group_request;
+use crate::sealing::Opened;
 
 /// How long commands may run on when `hark sub` is stopped. Most systems kill it after 30 seconds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(25);
@@ -46,7 +48,6 @@ struct Runner {
     reading: Reading,
     /// If it reads for a group.
     member: Option<Arc<Membership>>,
-    from: Option<String>,
     work: Arc<Work>,
     stop: watch::Sender<bool>,
     jobs: usize,
@@ -76,9 +77,14 @@ enum Event {
 }
 
 /// Runs the command for each message until the end; then commits what is done, and leaves the group.
-pub(super) async fn run(reading: Reading, args: &SubscribeArgs, command: &str) -> Outcome {
-    let mut runner = Runner::new(reading, args, command);
-    let mut ending = Ending::new(args.timeout)?;
+pub(super) async fn run(
+    reading: Reading,
+    args: &SubscribeArgs,
+    command: &str,
+    turns: &Arc<Turns>,
+    mut ending: Ending,
+) -> Outcome {
+    let mut runner = Runner::new(reading, args, command, Arc::clone(turns));
     let end = ending.of(runner.follow()).await;
     let is_over = tokio::select! {
         () = runner.say_goodbye() => true,
@@ -93,7 +99,7 @@ pub(super) async fn run(reading: Reading, args: &SubscribeArgs, command: &str) -
 }
 
 impl Runner {
-    fn new(reading: Reading, args: &SubscribeArgs, command: &str) -> Self {
+    fn new(reading: Reading, args: &SubscribeArgs, command: &str, turns: Arc<Turns>) -> Self {
         let (stop, stopping) = watch::channel(false);
         let work = Work {
             command: command.to_owned(),
@@ -102,21 +108,21 @@ impl Runner {
             retries: args.retries.unwrap_or(RETRIES_DEFAULT),
             failed_topic: args.failed_topic.clone(),
             client: reading.context.client.clone(),
+            turns,
             stopping,
         };
         Self {
             member: args
                 .group
                 .as_deref()
-                .map(|group| Arc::new(Membership::new(group, args))),
-            from: args.from.clone(),
+                .map(|group| Arc::new(Membership::of(&reading, group, args))),
             work: Arc::new(work),
             stop,
             jobs: args.jobs.map_or(1, usize::from),
             queue: Queue::default(),
             fetched: None,
             reads_at_commits: false,
-            idle: Idle::default(),
+            idle: Idle::of(reading.origin),
             tasks: JoinSet::new(),
             running: 0,
             is_polling: false,
@@ -129,7 +135,11 @@ impl Runner {
 
     async fn follow(&mut self) -> Outcome<End> {
         loop {
-            self.begin_work();
+            self.begin_work()?;
+            // Commands that were begun before a message that cannot be opened still run.
+            if self.reading.printer.is_done() && self.reading.printer.refusal().is_ok() {
+                self.work.turns.close();
+            }
             self.begin_commit();
             if self.has_come_to_end().await? {
                 return Ok(End::Complete);
@@ -141,32 +151,40 @@ impl Runner {
                     .await;
             }
             self.begin_poll();
-            if let Some(event) = self.tasks.join_next().await {
+            let quota = self.reading.printer.quota();
+            let event = match quota.is_used_up() {
+                true => self.tasks.join_next().await,
+                false => quota.unless_used_up(self.tasks.join_next()).await.flatten(),
+            };
+            if let Some(event) = event {
                 self.hear(event.while_doing("run a command")?).await?;
             }
         }
     }
 
     /// Starts as many commands as may run at once.
-    fn begin_work(&mut self) {
-        let left = self.reading.printer.left();
-        let left = left.map_or(usize::MAX, |left| {
-            usize::try_from(left).unwrap_or(usize::MAX)
-        });
-        let most = match self.reading.printer.is_done() {
-            true => 0,
-            false => self.jobs.min(left),
-        };
-        while self.running < most
+    fn begin_work(&mut self) -> Outcome {
+        while self.running < self.jobs
+            && !self.reading.printer.is_done()
             && let Some(message) = self.queue.begin()
         {
+            let opened = match self.reading.printer.open(&message)? {
+                Some(Opened::Message(opened)) => Some(opened),
+                Some(Opened::AsItIs) => None,
+                left_out @ (Some(Opened::Nothing) | None) => {
+                    self.queue.end(&message, left_out.is_some());
+                    self.may_commit = true;
+                    continue;
+                }
+            };
             self.running += 1;
             let work = Arc::clone(&self.work);
             self.tasks.spawn(async move {
-                let outcome = work.handle(message.clone()).await;
+                let outcome = work.handle(&message, opened).await;
                 Event::Ran(Box::new(message), outcome)
             });
         }
+        Ok(())
     }
 
     fn begin_commit(&mut self) {
@@ -231,7 +249,7 @@ impl Runner {
                     .query_opt("order", self.reading.is_by_time.then_some("hlc"));
                 match fetched {
                     Some(fetched) => request.query("cursor", fetched),
-                    None => request.query_opt("from", self.from.as_ref()),
+                    None => request.query_opt("from", self.reading.from.as_ref()),
                 }
             }
         }
@@ -265,7 +283,7 @@ impl Runner {
                 self.queue.end(&message, is_done);
                 if is_done {
                     self.may_commit = true;
-                    self.reading.printer.count_one();
+                    self.reading.printer.quota().count_one();
                 }
                 outcome.map(drop)
             }
@@ -282,9 +300,7 @@ impl Runner {
         }
         let mut up_to = cursor(&answer.cursor)?;
         self.reading.enter(&answer.cursor);
-        self.reading
-            .missing_topic
-            .hear(&answer.cursor, &self.reading.topic);
+        self.reading.hear_of_topic(&answer.cursor);
         self.idle
             .hear(&answer, self.reading.missing_topic.is_awaited());
         self.reading.unavailable.hear(answer.unavailable);
@@ -333,7 +349,7 @@ impl Runner {
         if self.running > 0 {
             return Ok(false);
         }
-        if self.reading.printer.is_done() {
+        if self.reading.printer.is_done() || self.reading.is_gone() {
             return Ok(true);
         }
         let (Some(ends), Some(fetched)) = (&mut self.reading.until, &self.fetched) else {
@@ -391,23 +407,5 @@ impl Runner {
         if let Err(error) = member.leave(client).await {
             note(&format!("hark: the group was not left: {error}"));
         }
-    }
-}
-
-/// Refuses a command that does nothing, and messages whose commands fail coming back to the topic that they are from.
-pub(super) fn check(args: &SubscribeArgs, topic: &TopicName) -> Outcome {
-    // To the shell nothing is a command that succeeds, so every message would count as done.
-    if args
-        .exec
-        .as_ref()
-        .is_some_and(|exec| exec.trim().is_empty())
-    {
-        return Err(Failure::usage("--exec: the command is empty"));
-    }
-    match &args.failed_topic {
-        Some(failed) if failed == topic => Err(Failure::usage(
-            "--failed-topic: name another topic than the one that is read",
-        )),
-        _ => Ok(()),
     }
 }

@@ -9,7 +9,7 @@ use http_api::{GapAnswer, RecordAnswer, SocketFrame};
 use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
 
-use super::{End, Ending, Reading, SubscribeArgs, batches};
+use super::{End, Ending, Reading, batches};
 
 /// A node sends a sign of life every 15 seconds; after this much silence the connection is dead.
 const SILENCE_MAX: Duration = Duration::from_secs(35);
@@ -25,10 +25,9 @@ pub(super) enum Position {
 }
 
 /// Shows messages until the end.
-pub(super) async fn run(mut reading: Reading, args: &SubscribeArgs) -> Outcome {
-    let from = args.from.clone().unwrap_or_else(|| "latest".to_owned());
+pub(super) async fn run(mut reading: Reading, mut ending: Ending) -> Outcome {
+    let from = reading.from.clone().unwrap_or_else(|| "latest".to_owned());
     let mut position = Position::From(from);
-    let mut ending = Ending::new(args.timeout)?;
     let end = ending.of(follow(&mut reading, &mut position)).await?;
     reading.finish(end, &mut ending).await
 }
@@ -86,7 +85,10 @@ async fn read_events(
     while !reading.is_done() {
         let server = response.url().clone().into();
         let next = next_chunk(&mut response);
-        let next = reading.context.client.while_alive(&server, next).await;
+        let next = reading.context.client.while_alive(&server, next);
+        let Some(next) = reading.printer.quota().unless_used_up(next).await else {
+            break;
+        };
         let chunk = match next.and_then(|chunk| chunk) {
             Ok(chunk) => chunk,
             Err(error) => {

@@ -9,6 +9,7 @@ use terminal::output::note;
 use terminal::text::{counted, quoted};
 use tokio::time::Instant;
 
+use super::Origin;
 use crate::group_request;
 
 /// How long a member has nothing before it is told: members come and go, and a rebalance takes a moment.
@@ -19,12 +20,22 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(super) struct Idle {
     since: Option<Instant>,
     is_told: bool,
+    /// The advice is about one topic, and does not fit a member that reads several.
+    is_silent: bool,
 }
 
 impl Idle {
+    pub(super) fn of(origin: Origin) -> Self {
+        Self {
+            is_silent: origin != Origin::Alone,
+            ..Self::default()
+        }
+    }
+
     /// Takes what an answer says of the member's share. Of a topic that does not exist yet nobody has any.
     pub(super) fn hear(&mut self, answer: &PollAnswer<'_>, is_awaited: bool) {
         let is_idle = !is_awaited
+            && !self.is_silent
             && answer.generation.is_some_and(|generation| generation > 0)
             && answer
                 .assignment
@@ -32,7 +43,7 @@ impl Idle {
                 .is_some_and(|held| held.is_empty());
         match is_idle {
             true => drop(self.since.get_or_insert_with(Instant::now)),
-            false => *self = Self::default(),
+            false => (self.since, self.is_told) = (None, false),
         }
     }
 

@@ -8,10 +8,12 @@ use terminal::output::note;
 use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::End;
 use super::member::Member;
+use super::membership::is_of_deleted_topic;
 use super::outlet::Reader;
 use super::pipe_reader::Doing;
-use super::{End, LAST_LINES_MAX};
+use super::reading::LAST_LINES_MAX;
 
 /// How long a reader may take for what it has when the command is stopped, or when nobody can see what it does.
 pub(super) const READER_PATIENCE: Duration = Duration::from_secs(5);
@@ -25,9 +27,12 @@ impl Member {
             if self.has_reader_finished(*end, reader).await {
                 self.progress.finish();
             }
-            if let Err(error) = self.commit().await {
+            if let Err(error) = self.commit().await
+                && !is_of_deleted_topic(&error)
+            {
+                let topic = &self.reading.topic;
                 note(&format!(
-                    "hark: the last messages were not committed, and will be delivered again: {error}"
+                    "hark: the last messages of '{topic}' were not committed, and will be delivered again: {error}"
                 ));
             }
         }

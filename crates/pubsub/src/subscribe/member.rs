@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
+use std::rc::Rc;
 use std::time::Duration;
 
 use client::{CallError, Request};
@@ -16,7 +17,7 @@ use wire::cursor::Cursor;
 use super::heartbeat::{Beat, Heartbeat};
 use super::idle::Idle;
 use super::leave::READER_PATIENCE;
-use super::membership::{Membership, cursor, is_out};
+use super::membership::{Membership, cursor, is_of_deleted_topic, is_out};
 use super::pipe_reader::Doing;
 use super::progress::{Progress, pass};
 use super::{End, Ending, Reading, SubscribeArgs};
@@ -49,20 +50,24 @@ pub(super) struct Member {
 }
 
 /// Shows messages until the end; then commits what was finished, and leaves.
-pub(super) async fn run(reading: Reading, group: &str, args: &SubscribeArgs) -> Outcome {
-    let membership = Membership::new(group, args);
+pub(super) async fn run(
+    reading: Reading,
+    group: &str,
+    args: &SubscribeArgs,
+    mut ending: Ending,
+) -> Outcome {
+    let membership = Membership::of(&reading, group, args);
     let mut member = Member {
+        idle: Idle::of(reading.origin),
         reading,
         has_asked: false,
         ahead: VecDeque::new(),
         progress: Progress::new(),
         heartbeat: Heartbeat::new(membership.session()),
-        idle: Idle::default(),
         is_former: false,
         membership,
         reads_at_commits: false,
     };
-    let mut ending = Ending::new(args.timeout)?;
     let end = ending.of(member.follow()).await;
     if member.has_asked {
         let is_over = tokio::select! {
@@ -96,7 +101,11 @@ impl Member {
             let news = self.progress.news().cloned();
             let request = self.poll();
             self.has_asked = true;
-            match self.ask(&request).await {
+            let output = Rc::clone(&self.reading.printer.output);
+            let Some(answer) = output.quota.unless_used_up(self.ask(&request)).await else {
+                break;
+            };
+            match answer {
                 Ok(answer) => {
                     if self.progress.news() == news.as_ref() {
                         self.progress.committed(news);
@@ -152,7 +161,7 @@ impl Member {
             false => POLL_RECORDS_MAX,
         };
         let most = pace.clamp(POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX) as u64;
-        let left = self.reading.printer.left().unwrap_or(u64::MAX);
+        let left = self.reading.printer.quota().left().unwrap_or(u64::MAX);
         self.request(left.min(most), wait)
     }
 
@@ -180,9 +189,7 @@ impl Member {
         }
         let gaps = answer.gaps.iter();
         gaps.for_each(|gap| self.reading.printer.gap(gap));
-        self.reading
-            .missing_topic
-            .hear(&answer.cursor, &self.reading.topic);
+        self.reading.hear_of_topic(&answer.cursor);
         self.idle
             .hear(&answer, self.reading.missing_topic.is_awaited());
         self.progress.keep(&self.held(&answer));
@@ -190,6 +197,8 @@ impl Member {
         let is_named = |held: &BTreeMap<_, _>| held.contains_key(self.reading.topic.as_str());
         self.is_former =
             !fetched.positions().is_empty() && !answer.assignment.as_ref().is_some_and(is_named);
+        // Places in a topic that was deleted say nothing of a new one with its name.
+        let after = after.filter(|after| after.topic() == fetched.topic());
         self.progress.fetch(fetched, after);
         let came = answer.records.len();
         self.ahead = answer.records.into();
@@ -207,7 +216,7 @@ impl Member {
         if self.ahead.is_empty() {
             self.progress.pass_over();
         }
-        while !self.ahead.is_empty() {
+        while !self.ahead.is_empty() && !self.reading.printer.is_done() {
             self.show_burst().await?;
         }
         Ok(())
@@ -221,10 +230,16 @@ impl Member {
         let Some(mut up_to) = self.progress.last_offered() else {
             return Ok(());
         };
-        for record in self.ahead.drain(..burst.min(self.ahead.len())) {
-            pass(&mut up_to, record.partition, record.offset);
-            let out = &mut self.reading.context.out;
-            self.reading.printer.record(out, &record)?;
+        let (printer, out) = (&mut self.reading.printer, &mut self.reading.context.out);
+        for _ in 0..burst {
+            let Some(record) = self.ahead.front().filter(|_| !printer.is_done()) else {
+                break;
+            };
+            printer.record(out, record)?;
+            if printer.refusal().is_ok() {
+                pass(&mut up_to, record.partition, record.offset);
+                self.ahead.pop_front();
+            }
         }
         if let Some(fetched) = &self.progress.fetched
             && self.ahead.is_empty()
@@ -298,7 +313,8 @@ impl Member {
 
     /// After a rebalance what was fetched may belong to another member, who will show it.
     async fn recover(&mut self, error: CallError, was_ahead: bool) -> Outcome {
-        if is_out(&error) && self.progress.fetched.is_some() {
+        let is_deleted = self.reading.origin.is_matched() && is_of_deleted_topic(&error);
+        if (is_out(&error) || is_deleted) && self.progress.fetched.is_some() {
             self.forget();
             return Ok(());
         }

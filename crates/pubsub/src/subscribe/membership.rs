@@ -1,14 +1,16 @@
 //! How `hark sub` speaks to a group as one of its members.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::{CallError, Client, Request};
-use http_api::{CommitAnswer, CommitRequest, UnsubscribeRequest};
+use http_api::{CommitAnswer, CommitRequest, SubscribeRequest, UnsubscribeRequest};
+use model::TopicName;
 use model::limits::SESSION_TIMEOUT_DEFAULT;
 use terminal::exit::{Failure, Outcome};
 use wire::cursor::Cursor;
 
-use super::SubscribeArgs;
+use super::{Origin, Reading, SubscribeArgs};
 
 /// How long a commit or a leave may take.
 const LAST_WORD_MAX: Duration = Duration::from_secs(5);
@@ -20,16 +22,50 @@ pub(super) struct Membership {
     consumer: String,
     from: String,
     session_timeout: Option<Duration>,
+    /// Whether the readings of other topics speak for the same member.
+    is_shared: bool,
 }
 
 impl Membership {
     pub(super) fn new(group: &str, args: &SubscribeArgs) -> Self {
         Self {
             group: group.to_owned(),
-            consumer: args.consumer.clone().unwrap_or_else(made_up_name),
-            from: args.from.clone().unwrap_or_else(|| "earliest".to_owned()),
+            consumer: args.consumer.clone().unwrap_or_default(),
+            from: "earliest".to_owned(),
             session_timeout: args.session_timeout.map(|span| span.0),
+            is_shared: false,
         }
+    }
+
+    /// The same for the reading of one topic.
+    pub(super) fn of(reading: &Reading, group: &str, args: &SubscribeArgs) -> Self {
+        let member = Self::new(group, args);
+        Self {
+            from: reading.from.clone().unwrap_or(member.from),
+            is_shared: reading.origin != Origin::Alone,
+            ..member
+        }
+    }
+
+    /// Joins for exactly these topics.
+    pub(super) async fn join(
+        &self,
+        client: &Client,
+        topics: &BTreeSet<TopicName>,
+    ) -> Result<(), CallError> {
+        let request = Request::post(&["subscribe"]).json(&SubscribeRequest {
+            group: Some(self.group.clone()),
+            consumer: Some(self.consumer.clone()),
+            topics: topics.iter().map(TopicName::to_string).collect(),
+            session_timeout_ms: self
+                .session_timeout
+                .and_then(|it| it.as_millis().try_into().ok()),
+            ..SubscribeRequest::default()
+        });
+        client
+            .ask_bytes(&request.waits(self.session()))
+            .await
+            .map(drop)
     }
 
     /// How long it may be silent.
@@ -60,6 +96,10 @@ impl Membership {
 
     /// Leaving spares the others the session timeout; without it they wait, and nothing is lost.
     pub(super) async fn leave(&self, client: &Client) -> Result<(), CallError> {
+        if self.is_shared {
+            // Other topics may still have something to commit. The command leaves when all have ended.
+            return Ok(());
+        }
         let request = Request::post(&["unsubscribe"]).json(&UnsubscribeRequest {
             group: Some(self.group.clone()),
             consumer: Some(self.consumer.clone()),
@@ -80,6 +120,11 @@ pub(super) fn is_out(error: &CallError) -> bool {
     matches!(error.code(), Some("rebalanced" | "not_a_member"))
 }
 
+/// Whether a commit was refused because its topic does not exist any more.
+pub(super) fn is_of_deleted_topic(error: &CallError) -> bool {
+    error.code() == Some("foreign_cursor")
+}
+
 pub(super) fn cursor(text: &str) -> Outcome<Cursor> {
     text.parse()
         .map_err(|error| Failure::failed(format!("the server sent a broken cursor: {error}")))
@@ -97,7 +142,7 @@ pub(super) fn go_on(up_to: &mut Cursor, after: Option<&Cursor>) {
 }
 
 /// A name that no other member has: the process and the moment.
-fn made_up_name() -> String {
+pub(super) fn made_up_name() -> String {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let nanos = now.unwrap_or_default().as_nanos();
     format!("hark-{}-{:x}", std::process::id(), nanos & 0xffff_ffff)

@@ -1,7 +1,6 @@
 //! A topic that does not exist yet. The node waits for it, and a person who has mistyped its name must learn of that.
 
 use model::TopicName;
-use terminal::output::note;
 use wire::cursor::Cursor;
 
 /// Whether the topic is there, as the last answer said.
@@ -29,21 +28,21 @@ impl Default for MissingTopic {
 }
 
 impl MissingTopic {
-    /// Tells once when it turns out that there is no topic.
-    pub(super) fn hear(&mut self, cursor: &str, topic: &TopicName) {
+    /// What to tell the person, once, when it turns out that there is no topic.
+    pub(super) fn hear(&mut self, cursor: &str, topic: &TopicName) -> Option<String> {
         let is_awaited = cursor == self.text;
         let state = match is_awaited {
             true => State::Awaited,
             false => State::There,
         };
         match (std::mem::replace(&mut self.state, state), state) {
-            (State::Unknown, State::Awaited) => note(&format!(
+            (State::Unknown, State::Awaited) => Some(format!(
                 "hark: topic '{topic}' does not exist yet; waiting for its first message"
             )),
-            (State::There, State::Awaited) => note(&format!(
+            (State::There, State::Awaited) => Some(format!(
                 "hark: topic '{topic}' was deleted; waiting until it exists again"
             )),
-            _ => {}
+            _ => None,
         }
     }
 

@@ -2,10 +2,12 @@
 //!
 //! Of a pipe the system says how much its reader has not taken yet.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,11 +34,14 @@ const WATCH_MAX: Duration = Duration::from_secs(1);
 /// The pause is this many times as long as a look takes, at least.
 const WATCH_TIMES: u32 = 20;
 
-/// The way to whatever reads the output.
-#[derive(Debug)]
+/// The way to whatever reads the output. Each topic has a clone, which waits only for its own lines.
+#[derive(Debug, Clone)]
 pub(super) struct Outlet {
     chunks: mpsc::Sender<Vec<u8>>,
     written: watch::Receiver<Written>,
+    /// Bytes that all clones have handed over.
+    all_sent: Rc<Cell<u64>>,
+    /// Where the last lines of this one end among those.
     sent: u64,
     pipe: Option<Arc<File>>,
 }
@@ -62,6 +67,7 @@ impl Outlet {
         Ok(Self {
             chunks,
             written,
+            all_sent: Rc::default(),
             sent: 0,
             pipe: pipe.map(Arc::new),
         })
@@ -81,7 +87,8 @@ impl Outlet {
             return self.failure();
         };
         let chunk = std::mem::take(out.kept());
-        self.sent += chunk.len() as u64;
+        self.sent = self.all_sent.get() + chunk.len() as u64;
+        self.all_sent.set(self.sent);
         room.send(chunk);
         Ok(())
     }
@@ -89,7 +96,7 @@ impl Outlet {
     /// Returns when the system has everything.
     pub(super) async fn written(&self) -> Outcome {
         let mut written = self.written.clone();
-        let is_over = |now: &Written| now.bytes == self.sent || now.failed.is_some();
+        let is_over = |now: &Written| now.bytes >= self.sent || now.failed.is_some();
         // The thread ends only after it has told why.
         let _ = written.wait_for(is_over).await;
         self.failure()
@@ -99,7 +106,7 @@ impl Outlet {
     pub(super) async fn taken(&self) -> Outcome {
         self.written().await?;
         let begun = Instant::now();
-        while self.unread() > 0 {
+        while !self.is_taken() {
             sleep((begun.elapsed() / 8).clamp(LOOK_FIRST, LOOK_MAX)).await;
         }
         Ok(())
@@ -107,7 +114,9 @@ impl Outlet {
 
     /// Whether the reader has taken everything by now.
     pub(super) fn is_taken(&self) -> bool {
-        self.written.borrow().bytes == self.sent && self.unread() == 0
+        // In this order, lines that are being written can only make it look as if less were taken.
+        let written = self.written.borrow().bytes;
+        written.saturating_sub(self.unread()) >= self.sent
     }
 
     /// What the reader of a pipe does that has taken everything.
@@ -147,7 +156,7 @@ impl Outlet {
 }
 
 /// Notices that the reader has gone, also while there is nothing to write.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Reader(watch::Receiver<bool>);
 
 impl Reader {

@@ -1,101 +1,234 @@
 //! Shows messages as they come.
 
+use std::borrow::Cow;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use http_api::record_answer;
-use http_api::{Encoding, GapAnswer, RecordAnswer};
-use model::Delivered;
+use http_api::{Encoding, GapAnswer, RecordAnswer, record_answer};
+use model::{Delivered, TopicName};
+use serde::Serialize;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
 
-/// How messages are shown, and how many still shall be.
+use super::quota::Quota;
+use crate::sealing::{Opened, Opening};
+
+/// What is shown of each message.
+#[derive(Debug, Default)]
+pub(crate) struct Style {
+    pub json: bool,
+    /// Whether JSON and warnings name the topic.
+    pub names_topic: bool,
+    pub topic_separator: Option<String>,
+    pub key_separator: Option<String>,
+}
+
+/// What the printers of all topics share.
+#[derive(Debug)]
+pub(crate) struct Output {
+    style: Style,
+    opening: Option<RefCell<Opening>>,
+    /// Whether the person knows that messages are sealed.
+    is_told_of_seals: Cell<bool>,
+    pub(super) quota: Quota,
+}
+
+/// Shows the messages of one topic.
 #[derive(Debug)]
 pub(crate) struct Printer {
-    json: bool,
-    key_separator: Option<String>,
-    left: Option<u64>,
+    topic: TopicName,
+    pub(super) output: Rc<Output>,
+    /// Why a message could not be opened. Nothing is shown after it.
+    refusal: Option<Failure>,
+}
+
+#[derive(Serialize)]
+struct OfTopic<'a> {
+    topic: &'a str,
+    #[serde(flatten)]
+    record: &'a RecordAnswer<'a>,
+}
+
+impl Output {
+    pub(crate) fn new(style: Style, opening: Option<Opening>, count: Option<u64>) -> Self {
+        Self {
+            style,
+            opening: opening.map(RefCell::new),
+            is_told_of_seals: Cell::new(false),
+            quota: Quota::new(count),
+        }
+    }
 }
 
 impl Printer {
-    pub(crate) const fn new(json: bool, key_separator: Option<String>, count: Option<u64>) -> Self {
+    pub(crate) fn new(topic: &TopicName, output: Rc<Output>) -> Self {
         Self {
-            json,
-            key_separator,
-            left: count,
+            topic: topic.clone(),
+            output,
+            refusal: None,
         }
     }
 
-    /// How many messages are still wanted; `None` without a count, or when all have come.
-    pub(super) fn left(&self) -> Option<u64> {
-        self.left.filter(|left| *left > 0)
+    pub(super) fn quota(&self) -> &Quota {
+        &self.output.quota
     }
 
-    /// Whether all that were wanted have come.
+    /// Whether nothing more is shown.
     pub(super) fn is_done(&self) -> bool {
-        self.left == Some(0)
+        self.quota().is_used_up()
+    }
+
+    /// Fails if a message that was wanted could not be opened.
+    pub(crate) fn refusal(&self) -> Outcome {
+        let refusal = self.refusal.as_ref().filter(|_| !self.quota().is_reached());
+        refusal.cloned().map_or(Ok(()), Err)
     }
 
     /// Shows one message.
     pub(crate) fn record(&mut self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
-        if self.json {
-            out.json(record)?;
-        } else {
-            self.text(out, record)?;
+        match self.open(record)? {
+            Some(Opened::AsItIs) => self.write(out, record),
+            Some(Opened::Message(message)) => self.write(out, &with_message(record, message)),
+            Some(Opened::Nothing) | None => Ok(()),
         }
-        self.count_one();
-        Ok(())
     }
 
     /// Shows one message as it was stored.
-    pub(super) fn delivered(&mut self, out: &mut Out, delivered: &Delivered) -> Outcome {
-        if self.json || out.terminal {
-            return self.record(out, &record_answer(delivered));
+    pub(super) fn delivered(&mut self, out: &mut Out, mut delivered: Delivered) -> Outcome {
+        let place = (delivered.partition.0, delivered.offset.get());
+        let record = &mut delivered.record;
+        match self.open_bytes(record.key.as_deref(), record.value.as_deref(), place) {
+            Some(Opened::AsItIs) => {}
+            Some(Opened::Message(message)) => record.value = Some(message.into()),
+            Some(Opened::Nothing) | None => return Ok(()),
         }
-        let record = &delivered.record;
-        if let Some(separator) = &self.key_separator {
-            out.bytes(record.key.as_deref().unwrap_or_default())?;
-            out.bytes(separator.as_bytes())?;
+        match self.output.style.json {
+            true => self.write(out, &record_answer(&delivered)),
+            false => self.text(out, record.key.as_deref(), record.value.as_deref()),
         }
-        out.bytes(record.value.as_deref().unwrap_or_default())?;
-        out.bytes(b"\n")?;
-        self.count_one();
-        Ok(())
     }
 
-    /// Counts one message.
-    pub(super) fn count_one(&mut self) {
-        self.left = self.left.map(|left| left.saturating_sub(1));
+    /// What the reader is given of a message; `None` if the reading ends before it.
+    pub(super) fn open(&mut self, record: &RecordAnswer<'_>) -> Outcome<Option<Opened>> {
+        if self.output.opening.is_none() && record.message_encoding == Encoding::Utf8 {
+            return Ok(Some(Opened::AsItIs));
+        }
+        let (key, message) = contents(record)?;
+        let place = (record.partition, record.offset);
+        Ok(self.open_bytes(key.as_deref(), message.as_deref(), place))
     }
 
     /// Tells the person what will never come.
     pub(super) fn gap(&self, gap: &GapAnswer) {
         note(&format!(
-            "hark: partition {}: offsets {} to {} cannot be read: {}",
-            gap.partition,
+            "hark: {}: offsets {} to {} cannot be read: {}",
+            self.partition(gap.partition),
             gap.from,
             gap.to.saturating_sub(1),
             gap.reason
         ));
     }
 
-    fn text(&self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
-        if let Some(separator) = &self.key_separator {
-            show_bytes(out, record.key.as_deref(), record.key_encoding)?;
+    /// A partition, for a person.
+    pub(super) fn partition(&self, index: u32) -> String {
+        match self.output.style.names_topic {
+            true => format!("partition {index} of '{}'", self.topic),
+            false => format!("partition {index}"),
+        }
+    }
+
+    fn open_bytes(
+        &mut self,
+        key: Option<&[u8]>,
+        message: Option<&[u8]>,
+        (partition, offset): (u32, u64),
+    ) -> Option<Opened> {
+        let (Some(opening), Some(message)) = (&self.output.opening, message) else {
+            if message.is_some_and(envelope::is_sealed)
+                && !self.output.is_told_of_seals.replace(true)
+            {
+                note(&format!(
+                    "hark: '{}' has sealed messages; --open KEY opens them",
+                    self.topic
+                ));
+            }
+            return Some(Opened::AsItIs);
+        };
+        let place = || format!("offset {offset} of {}", self.partition(partition));
+        let opened = opening.borrow_mut().open(key, message, place);
+        opened
+            .map_err(|refusal| {
+                self.refusal = Some(refusal);
+                self.quota().give_up();
+            })
+            .ok()
+    }
+
+    fn write(&self, out: &mut Out, record: &RecordAnswer<'_>) -> Outcome {
+        let (style, topic) = (&self.output.style, self.topic.as_str());
+        match (style.json, style.names_topic) {
+            (true, true) => out.json(&OfTopic { topic, record })?,
+            (true, false) => out.json(record)?,
+            (false, _) => {
+                let (key, message) = contents(record)?;
+                return self.text(out, key.as_deref(), message.as_deref());
+            }
+        }
+        self.quota().count_one();
+        Ok(())
+    }
+
+    /// A deleted key's message is nothing.
+    fn text(&self, out: &mut Out, key: Option<&[u8]>, message: Option<&[u8]>) -> Outcome {
+        let style = &self.output.style;
+        if let Some(separator) = &style.topic_separator {
+            out.bytes(self.topic.as_str().as_bytes())?;
             out.bytes(separator.as_bytes())?;
         }
-        show_bytes(out, record.message.as_deref(), record.message_encoding)?;
-        out.line("")
+        if let Some(separator) = &style.key_separator {
+            out.content(key.unwrap_or_default())?;
+            out.bytes(separator.as_bytes())?;
+        }
+        out.content(message.unwrap_or_default())?;
+        self.quota().count_one();
+        out.bytes(b"\n")
     }
 }
 
-/// A deleted key's message is nothing.
-fn show_bytes(out: &mut Out, text: Option<&str>, encoding: Encoding) -> Outcome {
-    let text = text.unwrap_or_default();
-    if encoding == Encoding::Utf8 {
-        return out.foreign(text);
+/// Bytes that may be missing.
+type Content<'a> = Option<Cow<'a, [u8]>>;
+
+/// The bytes of its key and of its message.
+pub(super) fn contents<'a>(record: &'a RecordAnswer<'_>) -> Outcome<(Content<'a>, Content<'a>)> {
+    Ok((
+        decoded(record.key.as_deref(), record.key_encoding)?,
+        decoded(record.message.as_deref(), record.message_encoding)?,
+    ))
+}
+
+fn decoded(text: Option<&str>, encoding: Encoding) -> Outcome<Content<'_>> {
+    let broken = |error| Failure::failed(format!("the server sent broken base64: {error}"));
+    Ok(match (text, encoding) {
+        (None, _) => None,
+        (Some(text), Encoding::Utf8) => Some(text.as_bytes().into()),
+        (Some(text), Encoding::Base64) => {
+            Some(BASE64_STANDARD.decode(text).map_err(broken)?.into())
+        }
+    })
+}
+
+fn with_message<'a>(record: &RecordAnswer<'a>, message: Vec<u8>) -> RecordAnswer<'a> {
+    let (message, message_encoding) = match String::from_utf8(message) {
+        Ok(text) => (text, Encoding::Utf8),
+        Err(other) => (BASE64_STANDARD.encode(other.as_bytes()), Encoding::Base64),
+    };
+    RecordAnswer {
+        message: Some(message.into()),
+        message_encoding,
+        key: record.key.clone(),
+        headers: record.headers.clone(),
+        ..*record
     }
-    let bytes = BASE64_STANDARD
-        .decode(text)
-        .map_err(|error| Failure::failed(format!("the server sent broken base64: {error}")))?;
-    out.content(&bytes)
 }

@@ -9,10 +9,8 @@ use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use client::{Backoff, Client, Request};
-use http_api::{Encoding, HeaderValue, PublishRequest, Receipt, RecordAnswer};
+use http_api::{HeaderValue, PublishRequest, Receipt, RecordAnswer};
 use model::TopicName;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -21,6 +19,9 @@ use terminal::output::note;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
+
+use super::Turns;
+use crate::subscribe::show::contents;
 
 /// First and longest pause before a command runs again.
 const PAUSE_FIRST: Duration = Duration::from_millis(500);
@@ -41,25 +42,43 @@ pub(super) struct Work {
     /// Where messages go whose command has failed each time.
     pub(super) failed_topic: Option<TopicName>,
     pub(super) client: Client,
+    pub(super) turns: Arc<Turns>,
     /// Turns true when nothing may be begun again.
     pub(super) stopping: watch::Receiver<bool>,
 }
 
 impl Work {
-    /// Runs the command until the message is done. False if it was stopped before.
-    pub(super) async fn handle(self: Arc<Self>, message: RecordAnswer<'static>) -> Outcome<bool> {
-        let bytes = bytes(message.message.as_deref(), message.message_encoding)?;
+    /// Waits for its turn, and runs the command until the message is done. False if it was stopped before. Of a sealed
+    /// message only the command gets what is `opened`: it goes to the topic for failed ones as it came.
+    pub(super) async fn handle(
+        &self,
+        message: &RecordAnswer<'_>,
+        opened: Option<Vec<u8>>,
+    ) -> Outcome<bool> {
+        let Some(turn) = self.unless_stopped(self.turns.take()).await.flatten() else {
+            return Ok(false);
+        };
+        let (_, stored) = contents(message)?;
+        let bytes = opened.as_deref().or(stored.as_deref()).unwrap_or_default();
+        let is_done = self.run_until_done(message, bytes).await?;
+        if is_done {
+            turn.use_up();
+        }
+        Ok(is_done)
+    }
+
+    async fn run_until_done(&self, message: &RecordAnswer<'_>, bytes: &[u8]) -> Outcome<bool> {
         let (mut runs, mut pause) = (0, PAUSE_FIRST);
         loop {
             runs += 1;
-            let status = self.run(&message, &bytes, runs).await?;
+            let status = self.run(message, bytes, runs).await?;
             if status.success() {
                 return Ok(true);
             }
-            let (code, place) = (exit_code(status), place(&message));
+            let (code, place) = (exit_code(status), place(message));
             if runs > self.retries {
                 return match &self.failed_topic {
-                    Some(topic) => self.set_aside(topic, &message, runs, code).await,
+                    Some(topic) => self.set_aside(topic, message, runs, code).await,
                     None => Err(Failure::failed(format!(
                         "the command ended with {code} for {place}, run {runs}\nThe message is not done. With --failed-topic TOPIC the others go on."
                     ))),
@@ -69,25 +88,24 @@ impl Work {
                 "hark: the command ended with {code} for {place}: it runs again in {} s",
                 pause.as_secs_f64()
             ));
-            if self.is_stopped_within(pause).await {
+            if self.unless_stopped(sleep(pause)).await.is_none() {
                 return Ok(false);
             }
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 
-    async fn is_stopped_within(&self, pause: Duration) -> bool {
+    async fn unless_stopped<T>(&self, waiting: impl Future<Output = T>) -> Option<T> {
         let mut stopping = self.stopping.clone();
         tokio::select! {
             biased;
-            _ = stopping.wait_for(|is_stopping| *is_stopping) => true,
-            () = sleep(pause) => false,
+            _ = stopping.wait_for(|is_stopping| *is_stopping) => None,
+            came = waiting => Some(came),
         }
     }
 
     async fn run(&self, of: &RecordAnswer<'_>, bytes: &[u8], run: u32) -> Outcome<ExitStatus> {
-        let key = of.key.as_deref();
-        let key = key.map(|key| self::bytes(Some(key), of.key_encoding));
+        let (key, _) = contents(of)?;
         let headers = serde_json::to_string(&of.headers).while_doing("write JSON")?;
         let mut command = Command::new("sh");
         command
@@ -101,7 +119,7 @@ impl Work {
             .env("HARK_OFFSET", of.offset.to_string())
             .env("HARK_TIMESTAMP", of.timestamp.to_string())
             .env("HARK_ATTEMPT", run.to_string());
-        variable(&mut command, "HARK_KEY", key.transpose()?.as_deref());
+        variable(&mut command, "HARK_KEY", key.as_deref());
         variable(&mut command, "HARK_HEADERS", Some(headers.as_bytes()));
         let mut child = command.spawn().while_doing("run sh")?;
         let mut running = Running(i32::try_from(child.id()).ok().and_then(Pid::from_raw));
@@ -202,16 +220,6 @@ fn variable(command: &mut Command, name: &str, value: Option<&[u8]>) {
         Some(value) => command.env(name, OsStr::from_bytes(value)),
         None => command.env_remove(name),
     };
-}
-
-fn bytes(text: Option<&str>, encoding: Encoding) -> Outcome<Vec<u8>> {
-    let text = text.unwrap_or_default();
-    match encoding {
-        Encoding::Utf8 => Ok(text.as_bytes().to_vec()),
-        Encoding::Base64 => BASE64_STANDARD
-            .decode(text)
-            .map_err(|error| Failure::failed(format!("the server sent broken base64: {error}"))),
-    }
 }
 
 fn place(message: &RecordAnswer<'_>) -> String {

@@ -1,0 +1,250 @@
+//! `hark sub` with several topics and with patterns.
+
+use std::collections::BTreeSet;
+use std::io::{BufReader, read_to_string};
+use std::process::Command;
+
+use serde_json::Value;
+use test_support::eventually;
+
+use crate::several::cluster;
+use crate::support::{
+    Node, PATIENCE, Running, finish, lines, next_line, node, piped, run, run_with_input, signal,
+};
+
+/// Each prints the topic, a colon and the message.
+const WAYS: [&[&str]; 5] = [
+    &["--topic-separator", ":"],
+    &["--topic-separator", ":", "--order", "hlc"],
+    &["--topic-separator", ":", "--group", "piped"],
+    &["--exec", "echo $HARK_TOPIC:$(cat)"],
+    &["--exec", "echo $HARK_TOPIC:$(cat)", "--group", "run"],
+];
+
+fn sub(node: &Node, words: &str, way: &[&str]) -> Command {
+    let mut command = node.hark(&["sub"]);
+    command.args(words.split_whitespace()).args(way);
+    command
+}
+
+fn publish(node: &Node, topic: &str, input: &str) {
+    run_with_input(&mut node.hark(&["pub", topic]), input).exits(0);
+}
+
+#[test]
+fn topics_are_followed_from_their_first_message_when_they_come_and_come_again() {
+    let (_directory, node) = node();
+    publish(&node, "orders.eu", "old\n");
+    let readers = WAYS
+        .map(|way| Running::start(&mut sub(&node, "orders.* audit orders.eu -f earliest", way)));
+    let mut expected = Vec::new();
+    let mut arrives = |topic: &str, message: &str| {
+        if message != "old" {
+            publish(&node, topic, message);
+        }
+        expected.push(format!("{topic}:{message}"));
+        readers
+            .iter()
+            .for_each(|reader| reader.until_printed(expected.last().unwrap()));
+    };
+    arrives("orders.eu", "old");
+    publish(&node, "orders", "no match");
+    arrives("audit", "named");
+    arrives("orders.us", "new");
+    node.ok(&["topic", "delete", "orders.us", "--yes"]);
+    arrives("orders.eu", "meanwhile");
+    arrives("orders.us", "again");
+    for (mut reader, way) in readers.into_iter().zip(WAYS) {
+        signal(&reader.process.0, "TERM");
+        assert_eq!(reader.process.0.wait().unwrap().code(), Some(0), "{way:?}");
+        assert_eq!(reader.lines(), expected, "{way:?}");
+    }
+    for group in ["piped", "run"] {
+        let group = node.json(&["group", "describe", group]);
+        assert_eq!(
+            (&group["members"], &group["lag"]),
+            (&Value::Array(Vec::new()), &0.into()),
+            "{group}"
+        );
+    }
+}
+
+#[test]
+fn the_count_is_of_all_topics_and_a_group_goes_on_after_it() {
+    let (_directory, node) = node();
+    for topic in ["t.a", "t.b", "t.c"] {
+        publish(&node, topic, &lines(0..20));
+    }
+    for way in WAYS {
+        let read = |end| {
+            run(&mut sub(
+                &node,
+                &format!("t.* -f earliest -t 60 {end}"),
+                way,
+            ))
+            .exits(0)
+            .stdout
+        };
+        let (first, rest) = (read("-n 25"), read("--until end"));
+        assert_eq!(first.lines().count(), 25, "{way:?}");
+        let all = if way.contains(&"--group") {
+            first + &rest
+        } else {
+            rest
+        };
+        for topic in ["t.a:", "t.b:", "t.c:"] {
+            let of_topic = all.lines().filter_map(|line| line.strip_prefix(topic));
+            assert!(of_topic.eq(lines(0..20).lines()), "{way:?} {topic}\n{all}");
+        }
+    }
+    let json: Value =
+        serde_json::from_str(&node.ok(&["sub", "*.b", "-f", "19", "-n", "1", "--json"])).unwrap();
+    assert_eq!(
+        (&json["topic"], &json["message"]),
+        (&"t.b".into(), &"line 19".into())
+    );
+}
+
+#[test]
+fn jobs_are_shared_by_all_topics() {
+    let (directory, node) = node();
+    for topic in ["a", "b", "c"] {
+        publish(&node, topic, &lines(0..5));
+    }
+    let alone = [
+        "--exec",
+        "mkdir busy && sleep 0.02 && rmdir busy && echo $HARK_TOPIC",
+    ];
+    let mut command = sub(&node, "* -f earliest --until end --retries 0", &alone);
+    assert_eq!(
+        run(command.current_dir(directory.path()))
+            .exits(0)
+            .stdout
+            .lines()
+            .count(),
+        15
+    );
+}
+
+#[test]
+fn nothing_to_read_and_what_makes_no_sense_are_told() {
+    let (_directory, node) = node();
+    let cases = [
+        ("x.* -n 1 -t 200ms", 7, "no topic matches yet"),
+        ("x.* --until end", 0, "no topic matches"),
+        ("x.* y --until end", 4, "'y'"),
+        ("a b -p 0", 2, "--partition"),
+        ("x.>*", 2, "a pattern may also have"),
+        ("a b --exec true --failed-topic b", 2, "--failed-topic"),
+    ];
+    for (words, code, cause) in cases {
+        run(&mut sub(&node, words, &[])).exits(code).warns(cause);
+    }
+    // Failed messages are not read again, although their topic matches.
+    publish(&node, "x.in", "poison");
+    let words = "x.* -f earliest -n 2 -t 3s --exec false --retries 0 --failed-topic x.failed";
+    run(&mut sub(&node, words, &[])).exits(7);
+    assert_eq!(
+        node.ok(&["sub", "x.failed", "-f", "earliest", "--until", "end"]),
+        "poison\n"
+    );
+}
+
+#[test]
+fn a_topic_that_matches_and_may_not_be_read_is_left_out() {
+    let (directory, node) = node();
+    publish(&node, "t.open", "yes");
+    publish(&node, "t.closed", "no");
+    let token = directory.path().join("data/admin.token");
+    for words in [
+        "acl allow anonymous write t.*",
+        "acl allow anonymous read t.open",
+        "user add root --admin --no-password",
+    ] {
+        run(node
+            .hark(&[])
+            .args(words.split(' '))
+            .env("HARK_TOKEN_FILE", &token))
+        .exits(0);
+    }
+    let read = run(&mut sub(&node, "t.* -f earliest --until end", &[])).exits(77);
+    assert_eq!(read.stdout, "yes\n");
+    read.warns("'t.closed' is left out");
+    run(&mut sub(&node, "t.* --group forbidden", &[])).exits(77);
+}
+
+#[test]
+fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
+    let (_directory, nodes) = cluster();
+    let topics = Vec::from_iter((0..6).map(|number| format!("t.{number}")));
+    topics
+        .iter()
+        .for_each(|topic| drop(nodes[0].ok(&["topic", "create", topic])));
+    let members = [1, 2].map(|at| Running::start(&mut sub(&nodes[at], "t.*", WAYS[2])));
+    eventually("each has three topics", PATIENCE, || {
+        let group = run(&mut nodes[1].hark(&["--output", "json", "group", "describe", "piped"]));
+        let group: Value = serde_json::from_str(&group.stdout).unwrap_or_default();
+        let shares = group["members"].as_array().into_iter().flatten();
+        shares
+            .map(|it| it["assignment"].as_object().unwrap().len())
+            .eq([3, 3])
+    });
+    let mut expected = BTreeSet::new();
+    for round in ["before", "after"] {
+        for topic in &topics {
+            publish(&nodes[1], topic, round);
+            expected.insert(format!("{topic}:{round}"));
+        }
+        eventually(round, PATIENCE * 2, || {
+            expected == members.iter().flat_map(Running::lines).collect()
+        });
+        if round == "before" {
+            nodes[0].signal("KILL");
+        }
+    }
+}
+
+#[test]
+fn a_member_that_comes_first_to_a_new_topic_does_not_make_its_group_skip_messages() {
+    let (_directory, node) = node();
+    let words = "t.* -f latest";
+    let first = Running::start(&mut sub(&node, words, WAYS[2]));
+    eventually("the first member reads", PATIENCE, || {
+        publish(&node, "t.old", "hello");
+        !first.lines().is_empty()
+    });
+    signal(&first.process.0, "STOP");
+    publish(&node, "t.new", "first");
+    let second = Running::start(&mut sub(&node, words, WAYS[2]));
+    eventually("the second member joins", PATIENCE, || {
+        node.json(&["group", "describe", "piped"])["members"]
+            .as_array()
+            .unwrap()
+            .len()
+            == 2
+    });
+    signal(&first.process.0, "CONT");
+    eventually("a member has the first message", PATIENCE, || {
+        [first.lines(), second.lines()]
+            .concat()
+            .contains(&"t.new:first".to_owned())
+    });
+}
+
+#[test]
+fn the_other_topics_are_read_to_their_ends_when_one_is_deleted_behind_a_slow_pipe() {
+    let (_directory, node) = node();
+    for topic in ["t.a", "t.b"] {
+        publish(&node, topic, &lines(0..50));
+    }
+    let mut reader = piped(&mut sub(&node, "t.* --until end", WAYS[2]));
+    let mut output = BufReader::new(reader.stdout.take().unwrap());
+    let mut read = String::new();
+    while !read.contains("t.b:line 3") {
+        read += &next_line(&mut output);
+    }
+    node.ok(&["topic", "delete", "t.b", "--yes"]);
+    read += &read_to_string(output).unwrap();
+    finish(reader).exits(0);
+    assert_eq!(read.matches("t.a:").count(), 50);
+}

@@ -1,0 +1,209 @@
+//! `hark key`, `hark pub --seal` and `--open`.
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use test_support::eventually;
+
+use crate::support::{Node, PATIENCE, Process, Running, lines, node, run, run_with_input};
+
+/// A node, and a directory with the keys `ours` and `theirs`.
+struct Keyed {
+    dir: TempDir,
+    node: Node,
+}
+
+/// The ways in which `hark sub` reads.
+const WAYS: [&str; 4] = ["", "--order hlc", "--group g", "--group e --exec ./print"];
+
+impl Keyed {
+    fn new() -> Self {
+        let (dir, node) = node();
+        let it = Self { dir, node };
+        it.ok("key new ours");
+        it.ok("key new theirs");
+        let print = it.dir.path().join("print");
+        fs::write(&print, "#!/bin/sh\ncat; echo").unwrap();
+        fs::set_permissions(print, fs::Permissions::from_mode(0o755)).unwrap();
+        it
+    }
+
+    fn hark(&self, words: &str) -> Command {
+        let mut command = self.node.hark(&Vec::from_iter(words.split_whitespace()));
+        command.current_dir(self.dir.path());
+        command
+    }
+
+    #[track_caller]
+    fn ok(&self, words: &str) -> String {
+        run(&mut self.hark(words)).exits(0).stdout
+    }
+}
+
+fn holds(path: &Path, text: &str) -> bool {
+    if path.is_dir() {
+        return fs::read_dir(path)
+            .unwrap()
+            .any(|entry| holds(&entry.unwrap().path(), text));
+    }
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(text)
+}
+
+#[test]
+fn every_way_of_reading_opens_what_no_node_can_read() {
+    let it = Keyed::new();
+    let input = lines(0..100).replace("line", "top secret");
+    run_with_input(
+        &mut it.hark("pub t --seal ours.pub --seal theirs.pub --key visible"),
+        &input,
+    )
+    .exits(0);
+    for (way, key) in WAYS.into_iter().zip(["ours", "theirs"].into_iter().cycle()) {
+        assert_eq!(
+            it.ok(&format!(
+                "sub t -f earliest -n 100 -t 60 --open {key} {way}"
+            )),
+            input,
+            "{way}"
+        );
+    }
+    let last: Value =
+        serde_json::from_str(&it.ok("last t --key visible --open ours --json")).unwrap();
+    assert_eq!(
+        (&last["message"], last.get("message_encoding")),
+        (&"top secret 99".into(), None)
+    );
+
+    let closed = run(&mut it.hark("sub t -f earliest --until end --json")).exits(0);
+    assert_eq!(closed.stderr.matches("--open").count(), 1, "{closed:?}");
+    let data = it.dir.path().join("data");
+    assert!(
+        holds(&data, "visible") && !holds(&data, "top secret") && !closed.stdout.contains("secret")
+    );
+}
+
+#[test]
+fn a_message_that_stays_closed_ends_the_reading_before_it_unless_told_otherwise() {
+    let it = Keyed::new();
+    for message in [
+        "one --seal ours",
+        "two --seal theirs",
+        "three",
+        "four --seal ours",
+    ] {
+        it.ok(&format!("pub t {message}"));
+    }
+    for way in WAYS {
+        let read = format!("sub t -f earliest --until end --open ours {way}");
+        let stopped = run(&mut it.hark(&read)).exits(1);
+        assert_eq!(stopped.stdout, "one\n", "{way}");
+        stopped.warns("offset 1 of partition 0: it is sealed for other keys");
+        // A group goes on where it was, and has lost nothing.
+        let first = if way.contains("group") { "" } else { "one\n" };
+        let skipped = run(&mut it.hark(&format!("{read} --open theirs --unopened skip"))).exits(0);
+        assert_eq!(skipped.stdout, format!("{first}two\nfour\n"), "{way}");
+        skipped.warns("offset 2 of partition 0: it is not sealed");
+    }
+    assert_eq!(
+        it.ok("sub t -f 2 -n 2 --open ours --unopened show"),
+        "three\nfour\n"
+    );
+}
+
+#[test]
+fn a_message_whose_command_fails_is_set_aside_sealed() {
+    let it = Keyed::new();
+    it.ok("pub t secret --key k --seal ours");
+    it.ok("sub t -g g -n 1 --open ours --exec false --retries 0 --failed-topic failed");
+    assert_eq!(it.ok("last failed --open ours"), "secret\n");
+    assert!(!it.ok("last failed --json").contains("secret"));
+}
+
+#[test]
+fn a_rotation_reaches_commands_that_run_and_keeps_old_messages_readable() {
+    let it = Keyed::new();
+    let path = |name| it.dir.path().join(name);
+    fs::copy(path("ours"), path("old")).unwrap();
+    let both = [path("ours.pub"), path("theirs.pub")].map(|it| fs::read_to_string(it).unwrap());
+    fs::write(
+        path("ours.pub"),
+        format!("\u{feff}{}", both.concat().replace('\n', "\r\n")),
+    )
+    .unwrap();
+    fs::rename(path("ours.pub"), path("shared")).unwrap();
+    std::os::unix::fs::symlink("shared", path("ours.pub")).unwrap();
+    let reader = Running::start(&mut it.hark("sub t --open ours -f earliest"));
+    let publisher = it
+        .hark("pub t --seal shared")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn();
+    let mut publisher = Process(publisher.unwrap());
+    let mut count = 0;
+    let mut publish = || {
+        count += 1;
+        writeln!(publisher.0.stdin.as_ref().unwrap(), "{count}").unwrap();
+        reader.until_printed(&count.to_string());
+    };
+    publish();
+    it.ok("key rotate ours");
+    eventually("the old key opens no more", PATIENCE, || {
+        publish();
+        run(&mut it.hark("last t --open old")).code == Some(1)
+    });
+    drop(publisher.0.stdin.take());
+    for key in ["ours", "theirs"] {
+        let all = it.ok(&format!("sub t -f earliest --until end --open {key}"));
+        assert_eq!(Vec::from_iter(all.lines()), reader.lines(), "{key}");
+    }
+    assert_eq!(it.ok("key show ours").matches("yes").count(), 2);
+}
+
+#[test]
+fn a_wrong_key_is_refused_before_anything_is_published_and_no_secret_is_repeated() {
+    let it = Keyed::new();
+    let read = |name| fs::read_to_string(it.dir.path().join(name)).unwrap();
+    let (file, public) = (read("ours"), read("ours.pub"));
+    let secret = file.lines().last().unwrap();
+    fs::write(it.dir.path().join("open"), &file).unwrap();
+    fs::set_permissions(
+        it.dir.path().join("open"),
+        fs::Permissions::from_mode(0o644),
+    )
+    .unwrap();
+    let cases = [
+        (format!("pub t m --seal {}", &public[..60]), 78, "mistyped"),
+        (format!("pub t m --seal {secret}"), 2, "name the file"),
+        (format!("sub t --open {secret}"), 2, "name the file"),
+        ("pub t m --seal nowhere".to_owned(), 78, "nowhere"),
+        ("pub t m --seal print".to_owned(), 78, "line 2 is no key"),
+        ("sub t --open ours.pub".to_owned(), 78, "only public keys"),
+        ("sub t --open open".to_owned(), 78, "chmod 600"),
+        ("key new ours".to_owned(), 5, "exists"),
+        ("key rotate nowhere".to_owned(), 78, "nowhere"),
+    ];
+    for (words, code, cause) in cases {
+        let refused = run(&mut it.hark(&words)).exits(code);
+        refused.warns(cause);
+        assert!(!refused.stderr.contains(&secret[20..40]), "{words}");
+    }
+    for words in ["pub t m", "sub t", "sub --help"] {
+        let said = run(it
+            .hark(words)
+            .env("HARK_SEAL", &file)
+            .env("HARK_OPEN", &file));
+        assert!(
+            !(said.stdout + &said.stderr).contains(&secret[20..40]),
+            "{words}"
+        );
+    }
+    assert_eq!(read("ours"), file);
+    run(&mut it.hark("topic describe t")).exits(4);
+    it.ok(&format!("pub t m --seal {public}"));
+    assert_eq!(it.ok("last t --open ours"), "m\n");
+}

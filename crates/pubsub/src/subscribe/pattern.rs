@@ -1,0 +1,85 @@
+//! The name of a topic, or a pattern in which `*` stands for any characters.
+
+use std::str::FromStr;
+
+use model::TopicName;
+
+/// What `hark sub` is told to follow.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Selector {
+    Name(TopicName),
+    Pattern(String),
+}
+
+impl Selector {
+    pub(super) const fn name(&self) -> Option<&TopicName> {
+        match self {
+            Self::Name(name) => Some(name),
+            Self::Pattern(_) => None,
+        }
+    }
+
+    pub(super) fn matches(&self, topic: &str) -> bool {
+        match self {
+            Self::Name(name) => name.as_str() == topic,
+            Self::Pattern(pattern) => matches(pattern, topic).is_some(),
+        }
+    }
+}
+
+impl FromStr for Selector {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let name = text.replace('*', "x").parse::<TopicName>();
+        match (name, text.contains('*')) {
+            (Ok(name), false) => Ok(Self::Name(name)),
+            (Ok(_), true) => Ok(Self::Pattern(text.to_owned())),
+            (Err(why), false) => Err(why.to_string()),
+            (Err(why), true) => Err(format!("{why}; a pattern may also have '*'")),
+        }
+    }
+}
+
+/// Each part between two stars takes the first place where it fits, which leaves most room for the others.
+fn matches(pattern: &str, topic: &str) -> Option<()> {
+    let mut parts = pattern.split('*');
+    let (first, last) = (parts.next()?, parts.next_back()?);
+    let mut rest = topic.strip_prefix(first)?.strip_suffix(last)?;
+    for part in parts {
+        (_, rest) = rest.split_once(part)?;
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_any_characters_and_nothing_else_does() {
+        let cases = [
+            (
+                "orders.*",
+                "orders.eu orders. orders.eu.west",
+                "orders ordersXeu my.orders.eu",
+            ),
+            ("*.log", "a.log .log", "a.logs alog"),
+            ("a*b*a", "aba a.b.b.a", "aa ab a"),
+            ("a*a", "aa aba", "a"),
+            ("**", "a", ""),
+            ("audit", "audit", "audit2 Audit"),
+        ];
+        for (text, matching, others) in cases {
+            let selector: Selector = text.parse().unwrap();
+            for (topics, expected) in [(matching, true), (others, false)] {
+                for topic in topics.split_whitespace() {
+                    assert_eq!(selector.matches(topic), expected, "{text} {topic}");
+                }
+            }
+        }
+        for wrong in ["", "a b*", "orders.>", "a?", "[ab]*"] {
+            assert!(wrong.parse::<Selector>().is_err(), "{wrong}");
+        }
+    }
+}
