@@ -98,14 +98,25 @@ impl Client {
         })
     }
 
-    /// A client of these nodes of the same cluster, as `host:port`, with the same login and scheme.
-    pub fn of_nodes(&self, nodes: &[&str]) -> Result<Self, InvalidServer> {
-        let first = self.servers.lock().in_turn().into_iter().next();
-        let scheme = first
-            .as_ref()
-            .map_or("http", |it| it.url.exposed().scheme());
-        let urls = Vec::from_iter(nodes.iter().map(|node| format!("{scheme}://{node}")));
-        Self::with_access(&urls.join(",").into(), Access::clone(&self.access))
+    /// The servers that it was made with.
+    pub fn named(&self) -> Vec<ServerUrl> {
+        self.servers.lock().named()
+    }
+
+    /// The URL of a node of the same cluster that clients reach at `host:port`.
+    pub fn url_of(&self, node: &str) -> Result<ServerUrl, InvalidServer> {
+        let first = self.named().into_iter().next();
+        let scheme = first.as_ref().map_or("http", |it| it.exposed().scheme());
+        parse_server(&format!("{scheme}://{node}"), node, scheme)
+    }
+
+    /// A client of other servers of the same cluster, with the same login and certificates.
+    pub fn of_servers(&self, servers: Vec<ServerUrl>) -> Self {
+        Self {
+            servers: Arc::new(Mutex::new(Servers::new(servers))),
+            hedging: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// The answer to a request, decoded. Tries again as a command at a terminal should: briefly.

@@ -54,6 +54,12 @@ impl Servers {
         from.iter().chain(before).cloned().collect()
     }
 
+    /// Those that a person named, in that order.
+    pub(super) fn named(&self) -> Vec<ServerUrl> {
+        let named = self.list.iter().filter(|server| server.is_named);
+        named.map(|server| server.url.clone()).collect()
+    }
+
     /// This one has answered: the next request goes to it, too.
     pub(super) fn answered(&mut self, url: &ServerUrl) {
         if let Some(at) = self.position(url) {

@@ -12,7 +12,7 @@ use std::ffi::OsString;
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use measure::{bench, simulate, verify};
+use measure::{analyze, bench, load, simulate, verify};
 use pubsub::{export, key, last, publish, subscribe};
 use terminal::exit::{CODES_HELP, Outcome};
 
@@ -84,8 +84,12 @@ pub(crate) enum Command {
     /// Run a cluster on this machine, to try things out.
     #[command(subcommand)]
     Local(local::LocalCommand),
+    /// Send numbered messages from several senders at once, and measure how they arrive.
+    Load(Box<load::LoadArgs>),
     /// Write messages, read them back, and report lost, duplicated or reordered ones.
     Verify(Box<verify::VerifyArgs>),
+    /// Make a report of the logs of `hark load` and `hark verify`: as text, JSON or HTML.
+    Analyze(analyze::AnalyzeArgs),
     /// Measure Hark and the limits of this machine.
     Bench(bench::BenchArgs),
     /// Show how messages of a gossiped topic spread over many simulated nodes.

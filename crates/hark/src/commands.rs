@@ -13,7 +13,7 @@ pub(crate) mod token;
 pub(crate) mod topic;
 pub(crate) mod user;
 
-use measure::{bench, simulate, verify};
+use measure::{analyze, bench, load, simulate, verify};
 use pubsub::{export, key, last, publish, subscribe};
 use terminal::context::{Settings, with_client};
 use terminal::exit::Outcome;
@@ -47,6 +47,8 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOpti
         Command::Status => with_client(&settings, status::run),
         Command::Ready(args) => ready::run(&args, &settings, serve.http),
         Command::Local(command) => local::run(command, &settings),
+        Command::Load(args) => load::run(*args, &settings),
+        Command::Analyze(args) => analyze::run(&args, settings.format),
         Command::Verify(args) => verify::run(*args, settings),
         Command::Bench(args) => bench::run(args, &settings),
         Command::Simulate(args) => simulate::run(&args, &settings),

@@ -11,37 +11,37 @@
 mod check;
 mod faults;
 mod findings;
-mod message;
-mod nodes;
 mod options;
 mod outages;
-mod progress;
 mod reader;
 mod report;
 mod run;
 mod topic;
-mod writer;
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
 use std::time::Duration;
 
+use analysis::event::{Duty, Event, Receiver};
 use futures_util::future::{try_join, try_join_all};
 use http_api::TopicAnswer;
 use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::StopSignal;
+use terminal::text::counted;
 use tokio::time::Instant;
 
 use self::check::Check;
 use self::faults::Plan;
 use self::findings::Reading;
-use self::message::{SIZE_MAX, Shape};
-use self::nodes::Node;
 pub use self::options::VerifyArgs;
 use self::report::{Layout, Report};
 use self::run::{Run, State};
+use crate::traffic::log::Log;
+use crate::traffic::message::{Shape, checked_size};
+use crate::traffic::nodes::{self, Node};
+use crate::traffic::progress::Bar;
+use crate::traffic::{Traffic, random, sender};
 
 /// Writes, reads and reports.
 pub fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
@@ -61,17 +61,22 @@ pub fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
 
 /// For a person who chose none; short enough to type.
 pub(crate) fn any_seed() -> u64 {
-    topic::random().into()
+    random().into()
 }
 
 /// Makes the topic, lets all happen, and removes it again.
 async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> Outcome {
     let nodes = nodes::find(&context.client).await?;
+    let log = Log::create(args.log.as_deref())?;
     context.client.keep_learning();
     let topic = topic::make(&args, &nodes, &context).await?;
     let name = topic.name.clone();
     let mut stop = StopSignal::new()?;
-    let outcome = work(&args, plan.as_ref(), &nodes, topic, &context, &mut stop).await;
+    let run = begin(&args, &topic, log)?;
+    let outcome = work(&run, &args, plan.as_ref(), &nodes, &context, &mut stop).await;
+    let layout = layout(&args, plan.as_ref(), &nodes, &topic);
+    let outcome = outcome.map(|()| Report::new(&run, layout, &run.state.borrow()));
+    let logged = end(run, &outcome);
     let is_of_interest = outcome.as_ref().is_ok_and(|report| !report.ok);
     let is_kept = args.keep || is_of_interest;
     let tidying = async {
@@ -88,6 +93,7 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     let report = outcome?;
     context.out.show(&report, || report.table())?;
     context.out.flush()?;
+    logged?;
     match report.ok {
         // The report has told it.
         true if report.interrupted => Err(Failure::new(Exit::Interrupted, "")),
@@ -96,41 +102,68 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     }
 }
 
+fn begin(args: &VerifyArgs, topic: &TopicAnswer, log: Log) -> Outcome<Run> {
+    let shape = Shape::new(
+        random(),
+        args.partitions_to_choose(),
+        checked_size(args.size, "")?,
+    );
+    let interval = Duration::from_secs_f64(f64::from(args.writers) / f64::from(args.rate));
+    let name = topic.name.parse().map_err(strange_name)?;
+    let run = Run {
+        traffic: Traffic::new(name, shape, interval, Some(args.duration.0)),
+        is_gossiped: args.is_gossiped(),
+        log: RefCell::new(log),
+        receivers: Cell::new(0),
+        state: RefCell::new(State::new()),
+    };
+    let senders = counted(args.writers.into(), "sender");
+    let setup = format!(
+        "{senders}, messages of {}, {} per second",
+        args.size, args.rate
+    );
+    run.tell(&run.traffic.start("verify", setup));
+    Ok(run)
+}
+
+/// Closes the log. It also gets what only this command can find.
+fn end(run: Run, outcome: &Outcome<Report>) -> Outcome {
+    let problem = match outcome {
+        Ok(report) => (!report.ok).then(|| format!("the run itself found {}", report.verdict())),
+        Err(failure) if failure.exit == Exit::Interrupted => None,
+        Err(failure) => Some(format!("the run has failed: {failure}")),
+    };
+    if let Some(what) = problem {
+        run.tell(&Event::Problem { what });
+    }
+    run.tell(&Event::End {
+        at: run.traffic.now(),
+    });
+    run.log.into_inner().finish()
+}
+
 async fn work(
+    run: &Run,
     args: &VerifyArgs,
     plan: Option<&Plan>,
     nodes: &[Node],
-    topic: TopicAnswer,
     context: &Context,
     stop: &mut StopSignal,
-) -> Outcome<Report> {
-    let began = Instant::now();
-    let size = usize::try_from(args.size.0).unwrap_or(SIZE_MAX);
-    let run = Run {
-        shape: Rc::new(Shape::new(
-            topic::random(),
-            args.partitions_to_choose(),
-            size,
-        )),
-        is_gossiped: args.is_gossiped(),
-        topic: topic.name.parse().map_err(strange_name)?,
-        began,
-        ends: Cell::new(began + args.duration.0),
-        is_interrupted: Cell::new(false),
-        interval: Duration::from_secs_f64(f64::from(args.writers) / f64::from(args.rate)),
-        written_at: Cell::new(None),
-        state: RefCell::new(State::new()),
-    };
+) -> Outcome {
+    let bar = Bar::new(Some(args.duration.0.as_secs()), "{pos}/{len} s");
     tokio::select! {
-        outcome = write_and_read(&run, args, plan, nodes, context) => outcome?,
-        () = progress::show(&run) => {}
-        () = interrupts(&run, stop) => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+        outcome = write_and_read(run, args, plan, nodes, context) => outcome,
+        () = bar.show(|| run.progress()) => Ok(()),
+        () = run.traffic.interrupts(stop) => Err(Failure::new(Exit::Interrupted, "interrupted")),
     }
-    let layout = Layout {
+}
+
+fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicAnswer) -> Layout {
+    Layout {
         writers: args.writers,
         partitions: args.partitions_to_choose(),
-        is_gossiped: run.is_gossiped,
-        replication_factor: match run.is_gossiped {
+        is_gossiped: args.is_gossiped(),
+        replication_factor: match args.is_gossiped() {
             // Every node keeps it.
             true => u16::try_from(nodes.len()).unwrap_or(u16::MAX),
             false => topic.replication_factor,
@@ -138,17 +171,7 @@ async fn work(
         size: args.size.0,
         seed: plan.map(|plan| plan.seed),
         read_through: nodes.iter().map(|node| node.name.clone()).collect(),
-    };
-    Ok(Report::new(&run, layout, &run.state.borrow()))
-}
-
-/// The first signal ends the writing, and what was written is still checked. Returns at the next one.
-async fn interrupts(run: &Run, stop: &mut StopSignal) {
-    stop.next().await;
-    run.ends.set(run.ends.get().min(Instant::now()));
-    run.is_interrupted.set(true);
-    note("hark: checking what was written; once more to end without a report");
-    stop.again().await;
+    }
 }
 
 fn strange_name(error: model::TopicNameError) -> Failure {
@@ -162,11 +185,9 @@ async fn write_and_read(
     nodes: &[Node],
     context: &Context,
 ) -> Outcome {
-    let clients = nodes::for_writers(nodes)?;
-    let writers = (0..args.writers).zip(clients.iter().cycle());
     let writing = async {
-        try_join_all(writers.map(|(id, client)| writer::write(run, id, client))).await?;
-        run.written_at.set(Some(Instant::now()));
+        try_join_all((0..args.writers).map(|id| write(run, id, nodes))).await?;
+        run.traffic.written_at.set(Some(Instant::now()));
         Ok(())
     };
     let faults = async {
@@ -175,20 +196,11 @@ async fn write_and_read(
             None => Ok(()),
         }
     };
-    let checks = |reading, count| -> Vec<RefCell<Check>> {
-        let new = |_| {
-            let check = Check::new(&run.shape, reading);
-            RefCell::new(match run.is_gossiped {
-                true => check.of_logs(),
-                false => check,
-            })
-        };
-        (0..count).map(new).collect()
-    };
-
-    let (along, group) = (
-        checks(Reading::Along, nodes.len()),
-        checks(Reading::Group, 1),
+    let along = checks(run, Reading::Along, nodes.iter().map(|it| it.name.clone()));
+    let group = checks(
+        run,
+        Reading::Group,
+        (args.members > 0).then(|| "group".to_owned()),
     );
     let followers = along.iter().enumerate();
     let followers = followers.map(|(id, it)| reader::follow(run, nodes::from(nodes, id), it));
@@ -200,7 +212,7 @@ async fn write_and_read(
     let reading = try_join(try_join_all(followers), try_join_all(members));
     let reading = async {
         reading.await?;
-        let written = run.written_at.get().map(|at| at.elapsed());
+        let written = run.traffic.written_at.get().map(|at| at.elapsed());
         run.state.borrow_mut().converged_after = written.unwrap_or_default();
         Ok(())
     };
@@ -210,14 +222,52 @@ async fn write_and_read(
         run.state.borrow_mut().copies_received = received;
     }
     run.finish(&along);
-    if args.members > 0 {
-        run.finish(&group);
-    }
+    run.finish(&group);
 
-    let again = checks(Reading::AtEnd, nodes.len());
+    let again = checks(
+        run,
+        Reading::AtEnd,
+        nodes.iter().map(|it| format!("{}, again", it.name)),
+    );
     let readers = nodes.iter().zip(&again);
     try_join_all(readers.map(|(node, check)| reader::read_again(run, node, check))).await?;
     run.finish(&again);
     run.compare(nodes, &again);
     Ok(())
+}
+
+async fn write(run: &Run, id: u32, nodes: &[Node]) -> Outcome {
+    let (node, client) = nodes::beginning_at(nodes, id as usize)?;
+    let node = node.name.clone();
+    run.tell(&Event::Sender { sender: id, node });
+    sender::send(&run.traffic, id, u64::MAX, &client, &|event| {
+        run.tell(event);
+    })
+    .await
+}
+
+/// One for each of the readers with these names.
+fn checks(
+    run: &Run,
+    reading: Reading,
+    names: impl IntoIterator<Item = String>,
+) -> Vec<RefCell<Check>> {
+    let new = |name| {
+        let mut check = Check::new(&run.traffic.shape, reading);
+        check.receiver = run.receivers.replace(run.receivers.get() + 1);
+        run.tell(&Event::Receiver(Receiver {
+            at: run.traffic.now(),
+            receiver: check.receiver,
+            name,
+            duty: match reading {
+                Reading::Group => Duty::Group,
+                Reading::Along | Reading::AtEnd => Duty::Own,
+            },
+        }));
+        RefCell::new(match run.is_gossiped {
+            true => check.of_logs(),
+            false => check,
+        })
+    };
+    names.into_iter().map(new).collect()
 }

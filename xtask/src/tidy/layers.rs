@@ -61,9 +61,10 @@ const LAW: &[(&str, &str)] = &[
         "local",
         "model durable http-api client terminal node harness",
     ),
+    ("analysis", ""),
     (
         "measure",
-        "model wire overlay broker http-api client terminal node harness local",
+        "model wire overlay textfile broker http-api client terminal node harness local analysis",
     ),
     (
         "hark",
@@ -102,13 +103,14 @@ const HOMES: &[(&str, &str)] = &[
     ),
     ("aes-gcm", "seglog envelope"),
     ("hpke", "envelope"),
+    ("maud", "analysis"),
     (
         "serde",
-        "http-api door-http client terminal node harness pubsub local measure hark",
+        "http-api door-http client terminal node harness pubsub local analysis measure hark",
     ),
     (
         "serde_json",
-        "http-api door-http client terminal node harness pubsub local measure hark e2e xtask",
+        "http-api door-http client terminal node harness pubsub local analysis measure hark e2e xtask",
     ),
     ("clap", "terminal node pubsub local measure hark"),
     ("reqwest", "client node harness pubsub measure e2e"),

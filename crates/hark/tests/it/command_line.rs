@@ -19,7 +19,9 @@ const EVERY_COMMAND: [&[&str]; 20] = [
     &["node", "remove"],
     &["key"],
     &["ready"],
+    &["load"],
     &["verify"],
+    &["analyze"],
     &["bench"],
     &["simulate"],
 ];

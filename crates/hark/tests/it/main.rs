@@ -17,6 +17,7 @@ mod exec;
 mod forming;
 mod guards;
 mod harmless;
+mod load;
 mod local;
 mod lossy;
 mod minority;

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use http_api::RecordAnswer;
 
 use super::findings::{Findings, Location, Problem, Reading};
-use super::message::{Message, Series, Shape};
+use crate::traffic::message::{Message, Series, Shape, texts};
 
 /// Gaps remembered for one writer and partition; of more, the first counts as lost at once.
 const GAPS_MAX: usize = 1_000;
@@ -37,7 +37,9 @@ struct Locations {
 #[derive(Debug)]
 pub(super) struct Check {
     shape: Rc<Shape>,
-    reading: Reading,
+    pub reading: Reading,
+    /// The number of its reader in the log of the run.
+    pub receiver: u32,
     /// Of a gossiped topic.
     logs: Option<Logs>,
     tracks: BTreeMap<Series, Track>,
@@ -89,14 +91,13 @@ impl Written {
         known.end = end.max(known.end);
     }
 
-    /// The next `count` messages of the series are there, from this offset on.
-    pub(super) fn acknowledge(&mut self, series: Series, count: u64, offset: u64) {
+    /// `count` messages of the series are there, from the number `first` and from this offset on.
+    pub(super) fn acknowledge(&mut self, series: Series, first: u64, count: u64, offset: u64) {
         let places = &mut self.0.entry(series).or_default().acknowledged;
-        for offset in offset..offset + count {
-            places.add(places.count, offset);
+        for step in 0..count {
+            places.add(first + step, offset + step);
         }
-        let end = places.count;
-        self.reach(series, end);
+        self.reach(series, first + count);
     }
 }
 
@@ -105,6 +106,7 @@ impl Check {
         Self {
             shape: Rc::clone(shape),
             reading,
+            receiver: 0,
             logs: None,
             tracks: BTreeMap::new(),
             contents: BTreeMap::new(),
@@ -125,8 +127,7 @@ impl Check {
         record: &RecordAnswer<'_>,
         findings: &mut Findings,
     ) -> Option<Message> {
-        let key = record.key.as_deref().unwrap_or_default();
-        let value = record.message.as_deref().unwrap_or_default();
+        let (key, value) = texts(record);
         if self.logs.is_some() {
             self.contents.entry(0).or_default().add_anywhere(key, value);
         } else {

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use analysis::event::Event;
 use clap::ValueEnum;
 use client::url::UrlText;
 use client::{Client, Request};
@@ -123,7 +124,7 @@ impl Plan {
     pub(super) async fn run(&self, run: &Run, client: &Client) -> Outcome {
         for step in 0.. {
             // Writers shall still be there when it happens, and for a while after it.
-            if Instant::now() + 2 * self.every >= run.ends.get() {
+            if Instant::now() + 2 * self.every >= run.traffic.ends.get() {
                 break;
             }
             sleep(self.every).await;
@@ -143,6 +144,10 @@ impl Plan {
             node: node.0,
             outage: Duration::ZERO,
             whole_after: Duration::ZERO,
+        });
+        run.tell(&Event::Fault {
+            at: run.traffic.now(),
+            what: format!("{} node {}", fault.done(), node.0),
         });
         let mut gone = Unavailable {
             plan: self,
@@ -201,7 +206,7 @@ impl Plan {
     async fn until_whole(&self, run: &Run, client: &Client) -> Outcome {
         let deadline = Instant::now() + WHOLE_WITHIN;
         forming::wait(&mut Roster::open(&self.dir)?, WHOLE_WITHIN).await?;
-        let request = Request::get(&["admin", "topics", run.topic.as_str()]);
+        let request = Request::get(&["admin", "topics", run.traffic.topic.as_str()]);
         loop {
             let topic = client.ask::<TopicAnswer>(&request).await;
             let lack = match &topic {

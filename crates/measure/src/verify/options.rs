@@ -9,10 +9,10 @@ use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
 
 use super::faults::Fault;
-use super::message::{SIZE_MAX, SIZE_MIN};
+use crate::traffic::SENDERS_MAX;
+use crate::traffic::message::checked_size;
 use local::{DIR_DEFAULT, DIR_VARIABLE};
 
-const WRITERS_MAX: u32 = 1_000;
 const MEMBERS_MAX: u32 = 100;
 
 const PARTITIONS_DEFAULT: u32 = 6;
@@ -107,6 +107,9 @@ pub struct VerifyArgs {
     /// Directory of the local cluster, for --faults [default: that of `hark local`].
     #[arg(long, env = "HARK_VERIFY_DIR", value_name = "DIR")]
     dir: Option<PathBuf>,
+    /// Write what happens to this file, for `hark analyze`.
+    #[arg(long, env = "HARK_VERIFY_LOG", value_name = "FILE")]
+    pub(super) log: Option<PathBuf>,
 }
 
 impl VerifyArgs {
@@ -137,24 +140,17 @@ impl VerifyArgs {
 
     /// Tells what makes no sense, before anything is done.
     pub(super) fn check(&self) -> Outcome {
-        let size = usize::try_from(self.size.0).unwrap_or(usize::MAX);
+        checked_size(self.size, "")?;
         let wrong = [
             (
-                !(1..=WRITERS_MAX).contains(&self.writers),
-                format!("--writers {}: there are 1 to {WRITERS_MAX}", self.writers),
+                !(1..=SENDERS_MAX).contains(&self.writers),
+                format!("--writers {}: there are 1 to {SENDERS_MAX}", self.writers),
             ),
             (
                 self.members > MEMBERS_MAX,
                 format!("--members {}: at most {MEMBERS_MAX}", self.members),
             ),
             (self.rate == 0, "--rate: at least 1".to_owned()),
-            (
-                !(SIZE_MIN..=SIZE_MAX).contains(&size),
-                format!(
-                    "--size {}: a message has {SIZE_MIN} bytes to 512 KiB",
-                    self.size
-                ),
-            ),
             (
                 self.partitions == Some(0),
                 "--partitions: at least 1".to_owned(),

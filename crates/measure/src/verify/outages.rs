@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use analysis::Ranges;
 use serde::Serialize;
 
+use crate::traffic::micros;
+
 /// Waits from this length on count as unavailability.
-pub(super) const OUTAGE_MIN: Duration = Duration::from_millis(500);
+pub(super) const OUTAGE_MIN: Duration = Duration::from_micros(analysis::OUTAGE_MIN);
 
 /// From when to when a batch had no acknowledgement, since the run began.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -22,8 +25,8 @@ pub(super) struct Outage {
 #[derive(Debug, Default)]
 pub(super) struct Outages {
     longest: Option<Outage>,
-    /// In order, without overlaps.
-    spans: Vec<(Duration, Duration)>,
+    /// In microseconds.
+    spans: Ranges,
 }
 
 impl Outage {
@@ -38,17 +41,7 @@ impl Outages {
         if outage.length() > longest {
             self.longest = Some(outage);
         }
-        // Those that it touches become one with it.
-        let (mut from, mut to) = (outage.from, outage.to);
-        self.spans.retain(|span| {
-            let is_apart = span.1 < from || to < span.0;
-            if !is_apart {
-                (from, to) = (from.min(span.0), to.max(span.1));
-            }
-            is_apart
-        });
-        let at = self.spans.partition_point(|span| span.0 < from);
-        self.spans.insert(at, (from, to));
+        self.spans.insert(micros(outage.from)..micros(outage.to));
     }
 
     pub(super) const fn longest(&self) -> Option<Outage> {
@@ -57,7 +50,7 @@ impl Outages {
 
     /// Time in which at least one writer waited somewhere.
     pub(super) fn total(&self) -> Duration {
-        self.spans.iter().map(|(from, to)| *to - *from).sum()
+        Duration::from_micros(self.spans.count())
     }
 }
 

@@ -3,28 +3,20 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use client::{CallError, Request};
+use analysis::event::Event;
+use client::CallError;
 use http_api::PollAnswer;
 use terminal::exit::Outcome;
 use tokio::time::Instant;
 
 use super::check::Check;
 use super::findings::Reading;
-use super::nodes::Node;
 use super::run::Run;
+use crate::traffic::nodes::Node;
+use crate::traffic::receive::{self, PAUSE, POLL_WAIT, SILENCE_MAX};
 
-/// Records of one answer, at most.
-const RECORDS_PER_POLL: u32 = 2_000;
-/// How long a poll waits for something new.
-const POLL_WAIT: Duration = Duration::from_millis(500);
-/// An answer that takes longer is asked for elsewhere.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// Pause before the next try when no node could answer.
-const PAUSE: Duration = Duration::from_millis(100);
 /// How long a reader that follows stays away from a node that has failed.
 const AWAY: Duration = Duration::from_secs(5);
-/// After so much time without anything new, what is missing is lost.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// One reader and its place.
 struct Reader<'a> {
@@ -47,7 +39,7 @@ struct Reader<'a> {
 /// Follows through the first of these nodes, and through the others while it is away, until all that was
 /// written has come.
 pub(super) async fn follow(run: &Run, nodes: Vec<&Node>, check: &RefCell<Check>) -> Outcome {
-    Reader::new(run, nodes, Reading::Along, check).read().await
+    Reader::new(run, nodes, check).read().await
 }
 
 /// The same as a member of the group that is named like the topic.
@@ -57,24 +49,19 @@ pub(super) async fn follow_in_group(
     consumer: String,
     check: &RefCell<Check>,
 ) -> Outcome {
-    let mut reader = Reader::new(run, nodes, Reading::Group, check);
+    let mut reader = Reader::new(run, nodes, check);
     reader.consumer = Some(consumer);
     reader.read().await
 }
 
 /// Reads everything through one node.
 pub(super) async fn read_again(run: &Run, node: &Node, check: &RefCell<Check>) -> Outcome {
-    let reader = Reader::new(run, vec![node], Reading::AtEnd, check);
+    let reader = Reader::new(run, vec![node], check);
     reader.read().await
 }
 
 impl<'a> Reader<'a> {
-    fn new(
-        run: &'a Run,
-        nodes: Vec<&'a Node>,
-        reading: Reading,
-        check: &'a RefCell<Check>,
-    ) -> Self {
+    fn new(run: &'a Run, nodes: Vec<&'a Node>, check: &'a RefCell<Check>) -> Self {
         let now = Instant::now();
         Self {
             run,
@@ -84,7 +71,7 @@ impl<'a> Reader<'a> {
             consumer: None,
             cursor: None,
             check,
-            reading,
+            reading: check.borrow().reading,
             moved: now,
         }
     }
@@ -94,6 +81,10 @@ impl<'a> Reader<'a> {
             match self.poll().await {
                 Ok(answer) => {
                     if self.take(answer) {
+                        self.run.tell(&Event::Stopped {
+                            at: self.run.traffic.now(),
+                            receiver: self.check.borrow().receiver,
+                        });
                         return Ok(());
                     }
                 }
@@ -106,11 +97,7 @@ impl<'a> Reader<'a> {
         if self.current != 0 && self.since.elapsed() >= AWAY {
             self.turn_to(0);
         }
-        let request = Request::get(&["poll"])
-            .query("topic", &self.run.topic)
-            .query("max", RECORDS_PER_POLL)
-            .query("timeout_ms", POLL_WAIT.as_millis())
-            .answers_within(ANSWER_MAX);
+        let request = receive::poll(&self.run.traffic.topic, POLL_WAIT);
         let request = match &self.cursor {
             Some(cursor) => request.query("cursor", cursor),
             None => request.query("from", "earliest"),
@@ -118,7 +105,7 @@ impl<'a> Reader<'a> {
         let request = match &self.consumer {
             // The cursor commits what the answer before it brought.
             Some(consumer) => request
-                .query("group", &self.run.topic)
+                .query("group", &self.run.traffic.topic)
                 .query("consumer", consumer),
             None => request,
         };
@@ -132,7 +119,13 @@ impl<'a> Reader<'a> {
     fn take(&mut self, answer: PollAnswer<'_>) -> bool {
         let mut state = self.run.state.borrow_mut();
         let mut check = self.check.borrow_mut();
-        let now = self.run.elapsed_micros();
+        let now = self.run.traffic.now();
+        let mut log = self.run.log.borrow_mut();
+        if log.is_wanted() {
+            let is_timed = self.reading == Reading::Along;
+            let events = receive::events(check.receiver, now, is_timed, &answer.records);
+            events.iter().for_each(|event| log.write(event));
+        }
         for record in &answer.records {
             let message = check.take(record, &mut state.findings);
             match self.reading {
@@ -162,12 +155,12 @@ impl<'a> Reader<'a> {
         let has_reached = check.has_reached(&state.written);
         drop(check);
         drop(state);
-        self.run.written_at.get().is_some() && (has_reached || self.is_silent())
+        self.run.traffic.written_at.get().is_some() && (has_reached || self.is_silent())
     }
 
     /// Whether nothing new has come for too long, counted from when all was written.
     fn is_silent(&mut self) -> bool {
-        if self.run.written_at.get().is_none() {
+        if self.run.traffic.written_at.get().is_none() {
             self.moved = Instant::now();
         }
         self.moved.elapsed() >= SILENCE_MAX

@@ -83,12 +83,12 @@ struct Quantiles {
 impl Report {
     pub(super) fn new(run: &Run, shape: Layout, state: &State) -> Self {
         let problems = Problem::ALL.map(|problem| (problem, state.findings.of(problem)));
-        let duration = run.ends.get() - run.began;
+        let duration = run.traffic.ends.get() - run.traffic.began;
         let counts = state.counts;
         Self {
             ok: state.findings.count() == 0 && state.remarks.is_empty(),
-            interrupted: run.is_interrupted.get(),
-            topic: run.topic.to_string(),
+            interrupted: run.traffic.is_interrupted.get(),
+            topic: run.traffic.topic.to_string(),
             duration,
             shape,
             counts,

@@ -1,20 +1,20 @@
 //! What writers, readers and faults of one run share. All of them are tasks of one thread.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
 use std::time::Duration;
 
-use model::TopicName;
+use analysis::event::Event;
 use serde::Serialize;
-use tokio::time::Instant;
 
 use super::check::{Check, Written};
 use super::faults::Injected;
 use super::findings::Findings;
-use super::message::Shape;
-use super::nodes::Node;
 use super::outages::{OUTAGE_MIN, Outage, Outages};
 use crate::bench::Times;
+use crate::traffic::Traffic;
+use crate::traffic::log::Log;
+use crate::traffic::message::Series;
+use crate::traffic::nodes::Node;
 
 /// Messages of one kind that are kept to be shown.
 const REMARKS_MAX: usize = 10;
@@ -22,19 +22,12 @@ const REMARKS_MAX: usize = 10;
 /// One run.
 #[derive(Debug)]
 pub(super) struct Run {
-    pub topic: TopicName,
-    pub shape: Rc<Shape>,
+    pub traffic: Traffic,
     /// Whether the topic is: then each node that publishes has a log of its own.
     pub is_gossiped: bool,
-    pub began: Instant,
-    /// When the writers stop. An interrupt brings it forward.
-    pub ends: Cell<Instant>,
-    /// Whether an interrupt did.
-    pub is_interrupted: Cell<bool>,
-    /// Between two messages of one writer.
-    pub interval: Duration,
-    /// When all writers had finished.
-    pub written_at: Cell<Option<Instant>>,
+    pub log: RefCell<Log>,
+    /// How many the log knows.
+    pub receivers: Cell<u32>,
     pub state: RefCell<State>,
 }
 
@@ -78,11 +71,70 @@ pub(super) struct Counts {
 impl Run {
     /// Time since the run began.
     pub(super) fn elapsed(&self) -> Duration {
-        self.began.elapsed()
+        self.traffic.began.elapsed()
     }
 
-    pub(super) fn elapsed_micros(&self) -> u64 {
-        u64::try_from(self.elapsed().as_micros()).unwrap_or(u64::MAX)
+    /// Logs an event, and takes note of what a writer tells.
+    pub(super) fn tell(&self, event: &Event) {
+        self.log.borrow_mut().write(event);
+        let wait = |writer, partition, from, to| Outage {
+            writer,
+            partition,
+            from: self.traffic.after(from),
+            to: self.traffic.after(to),
+        };
+        match *event {
+            Event::Acknowledged(ref batch) => {
+                let (mut state, count) = (self.state.borrow_mut(), batch.waits.len() as u64);
+                state.waited(wait(batch.sender, batch.partition, batch.since, batch.at));
+                state.counts.made += count;
+                state.counts.acknowledged += count;
+                state.counts.bytes += batch.bytes;
+                state.counts.recognised += u64::from(batch.is_repeated);
+                for wait in &batch.waits {
+                    state.acknowledged_after.note(Duration::from_micros(*wait));
+                }
+                let series = Series {
+                    writer: batch.sender,
+                    partition: batch.partition,
+                };
+                state
+                    .written
+                    .acknowledge(series, batch.first, count, batch.offset);
+            }
+            Event::Unacknowledged {
+                at,
+                since,
+                sender,
+                partition,
+                count,
+            } => {
+                let mut state = self.state.borrow_mut();
+                state.waited(wait(sender, partition, since, at));
+                state.counts.made += count;
+            }
+            _ => {}
+        }
+    }
+
+    /// How far it is in seconds, and what has happened so far.
+    pub(super) fn progress(&self) -> (u64, String) {
+        let state = self.state.borrow();
+        let counts = &state.counts;
+        let found = match state.findings.count() {
+            0 => String::new(),
+            count => format!(", {count} WRONG"),
+        };
+        let doing = match (self.traffic.written_at.get().is_some(), state.faults.last()) {
+            (true, _) => format!(", {} read again", counts.read_again),
+            (false, Some(fault)) if fault.whole_after.is_zero() => {
+                format!(", {} node {}", fault.fault.done(), fault.node)
+            }
+            _ => String::new(),
+        };
+        let (acknowledged, delivered) = (counts.acknowledged, counts.delivered);
+        let text = format!("{acknowledged} acknowledged, {delivered} delivered{doing}{found}");
+        (self.elapsed().as_secs(), text)
     }
 
     /// Takes note of what these readers never got. What one of them got must be there for all.

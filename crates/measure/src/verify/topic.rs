@@ -1,6 +1,5 @@
 //! The topic of a run and its consumer group: made for it, and removed after it.
 
-use ::broker::seams::{Entropy as _, OsEntropy};
 use client::Request;
 use http_api::{
     CommitAnswer, CreateTopicRequest, DeletedAnswer, ModeName, TopicAnswer, TopicConfig,
@@ -10,8 +9,9 @@ use terminal::context::{Context, delete_command};
 use terminal::exit::Outcome;
 use terminal::output::note;
 
-use super::nodes::Node;
 use super::options::VerifyArgs;
+use crate::traffic::nodes::Node;
+use crate::traffic::random;
 
 /// Ten years.
 const RETENTION_MS: u64 = 10 * 365 * 86_400_000;
@@ -85,11 +85,4 @@ pub(super) async fn remove(name: &str, context: &Context) {
 /// The name of a member.
 pub(super) fn consumer(id: usize) -> String {
     format!("member-{id}")
-}
-
-/// A number that no other run has.
-pub(super) fn random() -> u32 {
-    let mut bytes = [0; 4];
-    OsEntropy.fill(&mut bytes);
-    u32::from_le_bytes(bytes)
 }

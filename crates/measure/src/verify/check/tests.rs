@@ -40,7 +40,7 @@ impl Topic {
                 };
                 let record = shape.record(key, &message);
                 let offset = &mut ends[partition as usize];
-                written.acknowledge(series, 1, *offset);
+                written.acknowledge(series, message.number, 1, *offset);
                 records.push(RecordAnswer {
                     partition,
                     offset: *offset,
@@ -179,9 +179,9 @@ fn a_receipt_that_names_another_offset_is_noticed() {
         let said = topic.say(place(seed)).series;
         let mut written = Written::default();
         for (at, record) in topic.records.iter().enumerate() {
-            let series = topic.say(at).series;
+            let Message { series, number, .. } = topic.say(at);
             let is_wrong = at == place(seed);
-            written.acknowledge(series, 1, record.offset + u64::from(is_wrong));
+            written.acknowledge(series, number, 1, record.offset + u64::from(is_wrong));
         }
         let (counts, place) = Topic { written, ..topic }.checked();
         assert_eq!(counts, [0, 0, 0, 0, 0, 1, 0], "{seed}");

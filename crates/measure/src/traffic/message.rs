@@ -1,8 +1,8 @@
 //! The messages of a run: each says who wrote it and which one it is, and carries its own checksum.
 //!
 //! ```text
-//! hark-verify 5f1c09ae w3 p5 n1234 t4567890 qmxtrw…(filler)…5d0e91c2
-//!             run      writer, partition, number there, microseconds since the start      CRC-32C
+//! hark-test 5f1c09ae w3 p5 n1234 t1798261270123456 qmxtrw…5d0e91c2
+//!           run      writer, partition, number there, microseconds since 1970, the user's text, filler, CRC-32C
 //! ```
 //!
 //! The checksum covers the key, too. Numbers count from 0 for each writer and partition, so that a reader
@@ -11,40 +11,47 @@
 use std::io::Write as _;
 
 use bytes::Bytes;
+use http_api::RecordAnswer;
 use model::{PartitionIndex, Record};
+use terminal::exit::{Failure, Outcome};
 use terminal::time::timestamp;
+use terminal::units::Size;
 
 /// Smallest message: its fields fit in this.
-pub(super) const SIZE_MIN: usize = 100;
+const SIZE_MIN: usize = 100;
 /// Largest message: a topic takes batches of 1 MiB unless it says otherwise.
-pub(super) const SIZE_MAX: usize = 512 * 1024;
+const SIZE_MAX: usize = 512 * 1024;
 
-const MAGIC: &str = "hark-verify";
+const MAGIC: &str = "hark-test";
 const CHECKSUM_DIGITS: usize = 8;
 /// Messages begin at this many places of the filler, so that neighbours differ.
 const FILLER_PLACES: usize = 64;
 
 /// The messages of one writer in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Series {
+pub(crate) struct Series {
     pub writer: u32,
     pub partition: u32,
 }
 
 /// What a message says of itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Message {
+pub(crate) struct Message {
     pub series: Series,
     /// Its place in the series, from 0.
     pub number: u64,
-    /// When it was made, in microseconds since the run began.
+    /// When it was made, in microseconds since 1970.
     pub micros: u64,
 }
 
 /// What the messages of one run have in common.
 #[derive(Debug)]
-pub(super) struct Shape {
-    run: u32,
+pub(crate) struct Shape {
+    pub run: u32,
+    /// The key of all messages. Without it keys vary, so that all partitions get some.
+    pub key: Option<String>,
+    /// What all messages say.
+    pub text: String,
     partitions: u32,
     size: usize,
     keys: u64,
@@ -53,13 +60,15 @@ pub(super) struct Shape {
 
 impl Shape {
     /// Messages of `size` bytes for a topic of this many partitions. `run` tells them from others.
-    pub(super) fn new(run: u32, partitions: u32, size: usize) -> Self {
+    pub(crate) fn new(run: u32, partitions: u32, size: usize) -> Self {
         let letter = |at: usize| {
             let hash = wire::murmur2(&(at as u64).to_le_bytes()).cast_unsigned();
             b'a' + (hash % 26) as u8
         };
         Self {
             run,
+            key: None,
+            text: String::new(),
             partitions,
             size,
             // With few keys some partitions would get nothing.
@@ -69,17 +78,18 @@ impl Shape {
     }
 
     /// The key of a writer's message, counted over all partitions.
-    pub(super) fn key(&self, writer: u32, count: u64) -> String {
-        format!("w{writer}-k{}", count % self.keys)
+    pub(crate) fn key(&self, writer: u32, count: u64) -> String {
+        let varied = || format!("w{writer}-k{}", count % self.keys);
+        self.key.clone().unwrap_or_else(varied)
     }
 
     /// Where a key belongs.
-    pub(super) fn partition_of(&self, key: &[u8]) -> PartitionIndex {
+    pub(crate) fn partition_of(&self, key: &[u8]) -> PartitionIndex {
         wire::partition_for_key(key, self.partitions)
     }
 
     /// The record that says this.
-    pub(super) fn record(&self, key: String, message: &Message) -> Record {
+    pub(crate) fn record(&self, key: String, message: &Message) -> Record {
         let mut value = Vec::with_capacity(self.size);
         let Message {
             series,
@@ -92,6 +102,9 @@ impl Shape {
             self.run, series.writer, series.partition
         );
         debug_assert!(written.is_ok(), "writing to a Vec cannot fail");
+        if !self.text.is_empty() {
+            value.extend(self.text.bytes().chain(*b" "));
+        }
         let room = (self.size - CHECKSUM_DIGITS).saturating_sub(value.len());
         let place = (number % FILLER_PLACES as u64) as usize;
         let filler = self.filler.get(place..place + room);
@@ -108,27 +121,66 @@ impl Shape {
     }
 
     /// What a record says, if it is of this run and as it was written.
-    pub(super) fn read(&self, key: &str, value: &str) -> Option<Message> {
-        let (body, sum) = value.split_at_checked(value.len().checked_sub(CHECKSUM_DIGITS)?)?;
-        if u32::from_str_radix(sum, 16).ok()? != checksum(key.as_bytes(), body.as_bytes()) {
-            return None;
-        }
-        let mut fields = body.split(' ');
-        let is_ours =
-            fields.next()? == MAGIC && u32::from_str_radix(fields.next()?, 16).ok()? == self.run;
-        let mut number = |mark| fields.next()?.strip_prefix(mark)?.parse::<u64>().ok();
-        let (writer, partition) = (number('w')?, number('p')?);
-        let series = Series {
-            writer: u32::try_from(writer).ok()?,
-            partition: u32::try_from(partition).ok()?,
-        };
-        let message = Message {
-            series,
-            number: number('n')?,
-            micros: number('t')?,
-        };
-        is_ours.then_some(message)
+    pub(crate) fn read(&self, key: &str, value: &str) -> Option<Message> {
+        let (run, message) = read(key, value)?;
+        (run == self.run).then_some(message)
     }
+}
+
+/// The bytes of `--size`, if a message can have them beside this text.
+pub(crate) fn checked_size(size: Size, text: &str) -> Outcome<usize> {
+    let (bytes, least) = (
+        usize::try_from(size.0).unwrap_or(usize::MAX),
+        size_min(text),
+    );
+    let why = || format!("--size {size}: a message has {least} bytes to 512 KiB");
+    (least..=SIZE_MAX)
+        .contains(&bytes)
+        .then_some(bytes)
+        .ok_or_else(|| Failure::usage(why()))
+}
+
+/// Of a message with this text.
+pub(crate) const fn size_min(text: &str) -> usize {
+    SIZE_MIN + text.len()
+}
+
+/// The key and the message of a record.
+pub(crate) fn texts<'a>(record: &'a RecordAnswer<'_>) -> (&'a str, &'a str) {
+    (
+        record.key.as_deref().unwrap_or_default(),
+        record.message.as_deref().unwrap_or_default(),
+    )
+}
+
+/// Whether a message looks like that of a run.
+pub(crate) fn is_meant(value: &str) -> bool {
+    value
+        .strip_prefix(MAGIC)
+        .is_some_and(|rest| rest.starts_with(' '))
+}
+
+/// The run of a record and what it says, if it is as it was written.
+pub(crate) fn read(key: &str, value: &str) -> Option<(u32, Message)> {
+    let (body, sum) = value.split_at_checked(value.len().checked_sub(CHECKSUM_DIGITS)?)?;
+    if u32::from_str_radix(sum, 16).ok()? != checksum(key.as_bytes(), body.as_bytes()) {
+        return None;
+    }
+    let mut fields = body.split(' ');
+    fields.next().filter(|magic| *magic == MAGIC)?;
+    let run = u32::from_str_radix(fields.next()?, 16).ok()?;
+    let mut number = |mark| fields.next()?.strip_prefix(mark)?.parse::<u64>().ok();
+    let (writer, partition) = (number('w')?, number('p')?);
+    let series = Series {
+        writer: u32::try_from(writer).ok()?,
+        partition: u32::try_from(partition).ok()?,
+    };
+    let message = Message {
+        series,
+        number: number('n')?,
+        micros: number('t')?,
+    };
+    Some((run, message))
 }
 
 fn checksum(key: &[u8], body: &[u8]) -> u32 {
@@ -169,7 +221,7 @@ mod tests {
                 partition: 9_999,
             },
             number: 999_999_999_999,
-            micros: 999_999_999_999,
+            micros: 9_999_999_999_999_999,
         };
         let record = Shape::new(u32::MAX, 6, SIZE_MIN).record("k".to_owned(), &largest);
         assert_eq!(text(&record).1.len(), SIZE_MIN);

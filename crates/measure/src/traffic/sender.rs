@@ -1,8 +1,9 @@
-//! A writer: an idempotent producer at its own pace. Each batch is sent again until it is answered for.
+//! A sender: an idempotent producer at its own pace. Each batch is sent again until it is answered for.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use analysis::event::{Acknowledged, Event};
 use client::Client;
 use client::batcher::{Batcher, ClosedBatch};
 use client::producer::{Producer, Retry, Undelivered};
@@ -12,27 +13,32 @@ use futures_util::stream::FuturesUnordered;
 use http_api::BatchReceipt;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note_producer;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::Traffic;
 use super::message::{Message, Series};
-use super::outages::Outage;
-use super::run::Run;
 
-/// A writer pauses while this many bytes wait for their acknowledgement.
+/// A sender pauses while this many bytes wait for their acknowledgement.
 const BYTES_AHEAD_MAX: usize = 8 << 20;
-/// Messages that a writer makes before others have their turn.
+/// The same without a rate, when all of them would wait in line.
+const BYTES_AHEAD_UNPACED: usize = 1 << 20;
+/// Messages that a sender makes before others have their turn.
 const MESSAGES_PER_TURN: u32 = 1_000;
 /// Batches under way at once, each to another partition.
 const SENDS_MAX: usize = 64;
 /// How long the last batches are sent again after the end.
-pub(super) const DRAIN: Duration = Duration::from_secs(60);
+const DRAIN: Duration = Duration::from_secs(60);
 /// How long answers to what was sent are waited for after that.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
-/// One writer.
-struct Writer<'a> {
-    run: &'a Run,
+/// One sender.
+struct Sender<'a> {
+    run: &'a Traffic,
     id: u32,
+    /// Messages that it is to make, at most.
+    share: u64,
+    tell: &'a dyn Fn(&Event),
     producer: &'a Producer<'a>,
     lanes: Batcher,
     under_way: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
@@ -43,35 +49,43 @@ struct Writer<'a> {
     due: Instant,
 }
 
-/// What a writer made for one partition.
+/// What a sender made for one partition.
 #[derive(Default)]
 struct Sent {
     /// How many messages.
     made: u64,
-    /// When those were made that are not acknowledged, in microseconds since the run began.
-    waiting: VecDeque<u64>,
+    /// When those were made that are not acknowledged, by their numbers.
+    waiting: BTreeMap<u64, u64>,
 }
 
 /// A batch and what became of it.
 struct Delivery {
     load: ClosedBatch,
-    /// When it was first sent, since the run began.
-    from: Duration,
+    /// When it was first sent.
+    since: u64,
     outcome: Result<BatchReceipt, Undelivered>,
 }
 
-/// Writes until the run ends and everything is answered for.
-pub(super) async fn write(run: &Run, id: u32, client: &Client) -> Outcome {
+/// Sends its share of messages, or until the run ends, and waits until everything is answered for.
+pub(crate) async fn send(
+    run: &Traffic,
+    id: u32,
+    share: u64,
+    client: &Client,
+    tell: &dyn Fn(&Event),
+) -> Outcome {
     let retry = Retry {
         time: DRAIN,
         is_asked_for: false,
     };
-    let producer = Producer::new(client, &run.topic, None, retry, note_producer)
+    let producer = Producer::new(client, &run.topic, run.acks.clone(), retry, note_producer)
         .await?
         .quietly();
-    let mut writer = Writer {
+    let mut sender = Sender {
         run,
         id,
+        share,
+        tell,
         lanes: Batcher::new(producer.terms(), None),
         producer: &producer,
         under_way: FuturesUnordered::new(),
@@ -80,30 +94,31 @@ pub(super) async fn write(run: &Run, id: u32, client: &Client) -> Outcome {
         due: Instant::now(),
     };
     let deadline = run.ends.get() + DRAIN;
-    match timeout_at(deadline, writer.write()).await {
+    match timeout_at(deadline, sender.write()).await {
         Ok(outcome) => outcome,
         Err(_) => {
             producer.stop();
             // What has no answer by then stays uncertain.
-            timeout(LAST_ANSWERS, writer.write())
+            timeout(LAST_ANSWERS, sender.write())
                 .await
                 .unwrap_or(Ok(()))
         }
     }
 }
 
-impl Writer<'_> {
+impl Sender<'_> {
     async fn write(&mut self) -> Outcome {
         loop {
             let has_room = self.make()?;
             self.send();
-            let may_make = has_room && Instant::now() < self.run.ends.get();
+            let may_make =
+                has_room && self.count < self.share && Instant::now() < self.run.ends.get();
             if self.under_way.is_empty() && !may_make {
                 return Ok(());
             }
             tokio::select! {
                 Some(delivery) = self.under_way.next() => self.on_delivery(delivery)?,
-                () = tokio::time::sleep_until(self.due.min(self.run.ends.get())), if may_make => {}
+                () = pause_until(self.due.min(self.run.ends.get())), if may_make => {}
             }
         }
     }
@@ -111,13 +126,17 @@ impl Writer<'_> {
     /// Makes the messages that are due; false when there is no room for more.
     fn make(&mut self) -> Outcome<bool> {
         let now = Instant::now();
+        let ahead_max = match self.run.interval.is_zero() {
+            true => BYTES_AHEAD_UNPACED,
+            false => BYTES_AHEAD_MAX,
+        };
         for _ in 0..MESSAGES_PER_TURN {
-            if self.lanes.bytes() >= BYTES_AHEAD_MAX {
+            if self.lanes.bytes() >= ahead_max {
                 // What cannot be made now is not made up for later.
                 self.due = self.due.max(now);
                 return Ok(false);
             }
-            if self.due > now || now >= self.run.ends.get() {
+            if self.count == self.share || self.due > now || now >= self.run.ends.get() {
                 break;
             }
             self.make_one()?;
@@ -137,15 +156,14 @@ impl Writer<'_> {
                 partition,
             },
             number: sent.made,
-            micros: self.run.elapsed_micros(),
+            micros: self.run.now(),
         };
         let record = shape.record(key, &message);
         let pushed = self.lanes.push(message.number, &record);
         pushed.map_err(|unfit| Failure::new(Exit::Refused, unfit.to_string()))?;
         sent.made += 1;
-        sent.waiting.push_back(message.micros);
+        sent.waiting.insert(message.number, message.micros);
         self.count += 1;
-        self.run.state.borrow_mut().counts.made += 1;
         Ok(())
     }
 
@@ -154,58 +172,72 @@ impl Writer<'_> {
             && let Some(load) = self.lanes.next(true)
         {
             let producer = self.producer;
-            let from = self.run.elapsed();
+            let since = self.run.now();
             self.under_way.push(Box::pin(async move {
                 let outcome = producer.deliver(&load).await;
                 Delivery {
                     load,
-                    from,
+                    since,
                     outcome,
                 }
             }));
         }
     }
 
-    /// Takes note of what became of a batch.
+    /// Tells what became of a batch.
     fn on_delivery(&mut self, delivery: Delivery) -> Outcome {
         let Delivery {
             load,
-            from,
+            since,
             outcome,
         } = delivery;
-        let series = Series {
-            writer: self.id,
-            partition: load.partition.0,
-        };
-        let mut state = self.run.state.borrow_mut();
-        state.waited(Outage {
-            writer: self.id,
-            partition: series.partition,
-            from,
-            to: self.run.elapsed(),
-        });
+        let (id, partition) = (self.id, load.partition.0);
         let receipt = outcome.map_err(|undelivered| {
             let mut failure = Failure::from(undelivered);
-            failure.message = format!(
-                "writer {} cannot go on in partition {}: {}",
-                self.id, series.partition, failure.message
-            );
+            failure.message =
+                format!("sender {id} cannot go on in partition {partition}: {failure}");
             failure
         })?;
         self.lanes.done(&load);
-        let count = load.lines.count();
-        state.counts.acknowledged += count;
-        state.counts.bytes += load.bytes.len() as u64;
-        state.counts.recognised += u64::from(receipt.receipt.duplicate);
-        let sent = self.sent.entry(series.partition).or_default();
-        let now = self.run.elapsed_micros();
-        let answered = usize::try_from(count).unwrap_or(usize::MAX);
-        for made in sent.waiting.drain(..answered.min(sent.waiting.len())) {
-            let time = Duration::from_micros(now.saturating_sub(made));
-            state.acknowledged_after.note(time);
-        }
-        let offset = receipt.receipt.offset;
-        state.written.acknowledge(series, count, offset);
+        let (at, first) = (self.run.now(), load.lines.first());
+        let waiting = &mut self.sent.entry(partition).or_default().waiting;
+        let made = (first..first + load.lines.count()).filter_map(|number| waiting.remove(&number));
+        (self.tell)(&Event::Acknowledged(Acknowledged {
+            at,
+            since,
+            sender: id,
+            partition,
+            first,
+            offset: receipt.receipt.offset,
+            bytes: load.bytes.len() as u64,
+            is_repeated: receipt.receipt.duplicate,
+            waits: made.map(|made| at.saturating_sub(made)).collect(),
+        }));
         Ok(())
+    }
+}
+
+/// Lets others have their turn also when no time is left, and looks for an interrupt each second.
+async fn pause_until(due: Instant) {
+    match due.checked_duration_since(Instant::now()) {
+        Some(pause) => sleep(pause.min(Duration::from_secs(1))).await,
+        None => yield_now().await,
+    }
+}
+
+/// However it ends, it tells which messages have no answer.
+impl Drop for Sender<'_> {
+    fn drop(&mut self) {
+        for (&partition, sent) in &self.sent {
+            if let Some((_, &since)) = sent.waiting.first_key_value() {
+                (self.tell)(&Event::Unacknowledged {
+                    at: self.run.now(),
+                    since,
+                    sender: self.id,
+                    partition,
+                    count: sent.waiting.len() as u64,
+                });
+            }
+        }
     }
 }

@@ -1,0 +1,72 @@
+//! A set of numbers that takes room only for its gaps.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// Runs of numbers that do not touch: the first of each, and one past its last.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Ranges(BTreeMap<u64, u64>);
+
+impl Ranges {
+    /// Adds numbers; how many of them are new.
+    pub fn insert(&mut self, added: Range<u64>) -> u64 {
+        if added.is_empty() {
+            return 0;
+        }
+        let (mut start, mut end, mut known) = (added.start, added.end, 0);
+        while let Some((&first, &past)) = self.0.range(..=added.end).next_back()
+            && past >= added.start
+        {
+            self.0.remove(&first);
+            known += past.min(added.end).saturating_sub(first.max(added.start));
+            (start, end) = (start.min(first), end.max(past));
+        }
+        self.0.insert(start, end);
+        added.end - added.start - known
+    }
+
+    /// How many numbers it has.
+    pub fn count(&self) -> u64 {
+        self.runs().map(|run| run.end - run.start).sum()
+    }
+
+    /// In order.
+    pub fn runs(&self) -> impl DoubleEndedIterator<Item = Range<u64>> {
+        self.0.iter().map(|(first, past)| *first..*past)
+    }
+
+    /// From its first number to one past its last.
+    pub(crate) fn span(&self) -> Option<Range<u64>> {
+        Some(self.runs().next()?.start..self.runs().next_back()?.end)
+    }
+
+    /// The lowest number from `start` on that it lacks.
+    pub(crate) fn first_missing(&self, start: u64) -> u64 {
+        let before = self.0.range(..=start).next_back();
+        before.map_or(start, |(_, past)| start.max(*past))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn it_behaves_like_a_set(added in proptest::collection::vec((0_u64..60, 0_u64..9), 0..30)) {
+            let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
+            for (first, count) in added {
+                let new = (first..first + count).filter(|number| set.insert(*number)).count();
+                prop_assert_eq!(ranges.insert(first..first + count), new as u64);
+                prop_assert_eq!(ranges.count(), set.len() as u64);
+                prop_assert_eq!(Some(ranges.first_missing(first)), (first..).find(|it| !set.contains(it)));
+            }
+            prop_assert!(ranges.runs().flatten().eq(set.iter().copied()));
+            prop_assert!(ranges.runs().all(|run| !set.contains(&run.end)));
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! What the runs have shown. Its fields are the JSON of `hark analyze`; times count from the start of the first run.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::Ranges;
+use crate::event::{Duty, Strange};
+use crate::latency::{Percentiles, Waits};
+use crate::tally::{Heard, Id, Receiver, Sender, Tally, add};
+use crate::timeline::Point;
+
+/// All figures.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    /// Whether the messages arrived as they should.
+    pub verdict: Verdict,
+    pub(crate) duration_ms: u64,
+    pub(crate) runs: Vec<RunRow>,
+    pub(crate) acknowledged: u64,
+    pub(crate) unacknowledged: u64,
+    /// Until the last acknowledgement.
+    pub(crate) per_second: f64,
+    pub(crate) bytes_per_second: f64,
+    pub(crate) acknowledgement_ms: Option<Percentiles>,
+    pub(crate) delivery_ms: Option<Percentiles>,
+    /// Time in which some batch waited for more than half a second.
+    pub(crate) unavailable_ms: u64,
+    pub(crate) outages: Vec<Outage>,
+    pub(crate) faults: Vec<FaultRow>,
+    pub(crate) senders: Vec<SenderRow>,
+    pub(crate) receivers: Vec<ReceiverRow>,
+    pub(crate) deliveries: Vec<Delivery>,
+    pub(crate) problems: Vec<String>,
+    pub(crate) strange: Vec<Strange>,
+    pub(crate) step_ms: u64,
+    pub(crate) timeline: Vec<Point>,
+    /// Of acknowledgements and of deliveries, for a plot.
+    #[serde(skip)]
+    pub(crate) waits: [Waits; 2],
+}
+
+/// The answer in one word.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// Each receiver got what it had to, once and in order.
+    Correct,
+    /// Something is missing, duplicated, reordered or corrupted.
+    Wrong,
+    /// No receiver could be held against the log of a sender.
+    Unchecked,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct RunRow {
+    pub log: String,
+    pub command: String,
+    pub topic: String,
+    pub setup: String,
+    /// Since 1970.
+    pub started_ms: u64,
+    pub has_ended: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Outage {
+    pub from_ms: u64,
+    pub to_ms: u64,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct FaultRow {
+    pub at_ms: u64,
+    pub what: String,
+    /// Until the next fault.
+    pub unavailable_ms: u64,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct SenderRow {
+    pub name: String,
+    pub node: String,
+    pub acknowledged: u64,
+    pub unacknowledged: u64,
+    pub acknowledgement_ms: Option<Percentiles>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct ReceiverRow {
+    pub name: String,
+    pub received: u64,
+    pub corrupted: u64,
+    /// Messages of other programs.
+    pub foreign: u64,
+    pub delivery_ms: Option<Percentiles>,
+}
+
+/// What one receiver got of one sender.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Delivery {
+    pub sender: String,
+    pub receiver: String,
+    pub correct: bool,
+    /// Different messages.
+    pub received: u64,
+    pub missing: u64,
+    pub duplicated: u64,
+    pub reordered: u64,
+    pub first_missing: Option<Number>,
+    /// Whether the logs say that the receiver had to get certain messages, or has got all. Otherwise only gaps show.
+    pub is_checked: bool,
+}
+
+#[derive(Debug, Clone, Copy, Serialize)]
+pub(crate) struct Number {
+    pub partition: u32,
+    pub number: u64,
+}
+
+impl Tally {
+    /// The report of all that it has taken.
+    pub fn report(&self) -> Report {
+        let began = self.runs.values().map(|it| it.start.at).min().unwrap_or(0);
+        let ended = self.runs.values().map(|it| it.last).max().unwrap_or(0);
+        let millis = |time: u64| time.saturating_sub(began) / 1000;
+        let senders = || self.senders.values();
+        let sum = |of: fn(&Sender) -> u64| senders().map(of).fold(0, u64::saturating_add);
+        let sending = senders().map(|it| it.last.saturating_sub(began)).max();
+        let seconds = sending.unwrap_or(0).max(1) as f64 / 1e6;
+        let mut waits = [Waits::default(), Waits::default()];
+        let [acknowledgements, deliveries] = &mut waits;
+        senders().for_each(|it| acknowledgements.add(&it.waits));
+        self.receivers
+            .values()
+            .for_each(|it| deliveries.add(&it.waits));
+        let following = self
+            .receivers
+            .values()
+            .filter(|it| it.waits.quantile(0.0).is_some());
+        let outage = |it: std::ops::Range<u64>| Outage {
+            from_ms: millis(it.start),
+            to_ms: millis(it.end),
+        };
+        let pairs = self.deliveries();
+        Report {
+            verdict: self.verdict(&pairs),
+            duration_ms: millis(ended),
+            runs: self.run_rows(),
+            acknowledged: sum(|it| it.acknowledged),
+            unacknowledged: sum(|it| it.unacknowledged),
+            per_second: sum(|it| it.acknowledged) as f64 / seconds,
+            bytes_per_second: sum(|it| it.bytes) as f64 / seconds,
+            acknowledgement_ms: acknowledgements.percentiles(),
+            delivery_ms: deliveries.percentiles(),
+            unavailable_ms: self.outages.count() / 1000,
+            outages: self.outages.runs().map(outage).collect(),
+            faults: self.fault_rows(began),
+            senders: self
+                .senders
+                .iter()
+                .map(|(id, it)| self.sender_row(*id, it))
+                .collect(),
+            receivers: self
+                .receivers
+                .iter()
+                .map(|(id, it)| self.receiver_row(*id, it))
+                .collect(),
+            deliveries: pairs,
+            problems: self.problems.clone(),
+            strange: self
+                .strange
+                .iter()
+                .flat_map(|it| it.values().cloned())
+                .collect(),
+            step_ms: self.timeline.step_ms(),
+            timeline: self.timeline.points(began, ended, following.count()),
+            waits,
+        }
+    }
+
+    fn verdict(&self, deliveries: &[Delivery]) -> Verdict {
+        let is_wrong = deliveries.iter().any(|it| !it.correct)
+            || self.receivers.values().any(|it| it.corrupted > 0)
+            || !self.problems.is_empty();
+        match (is_wrong, deliveries.iter().any(|it| it.is_checked)) {
+            (true, _) => Verdict::Wrong,
+            (false, true) => Verdict::Correct,
+            (false, false) => Verdict::Unchecked,
+        }
+    }
+
+    /// Of all pairs that had something to do with each other.
+    fn deliveries(&self) -> Vec<Delivery> {
+        let mut deliveries = Vec::new();
+        for (id, receiver) in &self.receivers {
+            let topic = |(run, _): &Id| self.runs.get(run).map(|it| &it.start.topic);
+            let of_topic = self.senders.keys().filter(|it| topic(it) == topic(id));
+            let senders: BTreeSet<&Id> = of_topic.chain(receiver.heard.keys()).collect();
+            let all = senders
+                .into_iter()
+                .map(|it| self.delivery(*it, *id, receiver));
+            deliveries.extend(all.filter(|it| it.is_checked || it.received > 0));
+        }
+        deliveries
+    }
+
+    fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
+        let (nothing, none) = (Heard::default(), Ranges::default());
+        let heard = receiver.heard.get(&sender).unwrap_or(&nothing);
+        let series = self.senders.get(&sender).map(|it| &it.series);
+        let mut delivery = Delivery {
+            sender: self.name(sender, "sender", ""),
+            receiver: self.name(id, "receiver", &receiver.name),
+            duplicated: heard.duplicated,
+            reordered: heard.reordered,
+            ..Delivery::default()
+        };
+        let partitions = series.into_iter().flat_map(|it| it.keys());
+        for &partition in BTreeSet::from_iter(partitions.chain(heard.numbers.keys())) {
+            let numbers = heard.numbers.get(&partition).unwrap_or(&none);
+            let owed = series.and_then(|it| receiver.owed(it.get(&partition)?, sender.0 == id.0));
+            let owed = owed.filter(|it| !it.is_empty());
+            let sent = series.and_then(|it| it.get(&partition)).map(|it| it.end);
+            let has_all = sent.is_some_and(|end| numbers.first_missing(0) >= end);
+            delivery.is_checked |= owed.is_some() || has_all;
+            // Whatever lies between two messages that came is owed too, and all before them if it began at the first.
+            let beginning = (receiver.duty == Duty::All).then_some(0..0);
+            let spans = owed.into_iter().chain(numbers.span()).chain(beginning);
+            let Some(all) = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) else {
+                continue;
+            };
+            let missing = all.end - all.start - numbers.count();
+            add(&mut delivery.received, numbers.count());
+            add(&mut delivery.missing, missing);
+            let number = numbers.first_missing(all.start);
+            let first = (missing > 0).then_some(Number { partition, number });
+            delivery.first_missing = delivery.first_missing.or(first);
+        }
+        let is_in_order = heard.duplicated == 0 && heard.reordered == 0;
+        delivery.correct = delivery.missing == 0 && (is_in_order || receiver.duty == Duty::Group);
+        delivery
+    }
+
+    fn run_rows(&self) -> Vec<RunRow> {
+        let rows = self.runs.values().map(|run| RunRow {
+            log: run.log.clone(),
+            command: run.start.command.clone(),
+            topic: run.start.topic.clone(),
+            setup: run.start.setup.clone(),
+            started_ms: run.start.at / 1000,
+            has_ended: run.has_ended,
+        });
+        let mut rows = Vec::from_iter(rows);
+        rows.sort_by_key(|it| it.started_ms);
+        rows
+    }
+
+    fn fault_rows(&self, began: u64) -> Vec<FaultRow> {
+        let mut faults = self.faults.clone();
+        faults.sort();
+        let next = faults.iter().skip(1).map(|(at, _)| *at).chain([u64::MAX]);
+        let row = |((at, what), next): (&(u64, String), u64)| {
+            let outages = self.outages.runs();
+            let within = outages.map(|it| it.end.min(next).saturating_sub(it.start.max(*at)));
+            FaultRow {
+                at_ms: at.saturating_sub(began) / 1000,
+                what: what.clone(),
+                unavailable_ms: within.sum::<u64>() / 1000,
+            }
+        };
+        faults.iter().zip(next).map(row).collect()
+    }
+
+    fn sender_row(&self, id: Id, sender: &Sender) -> SenderRow {
+        SenderRow {
+            name: self.name(id, "sender", ""),
+            node: sender.node.clone(),
+            acknowledged: sender.acknowledged,
+            unacknowledged: sender.unacknowledged,
+            acknowledgement_ms: sender.waits.percentiles(),
+        }
+    }
+
+    fn receiver_row(&self, id: Id, receiver: &Receiver) -> ReceiverRow {
+        let numbers = receiver.heard.values().flat_map(|it| it.numbers.values());
+        ReceiverRow {
+            name: self.name(id, "receiver", &receiver.name),
+            received: numbers.map(Ranges::count).fold(0, u64::saturating_add),
+            corrupted: receiver.corrupted,
+            foreign: receiver.foreign,
+            delivery_ms: receiver.waits.percentiles(),
+        }
+    }
+
+    /// Among several runs a name also says which one is meant.
+    fn name(&self, (run, number): Id, role: &str, detail: &str) -> String {
+        let name = match detail {
+            "" => format!("{role} {number}"),
+            _ => format!("{role} {number} ({detail})"),
+        };
+        match self.runs.get(&run) {
+            Some(_) if self.runs.len() == 1 => name,
+            Some(run) => format!("{}: {name}", run.log),
+            None => format!("run {run:08x}, without a log: {name}"),
+        }
+    }
+}

@@ -1,0 +1,332 @@
+//! A report in words and tables: the same for a terminal and for a page.
+
+use std::collections::BTreeSet;
+
+use crate::latency::Percentiles;
+use crate::report::{Delivery, Report, Verdict};
+use crate::timeline::Point;
+
+/// Characters of the line that shows throughput over time.
+const SPARKS_MAX: usize = 60;
+
+/// A table with a title.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Section {
+    /// What it shows.
+    pub title: String,
+    /// The names of its columns.
+    pub header: Vec<&'static str>,
+    /// Its cells. They may hold any text that users have published.
+    pub rows: Vec<Vec<String>>,
+}
+
+impl Report {
+    /// The verdict as a sentence.
+    pub fn headline(&self) -> String {
+        match self.verdict {
+            Verdict::Correct => format!("Correct: no message is missing, duplicated, reordered or corrupted.{}", self.unchecked()),
+            Verdict::Unchecked => "Not checked: the logs have no receiver that ended in order and had to get a message of their senders.".to_owned(),
+            Verdict::Wrong => format!("WRONG: {}.", self.wrongs().join(", ")),
+        }
+    }
+
+    /// A sentence about senders whose messages no receiver had to get.
+    fn unchecked(&self) -> String {
+        let checked = self.deliveries.iter().filter(|it| it.is_checked);
+        let checked = BTreeSet::from_iter(checked.map(|it| &it.sender));
+        let senders = self.senders.iter().filter(|it| it.acknowledged > 0);
+        match senders.filter(|it| !checked.contains(&it.name)).count() {
+            0 => String::new(),
+            count => format!(
+                " But no receiver has checked {count} of the {} senders.",
+                self.senders.len()
+            ),
+        }
+    }
+
+    fn wrongs(&self) -> Vec<String> {
+        let wrong = || self.deliveries.iter().filter(|it| !it.correct);
+        let sum = |of: fn(&Delivery) -> u64| wrong().map(of).fold(0, u64::saturating_add);
+        let corrupted = self.receivers.iter().map(|it| it.corrupted);
+        let counts = [
+            (sum(|it| it.missing), "missing"),
+            (sum(|it| it.duplicated), "duplicated"),
+            (sum(|it| it.reordered), "reordered"),
+            (corrupted.fold(0, u64::saturating_add), "corrupted"),
+        ];
+        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        let counts = counts.map(|(count, what)| format!("{} {what}", grouped(count)));
+        counts.chain(self.problems.iter().cloned()).collect()
+    }
+
+    /// The main figures, each with its name.
+    pub fn summary(&self) -> Vec<(&'static str, String)> {
+        let rate = format!(
+            "{} messages, {} per second, {:.2} MiB/s",
+            grouped(self.acknowledged),
+            grouped(self.per_second.round() as u64),
+            self.bytes_per_second / 1_048_576.0
+        );
+        let open = format!(
+            "{} messages, perhaps published",
+            grouped(self.unacknowledged)
+        );
+        let has_senders = !self.senders.is_empty();
+        let rows = [
+            ("duration", Some(seconds(self.duration_ms))),
+            ("acknowledged", has_senders.then_some(rate)),
+            (
+                "not acknowledged",
+                (self.unacknowledged > 0).then_some(open),
+            ),
+            ("to acknowledgement", self.acknowledgement_ms.map(spelled)),
+            ("to delivery", self.delivery_ms.map(spelled)),
+            (
+                "without service",
+                has_senders.then(|| self.unavailability()),
+            ),
+        ];
+        rows.into_iter()
+            .filter_map(|(name, text)| Some((name, text?)))
+            .collect()
+    }
+
+    /// Acknowledged messages over time as a line of bars, and the rate of the highest.
+    pub fn sparkline(&self) -> Option<String> {
+        let steps = self
+            .timeline
+            .chunks(self.timeline.len().div_ceil(SPARKS_MAX).max(1));
+        let mean = |steps: &[Point]| {
+            steps
+                .iter()
+                .map(|it| it.acknowledged_per_second)
+                .sum::<f64>()
+                / steps.len() as f64
+        };
+        let rates = Vec::from_iter(steps.map(mean));
+        let highest = rates.iter().copied().fold(0.0, f64::max);
+        let bar = |rate: &f64| {
+            "·▁▂▃▄▅▆▇█"
+                .chars()
+                .nth((rate / highest * 8.0).ceil() as usize)
+        };
+        let bars: String = rates.iter().filter_map(bar).collect();
+        (highest > 0.0).then(|| format!("{bars} up to {} per second", grouped(highest as u64)))
+    }
+
+    /// The tables that have rows, each with at most `rows_max`. What is wrong comes first.
+    pub fn sections(&self, rows_max: usize) -> Vec<Section> {
+        let mut sections = vec![
+            self.delivery_table(),
+            self.fault_table(),
+            self.outage_table(),
+            self.sender_table(),
+            self.receiver_table(),
+            self.strange_table(),
+            self.run_table(),
+        ];
+        sections.retain(|it| !it.rows.is_empty());
+        for section in sections.iter_mut().filter(|it| it.rows.len() > rows_max) {
+            section.title += &format!(", {rows_max} of {}", section.rows.len());
+            section.rows.truncate(rows_max);
+        }
+        sections
+    }
+
+    fn unavailability(&self) -> String {
+        let longest = self.outages.iter().map(|it| it.to_ms - it.from_ms).max();
+        match longest {
+            Some(longest) => format!(
+                "{} in all, at longest {}",
+                seconds(self.unavailable_ms),
+                seconds(longest)
+            ),
+            None => "never".to_owned(),
+        }
+    }
+
+    fn delivery_table(&self) -> Section {
+        let mut deliveries = Vec::from_iter(&self.deliveries);
+        deliveries.sort_by_key(|it| it.correct);
+        let header = [
+            "sender",
+            "receiver",
+            "result",
+            "received",
+            "missing",
+            "duplicated",
+            "reordered",
+        ];
+        section("Deliveries", header, deliveries, |it| {
+            let result = match (it.correct, it.first_missing) {
+                (true, _) if it.is_checked => "correct".to_owned(),
+                (true, _) => "no gaps".to_owned(),
+                (false, Some(first)) => {
+                    format!("WRONG from p{} n{}", first.partition, first.number)
+                }
+                (false, None) => "WRONG".to_owned(),
+            };
+            let [received, missing, duplicated, reordered] =
+                [it.received, it.missing, it.duplicated, it.reordered].map(grouped);
+            [
+                it.sender.clone(),
+                it.receiver.clone(),
+                result,
+                received,
+                missing,
+                duplicated,
+                reordered,
+            ]
+        })
+    }
+
+    fn fault_table(&self) -> Section {
+        section(
+            "Faults",
+            ["fault", "after", "without service"],
+            &self.faults,
+            |it| {
+                [
+                    it.what.clone(),
+                    seconds(it.at_ms),
+                    seconds(it.unavailable_ms),
+                ]
+            },
+        )
+    }
+
+    fn outage_table(&self) -> Section {
+        section(
+            "Times without service",
+            ["from", "to", "length"],
+            &self.outages,
+            |it| [it.from_ms, it.to_ms, it.to_ms - it.from_ms].map(seconds),
+        )
+    }
+
+    fn sender_table(&self) -> Section {
+        let header = [
+            "sender",
+            "through",
+            "acknowledged",
+            "not acknowledged",
+            "p50",
+            "p99",
+            "max",
+        ];
+        section("Senders", header, &self.senders, |it| {
+            let [p50, p99, max] = cells(it.acknowledgement_ms);
+            let [acknowledged, open] = [it.acknowledged, it.unacknowledged].map(grouped);
+            [
+                it.name.clone(),
+                it.node.clone(),
+                acknowledged,
+                open,
+                p50,
+                p99,
+                max,
+            ]
+        })
+    }
+
+    fn receiver_table(&self) -> Section {
+        let header = [
+            "receiver",
+            "received",
+            "corrupted",
+            "foreign",
+            "p50",
+            "p99",
+            "max",
+        ];
+        section("Receivers", header, &self.receivers, |it| {
+            let [p50, p99, max] = cells(it.delivery_ms);
+            let [received, corrupted, foreign] =
+                [it.received, it.corrupted, it.foreign].map(grouped);
+            [it.name.clone(), received, corrupted, foreign, p50, p99, max]
+        })
+    }
+
+    fn strange_table(&self) -> Section {
+        let header = ["kind", "partition", "offset", "key", "message"];
+        section(
+            "Examples of corrupted and foreign messages",
+            header,
+            &self.strange,
+            |it| {
+                let kind = if it.is_corrupted {
+                    "corrupted"
+                } else {
+                    "foreign"
+                };
+                let (partition, offset) = (it.partition.to_string(), it.offset.to_string());
+                [
+                    kind.to_owned(),
+                    partition,
+                    offset,
+                    it.key.clone(),
+                    it.message.clone(),
+                ]
+            },
+        )
+    }
+
+    fn run_table(&self) -> Section {
+        section(
+            "Runs",
+            ["command", "topic", "setup", "log"],
+            &self.runs,
+            |it| {
+                let end = if it.has_ended { "" } else { " (ends early)" };
+                [
+                    it.command.clone(),
+                    it.topic.clone(),
+                    it.setup.clone(),
+                    format!("{}{end}", it.log),
+                ]
+            },
+        )
+    }
+}
+
+fn section<T, const N: usize>(
+    title: &str,
+    header: [&'static str; N],
+    items: impl IntoIterator<Item = T>,
+    row: impl Fn(T) -> [String; N],
+) -> Section {
+    Section {
+        title: title.to_owned(),
+        header: header.into(),
+        rows: items.into_iter().map(|it| row(it).into()).collect(),
+    }
+}
+
+fn cells(percentiles: Option<Percentiles>) -> [String; 3] {
+    percentiles.map_or_else(
+        || ["-"; 3].map(str::to_owned),
+        |it| [it.p50, it.p99, it.max].map(millis),
+    )
+}
+
+fn spelled(it: Percentiles) -> String {
+    let [p50, p90, p99, p999, max] = [it.p50, it.p90, it.p99, it.p999, it.max].map(millis);
+    format!("p50 {p50}, p90 {p90}, p99 {p99}, p99.9 {p999}, max {max}")
+}
+
+fn millis(time: f64) -> String {
+    let digits = usize::from(time < 1.0) + usize::from(time < 10.0);
+    format!("{time:.digits$} ms")
+}
+
+fn seconds(millis: u64) -> String {
+    format!("{:.1} s", millis as f64 / 1000.0)
+}
+
+/// With commas between the thousands.
+pub(crate) fn grouped(count: u64) -> String {
+    match count {
+        0..1000 => count.to_string(),
+        _ => format!("{},{:03}", grouped(count / 1000), count % 1000),
+    }
+}

@@ -1,0 +1,291 @@
+//! Who sent and who received which numbers, and when. Logs may come in any order.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::event::{Acknowledged, Duty, Event, FORMAT, Received, Start, Strange};
+use crate::latency::Waits;
+use crate::timeline::Timeline;
+use crate::{LogError, OUTAGE_MIN, Ranges};
+
+/// Microseconds by which the clocks of two machines may differ, and a message may be late at a node.
+const MARGIN: u64 = 1_000_000;
+/// Microseconds between two marks of a series.
+const MARK_INTERVAL: u64 = 250_000;
+/// Strange messages of each kind that are kept to be shown.
+const EXAMPLES_MAX: usize = 10;
+
+/// A sender or a receiver: its run, and its number there.
+pub(crate) type Id = (u32, u32);
+
+/// The events of some runs, summed up.
+#[derive(Debug, Default)]
+pub struct Tally {
+    /// The log that is read, and the run that it is at.
+    log: String,
+    current: Option<u32>,
+    pub(crate) runs: BTreeMap<u32, Run>,
+    pub(crate) senders: BTreeMap<Id, Sender>,
+    pub(crate) receivers: BTreeMap<Id, Receiver>,
+    pub(crate) timeline: Timeline,
+    /// Moments in which some batch waited for too long.
+    pub(crate) outages: Ranges,
+    pub(crate) faults: Vec<(u64, String)>,
+    pub(crate) problems: Vec<String>,
+    /// By whether they are corrupted, and where they are.
+    pub(crate) strange: [BTreeMap<(u32, u64), Strange>; 2],
+}
+
+#[derive(Debug)]
+pub(crate) struct Run {
+    pub log: String,
+    pub start: Start,
+    /// The time of its last event.
+    pub last: u64,
+    pub has_ended: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Sender {
+    pub node: String,
+    pub acknowledged: u64,
+    pub unacknowledged: u64,
+    pub bytes: u64,
+    /// When its last acknowledgement came.
+    pub last: u64,
+    pub waits: Waits,
+    pub series: BTreeMap<u32, Series>,
+}
+
+/// The messages of one sender in one partition.
+#[derive(Debug, Default)]
+pub(crate) struct Series {
+    /// One past the last that is acknowledged.
+    pub end: u64,
+    /// Some of its batches, in the order of their answers.
+    marks: Vec<Mark>,
+}
+
+#[derive(Debug)]
+struct Mark {
+    sent: u64,
+    acknowledged: u64,
+    numbers: Range<u64>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Receiver {
+    pub name: String,
+    pub duty: Duty,
+    began: u64,
+    stopped: Option<u64>,
+    pub corrupted: u64,
+    pub foreign: u64,
+    pub waits: Waits,
+    pub heard: BTreeMap<Id, Heard>,
+}
+
+/// What one receiver got of one sender.
+#[derive(Debug, Default)]
+pub(crate) struct Heard {
+    pub numbers: BTreeMap<u32, Ranges>,
+    /// One past the highest number, by partition and log. A sender that goes on at another node of a gossiped topic has
+    /// an order in each log, and none between them.
+    highest: BTreeMap<(u32, u32), u64>,
+    pub duplicated: u64,
+    pub reordered: u64,
+}
+
+impl Tally {
+    /// The next events are from the log of this name.
+    pub fn begin_log(&mut self, name: &str) {
+        name.clone_into(&mut self.log);
+        self.current = None;
+    }
+
+    /// Takes the next event of a log.
+    pub fn take(&mut self, event: &Event) -> Result<(), LogError> {
+        if let Event::Start(start) = event {
+            self.on_start(start)?;
+        }
+        let run = self.current.ok_or(LogError::NoLog)?;
+        let at = self.sum_up(run, event);
+        if let Some(run) = self.runs.get_mut(&run) {
+            run.last = run.last.max(at.unwrap_or(0));
+            run.has_ended |= matches!(event, Event::End { .. });
+        }
+        Ok(())
+    }
+
+    fn on_start(&mut self, start: &Start) -> Result<(), LogError> {
+        if start.format != FORMAT {
+            return Err(LogError::Format(start.format));
+        }
+        if let Some(known) = self.runs.get(&start.run) {
+            return Err(LogError::Twice(known.log.clone()));
+        }
+        self.current = Some(start.run);
+        let run = Run {
+            log: self.log.clone(),
+            start: start.clone(),
+            last: start.at,
+            has_ended: false,
+        };
+        self.runs.insert(start.run, run);
+        Ok(())
+    }
+
+    /// Gives the time of the event, if it has one.
+    fn sum_up(&mut self, run: u32, event: &Event) -> Option<u64> {
+        match event {
+            Event::Start(Start { at, .. }) | Event::End { at } => return Some(*at),
+            Event::Sender { sender, node } => node.clone_into(&mut self.sender(run, *sender).node),
+            Event::Receiver(it) => {
+                let receiver = Receiver::new(&it.name, it.duty, it.at);
+                self.receivers.entry((run, it.receiver)).or_insert(receiver);
+            }
+            Event::Acknowledged(batch) => {
+                self.on_acknowledged(run, batch);
+                return Some(batch.at);
+            }
+            Event::Unacknowledged {
+                at,
+                since,
+                sender,
+                count,
+                ..
+            } => {
+                add(&mut self.sender(run, *sender).unacknowledged, *count);
+                self.timeline.at(*at);
+                self.waited(*since..*at);
+                return Some(*at);
+            }
+            Event::Received(messages) => {
+                self.on_received(run, messages);
+                return Some(messages.at);
+            }
+            Event::Strange(messages) => self.on_strange(run, messages),
+            Event::Stopped { at, receiver } => self.receiver(run, *receiver).stopped = Some(*at),
+            Event::Fault { at, what } => self.faults.push((*at, what.clone())),
+            Event::Problem { what } => self.problems.push(what.clone()),
+        }
+        None
+    }
+
+    fn on_acknowledged(&mut self, run: u32, batch: &Acknowledged) {
+        self.waited(batch.since..batch.at);
+        self.timeline.at(batch.at).acknowledged.note(&batch.waits);
+        let (sender, count) = (self.sender(run, batch.sender), batch.waits.len() as u64);
+        sender.acknowledged += count;
+        add(&mut sender.bytes, batch.bytes);
+        sender.last = sender.last.max(batch.at);
+        sender.waits.note(&batch.waits);
+        let series = sender.series.entry(batch.partition).or_default();
+        let numbers = batch.first..batch.first.saturating_add(count);
+        series.end = series.end.max(numbers.end);
+        let is_due = |last: &Mark| batch.at.saturating_sub(last.acknowledged) >= MARK_INTERVAL;
+        let mark = Mark {
+            sent: batch.since,
+            acknowledged: batch.at,
+            numbers,
+        };
+        // The last mark is always the last batch.
+        match series.marks.as_mut_slice() {
+            [.., before, last] if !is_due(before) => *last = mark,
+            _ => series.marks.push(mark),
+        }
+    }
+
+    fn on_received(&mut self, run: u32, messages: &Received) {
+        if !messages.waits.is_empty() {
+            self.timeline
+                .at(messages.at)
+                .delivered
+                .note(&messages.waits);
+        }
+        let receiver = self.receiver(run, messages.receiver);
+        receiver.waits.note(&messages.waits);
+        let heard = receiver.heard.entry((messages.run, messages.sender));
+        let heard = heard.or_default();
+        let (first, end) = (
+            messages.first,
+            messages.first.saturating_add(messages.count),
+        );
+        let highest = heard.highest.entry((messages.partition, messages.log));
+        let highest = highest.or_default();
+        let turn = (*highest).clamp(first, end);
+        *highest = end.max(*highest);
+        let numbers = heard.numbers.entry(messages.partition).or_default();
+        let (late, timely) = (numbers.insert(first..turn), numbers.insert(turn..end));
+        add(&mut heard.reordered, late);
+        add(&mut heard.duplicated, end - first - late - timely);
+    }
+
+    fn on_strange(&mut self, run: u32, messages: &Strange) {
+        let receiver = self.receiver(run, messages.receiver);
+        match messages.is_corrupted {
+            true => add(&mut receiver.corrupted, messages.count),
+            false => add(&mut receiver.foreign, messages.count),
+        }
+        let examples = self.strange.get_mut(usize::from(!messages.is_corrupted));
+        if let Some(examples) = examples.filter(|it| it.len() < EXAMPLES_MAX) {
+            examples.insert((messages.partition, messages.offset), messages.clone());
+        }
+    }
+
+    fn waited(&mut self, wait: Range<u64>) {
+        if wait.end.saturating_sub(wait.start) >= OUTAGE_MIN {
+            self.outages.insert(wait);
+        }
+    }
+
+    fn sender(&mut self, run: u32, number: u32) -> &mut Sender {
+        self.senders.entry((run, number)).or_default()
+    }
+
+    fn receiver(&mut self, run: u32, number: u32) -> &mut Receiver {
+        let unknown = || Receiver::new("", Duty::Own, 0);
+        self.receivers.entry((run, number)).or_insert_with(unknown)
+    }
+}
+
+impl Receiver {
+    fn new(name: &str, duty: Duty, began: u64) -> Self {
+        Self {
+            name: name.to_owned(),
+            duty,
+            began,
+            stopped: None,
+            corrupted: 0,
+            foreign: 0,
+            waits: Waits::default(),
+            heard: BTreeMap::new(),
+        }
+    }
+
+    /// The numbers of a series in its topic that it must have got. One that never stopped may have been behind.
+    pub(crate) fn owed(&self, series: &Series, is_own: bool) -> Option<Range<u64>> {
+        let stopped = self.stopped?;
+        let marks = series.marks.iter();
+        let start = match self.duty {
+            _ if is_own => return Some(0..series.end),
+            Duty::Own | Duty::Group => return None,
+            Duty::All => 0,
+            Duty::New => {
+                let mut marks = marks.clone();
+                let first = marks.find(|it| it.sent >= self.began.saturating_add(MARGIN))?;
+                first.numbers.start
+            }
+        };
+        // Of a sender that had finished, nothing was on its way.
+        let has_finished = series.marks.last()?.acknowledged <= stopped;
+        let until = stopped.saturating_sub(if has_finished { 0 } else { MARGIN });
+        let before = marks.filter(|it| it.acknowledged <= until);
+        Some(start..before.map(|it| it.numbers.end).max()?)
+    }
+}
+
+/// A damaged log may have any numbers.
+pub(crate) const fn add(sum: &mut u64, more: u64) {
+    *sum = sum.saturating_add(more);
+}

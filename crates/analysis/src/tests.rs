@@ -1,0 +1,302 @@
+use expect_test::expect;
+use serde_json::{Value, json};
+
+use super::event::{Acknowledged, Duty, Event, FORMAT, Received, Receiver, Start, Strange};
+use super::*;
+
+const SECOND: u64 = 1_000_000;
+/// When the first run begins.
+const T: u64 = 1_800_000_000 * SECOND;
+
+fn start(run: u32, topic: &str) -> Event {
+    Event::Start(Start {
+        format: FORMAT,
+        at: T,
+        run,
+        command: "load".to_owned(),
+        topic: topic.to_owned(),
+        setup: "as usual".to_owned(),
+    })
+}
+
+fn receiver(duty: Duty, second: u64) -> Event {
+    Event::Receiver(Receiver {
+        at: T + second * SECOND,
+        receiver: 0,
+        name: String::new(),
+        duty,
+    })
+}
+
+/// Ten messages, sent in this second, and acknowledged after `wait`.
+fn batch(second: u64, wait: u64) -> Event {
+    Event::Acknowledged(Acknowledged {
+        at: T + second * SECOND + wait,
+        since: T + second * SECOND,
+        sender: 0,
+        partition: 0,
+        first: second * 10,
+        offset: 0,
+        bytes: 1000,
+        is_repeated: false,
+        waits: vec![wait; 10],
+    })
+}
+
+/// Run 1 sends the numbers 0 to 99 in ten seconds.
+fn sending() -> Vec<Event> {
+    let batches = (0..10).map(|second| batch(second, 2000));
+    [start(1, "t")].into_iter().chain(batches).collect()
+}
+
+fn received(&(log, first, end): &(u32, u64, u64)) -> Event {
+    Event::Received(Received {
+        at: T + end * SECOND / 10,
+        receiver: 0,
+        run: 1,
+        sender: 0,
+        partition: 0,
+        log,
+        first,
+        count: end - first,
+        waits: vec![3000; (end - first) as usize],
+    })
+}
+
+fn stopped(second: u64) -> Event {
+    Event::Stopped {
+        at: T + second * SECOND,
+        receiver: 0,
+    }
+}
+
+fn text(events: &[Event]) -> String {
+    let line = |event| serde_json::to_string(event).unwrap() + "\n";
+    events.iter().map(line).collect()
+}
+
+fn report(logs: &[&[Event]]) -> Report {
+    let mut tally = Tally::default();
+    for (number, log) in logs.iter().enumerate() {
+        tally
+            .read(&format!("log{number}"), text(log).as_bytes())
+            .unwrap();
+    }
+    tally.report()
+}
+
+/// The verdict, and how many are missing, duplicated and reordered.
+fn judged(report: &Report) -> (Verdict, [u64; 3]) {
+    let first = report.deliveries.first();
+    let counts = first.map(|it| [it.missing, it.duplicated, it.reordered]);
+    (report.verdict, counts.unwrap_or_default())
+}
+
+/// Log, first number, and one past the last.
+type Came = &'static [(u32, u64, u64)];
+
+#[test]
+fn each_way_to_go_wrong_is_found_and_counted() {
+    use Verdict::{Correct, Wrong};
+    let cases: [(Duty, Came, _); 11] = [
+        (Duty::Own, &[(0, 0, 40), (0, 40, 100)], (Correct, [0, 0, 0])),
+        (Duty::Own, &[], (Wrong, [100, 0, 0])),
+        (Duty::Own, &[(0, 3, 100)], (Wrong, [3, 0, 0])),
+        (Duty::Own, &[(0, 0, 99)], (Wrong, [1, 0, 0])),
+        (Duty::Own, &[(0, 0, 40), (0, 42, 100)], (Wrong, [2, 0, 0])),
+        (Duty::Own, &[(0, 0, 40), (0, 35, 100)], (Wrong, [0, 5, 0])),
+        (Duty::Own, &[(0, 10, 100), (0, 0, 12)], (Wrong, [0, 2, 10])),
+        // Not acknowledged, and there nevertheless.
+        (Duty::Own, &[(0, 0, 110)], (Correct, [0, 0, 0])),
+        // The logs of a gossiped topic have no order between them.
+        (Duty::Own, &[(1, 50, 100), (0, 0, 50)], (Correct, [0, 0, 0])),
+        (
+            Duty::Group,
+            &[(0, 0, 40), (0, 35, 100)],
+            (Correct, [0, 5, 0]),
+        ),
+        (Duty::Group, &[(0, 0, 40), (0, 41, 100)], (Wrong, [1, 0, 0])),
+    ];
+    for (duty, came, expected) in cases {
+        let mut log = sending();
+        log.push(receiver(duty, 0));
+        log.extend(came.iter().map(received).chain([stopped(10)]));
+        assert_eq!(judged(&report(&[&log])), expected, "{duty:?} {came:?}");
+    }
+}
+
+#[test]
+fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
+    use Verdict::{Correct, Unchecked, Wrong};
+    // Topic, duty, when it began and stopped, what came.
+    let cases: [(_, _, _, _, Came, _); 11] = [
+        ("t", Duty::New, 3, Some(8), &[(0, 30, 80)], (Correct, 0)),
+        ("t", Duty::New, 3, Some(8), &[(0, 45, 60)], (Wrong, 15)),
+        ("t", Duty::All, 3, Some(20), &[(0, 30, 100)], (Wrong, 30)),
+        ("t", Duty::All, 30, Some(31), &[], (Wrong, 100)),
+        ("t", Duty::New, 30, Some(31), &[], (Unchecked, 0)),
+        ("other", Duty::All, 0, Some(20), &[], (Unchecked, 0)),
+        ("t", Duty::All, 9, Some(10), &[(0, 0, 80)], (Wrong, 20)),
+        // Too short a time to say what it is owed.
+        ("t", Duty::New, 9, Some(10), &[(0, 0, 100)], (Correct, 0)),
+        ("t", Duty::All, 0, Some(0), &[(0, 5, 9)], (Wrong, 5)),
+        // It was killed, perhaps while it was behind.
+        ("t", Duty::All, 0, None, &[(0, 0, 20)], (Unchecked, 0)),
+        (
+            "t",
+            Duty::All,
+            0,
+            None,
+            &[(0, 0, 20), (0, 21, 30)],
+            (Wrong, 1),
+        ),
+    ];
+    for (topic, duty, began, end, came, expected) in cases {
+        let mut log = vec![start(2, topic), receiver(duty, began)];
+        log.extend(came.iter().map(received).chain(end.map(stopped)));
+        let sending = sending();
+        for logs in [[&sending[..], &log], [&log, &sending]] {
+            let (verdict, [missing, ..]) = judged(&report(&logs));
+            assert_eq!((verdict, missing), expected, "{duty:?} {began} {came:?}");
+        }
+    }
+}
+
+#[test]
+fn times_without_service_count_once_and_belong_to_the_fault_before() {
+    let fault = |second, what: &str| Event::Fault {
+        at: T + second * SECOND,
+        what: what.to_owned(),
+    };
+    let given_up = Event::Unacknowledged {
+        at: T + 9 * SECOND,
+        since: T + 8 * SECOND,
+        sender: 0,
+        partition: 0,
+        count: 7,
+    };
+    let waits = [(0, 499_999), (2, 2 * SECOND), (3, 2 * SECOND)];
+    let mut log = vec![
+        start(1, "t"),
+        fault(1, "killed"),
+        fault(7, "paused"),
+        given_up,
+    ];
+    log.extend(waits.map(|(second, wait)| batch(second, wait)));
+    let report = serde_json::to_value(report(&[&log])).unwrap();
+    let of_faults = report["faults"].as_array().unwrap().iter();
+    assert_eq!(
+        Value::from_iter(of_faults.map(|it| it["unavailable_ms"].clone())),
+        json!([3000, 1000])
+    );
+    assert_eq!(
+        report["outages"],
+        json!([{"from_ms": 2000, "to_ms": 5000}, {"from_ms": 8000, "to_ms": 9000}])
+    );
+    assert_eq!(
+        (&report["unavailable_ms"], &report["unacknowledged"]),
+        (&json!(4000), &json!(7))
+    );
+}
+
+#[test]
+fn a_long_run_has_long_steps_and_loses_no_message_in_them() {
+    let mut log = vec![start(1, "t")];
+    log.extend((0..3600).map(|second| batch(second, 1000 * (1 + second % 100))));
+    log.push(Event::End {
+        at: T + 3600 * SECOND,
+    });
+    let report = report(&[&log]);
+    assert_eq!((report.step_ms, report.timeline.len()), (16_000, 225));
+    assert!(
+        report
+            .timeline
+            .iter()
+            .all(|it| it.acknowledged_per_second == 10.0)
+    );
+    let percentiles = report.acknowledgement_ms.unwrap();
+    for (found, exact) in [
+        (percentiles.p50, 50.0),
+        (percentiles.p99, 99.0),
+        (percentiles.max, 100.0),
+    ] {
+        assert!((found / exact - 1.0).abs() < 0.01, "{found} {exact}");
+    }
+}
+
+#[test]
+fn a_log_is_read_or_refused_with_its_cause() {
+    let log = text(&sending());
+    let read = |logs: &[&str]| {
+        let mut tally = Tally::default();
+        let read = logs
+            .iter()
+            .try_for_each(|log| tally.read("a.log", log.as_bytes()));
+        read.map_or_else(
+            |why| format!("{why}\n"),
+            |()| format!("{}\n", tally.report().acknowledged),
+        )
+    };
+    let said = [
+        read(&[&log.replace('\n', "\r\n\r\n")]),
+        read(&[&log[..log.len() - 9]]),
+        read(&[&log.replacen("since", "", 1)]),
+        read(&[&log.replace("\"format\":1", "\"format\":2")]),
+        read(&[&log, &log]),
+        read(&[&log, log.split_once('\n').unwrap().1]),
+        read(&["{\"ok\":true}\n"]),
+        read(&[""]),
+    ];
+    expect![[r#"
+        100
+        90
+        line 2 is damaged
+        it has format 2, and this release reads format 1
+        its run is also in a.log
+        it is no log that hark load or hark verify has written with --log
+        it is no log that hark load or hark verify has written with --log
+        it is no log that hark load or hark verify has written with --log
+    "#]]
+    .assert_eq(&said.concat());
+}
+
+#[test]
+fn no_text_of_a_log_becomes_markup() {
+    let markup = || "\"'></title></style></svg><script>alert(1)</script>".to_owned();
+    let strange = Strange {
+        receiver: 0,
+        is_corrupted: true,
+        count: 1,
+        partition: 0,
+        offset: 0,
+        key: markup(),
+        message: markup(),
+    };
+    let mut log = sending();
+    log.extend([
+        receiver(Duty::Own, 0),
+        Event::Sender {
+            sender: 0,
+            node: "as usual".to_owned(),
+        },
+        Event::Strange(strange),
+        Event::Fault {
+            at: T,
+            what: markup(),
+        },
+        Event::Problem { what: markup() },
+    ]);
+    let quoted = serde_json::to_string(&markup()).unwrap();
+    let texts = ["\"t\"", "\"load\"", "\"as usual\"", "\"\""];
+    let log = texts.iter().fold(text(&log), |log, it| {
+        log.replace(&format!(":{it},"), &format!(":{quoted},"))
+            .replace(&format!(":{it}}}"), &format!(":{quoted}}}"))
+    });
+    let mut tally = Tally::default();
+    tally.read(&markup(), log.as_bytes()).unwrap();
+    let page = tally.report().html();
+    assert!(
+        page.matches("&lt;script&gt;").count() >= 14 && !page.contains("<script"),
+        "{page}"
+    );
+}

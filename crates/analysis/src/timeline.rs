@@ -1,0 +1,122 @@
+//! What happened when, in steps that get longer as the time grows.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::latency::Waits;
+
+/// Microseconds of the shortest step. Doubling it leads to whole seconds.
+const STEP_MIN: u64 = 125_000;
+const STEPS_MAX: u64 = 240;
+
+/// Messages of each step, by its number since 1970.
+#[derive(Debug)]
+pub(crate) struct Timeline {
+    step: u64,
+    steps: BTreeMap<u64, Step>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Step {
+    pub acknowledged: Flow,
+    pub delivered: Flow,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Flow {
+    count: u64,
+    waits: Waits,
+}
+
+/// One step in a report.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub(crate) struct Point {
+    /// Its middle, since the first run began.
+    pub at_ms: u64,
+    pub acknowledged_per_second: f64,
+    /// For each receiver that followed the topic.
+    pub delivered_per_second: f64,
+    pub acknowledgement_p99_ms: Option<f64>,
+    pub delivery_p99_ms: Option<f64>,
+}
+
+impl Default for Timeline {
+    fn default() -> Self {
+        Self {
+            step: STEP_MIN,
+            steps: BTreeMap::new(),
+        }
+    }
+}
+
+impl Timeline {
+    /// The step of this moment.
+    pub(crate) fn at(&mut self, time: u64) -> &mut Step {
+        self.steps.entry(time / self.step).or_default();
+        while self
+            .span()
+            .is_some_and(|(first, last)| last - first >= STEPS_MAX)
+        {
+            self.double();
+        }
+        self.steps.entry(time / self.step).or_default()
+    }
+
+    pub(crate) const fn step_ms(&self) -> u64 {
+        self.step / 1000
+    }
+
+    /// All steps from the first to the last. Those at the ends count only as far as they lie between `began` and `ended`.
+    pub(crate) fn points(&self, began: u64, ended: u64, receivers: usize) -> Vec<Point> {
+        let (nothing, span) = (Step::default(), self.span());
+        let point = |number: u64| {
+            let step = self.steps.get(&number).unwrap_or(&nothing);
+            let start = number * self.step;
+            let (from, to) = (start.max(began), start.saturating_add(self.step).min(ended));
+            // A rate of a moment would be mostly chance.
+            let seconds = to.saturating_sub(from).max(self.step / 4) as f64 / 1e6;
+            Point {
+                at_ms: from.midpoint(to).saturating_sub(began) / 1000,
+                acknowledged_per_second: step.acknowledged.count as f64 / seconds,
+                delivered_per_second: step.delivered.count as f64
+                    / seconds
+                    / receivers.max(1) as f64,
+                acknowledgement_p99_ms: step.acknowledged.waits.quantile(0.99),
+                delivery_p99_ms: step.delivered.waits.quantile(0.99),
+            }
+        };
+        span.into_iter()
+            .flat_map(|(first, last)| first..=last)
+            .map(point)
+            .collect()
+    }
+
+    fn span(&self) -> Option<(u64, u64)> {
+        Some((
+            *self.steps.first_key_value()?.0,
+            *self.steps.last_key_value()?.0,
+        ))
+    }
+
+    fn double(&mut self) {
+        self.step *= 2;
+        for (number, step) in std::mem::take(&mut self.steps) {
+            let longer = self.steps.entry(number / 2).or_default();
+            longer.acknowledged.add(&step.acknowledged);
+            longer.delivered.add(&step.delivered);
+        }
+    }
+}
+
+impl Flow {
+    pub(crate) fn note(&mut self, waits: &[u64]) {
+        self.count += waits.len() as u64;
+        self.waits.note(waits);
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.count += other.count;
+        self.waits.add(&other.waits);
+    }
+}

@@ -1,0 +1,176 @@
+//! `hark load` and `hark analyze`, against real nodes.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+use test_support::eventually;
+
+use crate::several::cluster;
+use crate::support::{Node, PATIENCE, finish, nobody, node, piped, run, signal};
+
+fn command(node: &Node, dir: &Path, words: &str) -> Command {
+    let mut command = node.hark(&Vec::from_iter(words.split_whitespace()));
+    command.current_dir(dir);
+    command
+}
+
+#[track_caller]
+fn report(node: &Node, dir: &Path, words: &str, code: i32) -> Value {
+    let answer = run(command(node, dir, words).env("HARK_OUTPUT", "json")).exits(code);
+    serde_json::from_str(&answer.stdout).unwrap()
+}
+
+fn column(report: &Value, table: &str, field: &str) -> Vec<Value> {
+    let rows = report[table].as_array().unwrap();
+    rows.iter().map(|row| row[field].clone()).collect()
+}
+
+fn until_logged(log: &Path, event: &str) {
+    let has = || fs::read_to_string(log).is_ok_and(|text| text.contains(event));
+    eventually(event, PATIENCE, has);
+}
+
+#[test]
+fn senders_at_all_nodes_send_the_count_in_both_modes_and_the_log_tells_the_same() {
+    let (dir, nodes) = cluster();
+    let (node, dir) = (&nodes[0], dir.path());
+    node.ok(&["topic", "create", "led", "-p", "4"]);
+    node.ok(&["topic", "create", "gossiped", "--mode", "gossip"]);
+    for topic in ["led", "gossiped"] {
+        let words =
+            format!("load {topic} -n 1000 -s 3 --receivers 2 --size 200B -m hello --log log");
+        let told = report(node, dir, &words, 0);
+        assert_eq!(told["verdict"], "correct", "{told}");
+        assert_eq!(
+            column(&told, "senders", "node"),
+            ["node 0", "node 1", "node 2"]
+        );
+        assert_eq!(
+            column(&told, "deliveries", "received"),
+            [334, 333, 333, 334, 333, 333]
+        );
+        assert_eq!(report(node, dir, "analyze log", 0), told);
+        let messages = node.ok(&["sub", topic, "-f", "earliest", "-n", "1000", "-t", "60"]);
+        assert!(
+            messages
+                .lines()
+                .all(|it| it.len() == 200 && it.contains(" hello "))
+        );
+    }
+}
+
+#[test]
+fn the_rate_and_the_duration_limit_a_run() {
+    let (dir, node) = node();
+    let told = report(&node, dir.path(), "load -d 1s -r 100 -s 2 --receivers 0", 0);
+    assert!(
+        (1..=102).contains(&told["acknowledged"].as_u64().unwrap()),
+        "{told}"
+    );
+    assert_eq!(told["verdict"], "unchecked");
+    let told = report(&node, dir.path(), "load -n 21 -r 20", 0);
+    assert!(told["duration_ms"].as_u64().unwrap() >= 1000, "{told}");
+}
+
+#[test]
+fn logs_of_several_processes_are_held_against_each_other() {
+    let (dir, node) = node();
+    let dir = dir.path();
+    let receiver = piped(&mut command(&node, dir, "load t -s 0 -n 300 --log live"));
+    until_logged(&dir.join("live"), "receiver");
+    node.ok(&["pub", "t", "from somebody else"]);
+    report(&node, dir, "load t -n 300 --receivers 0 --log sent", 0);
+    finish(receiver).exits(0);
+    let both = report(&node, dir, "analyze live sent", 0);
+    assert_eq!(column(&both, "deliveries", "received"), [300]);
+    assert_eq!(column(&both, "strange", "message"), ["from somebody else"]);
+    assert_eq!(both["verdict"], "correct");
+
+    // Messages go missing, one comes twice, and one is changed.
+    let last = node.ok(&["last", "t", "--json"]);
+    let last: Value = serde_json::from_str(&last).unwrap();
+    let (key, message) = (
+        last["key"].as_str().unwrap(),
+        last["message"].as_str().unwrap(),
+    );
+    node.ok(&["pub", "t", message, "-k", key]);
+    node.ok(&["pub", "t", &message.replace(" w0 ", " w1 "), "-k", key]);
+    let target = format!("{}/admin/topics/t/delete-records", node.url);
+    run(Command::new("curl").args(["-fsS", &target, "-d", r#"{"partition":0,"before":11}"#]))
+        .exits(0);
+    report(&node, dir, "load t -s 0 --from earliest --log later", 1);
+    let wrong = run(&mut command(&node, dir, "analyze sent later")).exits(1);
+    wrong.prints("WRONG: 10 missing, 1 duplicated, 1 corrupted.");
+}
+
+#[test]
+fn a_pause_of_the_node_is_a_time_without_service_and_an_interrupt_still_reports() {
+    let (dir, node) = node();
+    let (dir, log) = (dir.path(), dir.path().join("log"));
+    let load = piped(&mut command(&node, dir, "load -d 1h -r 500 --log log"));
+    until_logged(&log, "acknowledged");
+    node.signal("STOP");
+    // The length of the fault, not a wait for something.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    node.signal("CONT");
+    signal(&load, "INT");
+    finish(load).exits(130).prints("Correct");
+    let told = report(&node, dir, "analyze log", 0);
+    assert!(told["unavailable_ms"].as_u64().unwrap() >= 900, "{told}");
+}
+
+#[test]
+fn the_log_of_verify_has_the_figures_of_its_report() {
+    let (dir, node) = node();
+    let verified = report(&node, dir.path(), "verify --duration 500ms --log log", 0);
+    let told = report(&node, dir.path(), "analyze log", 0);
+    let sent = &verified["acknowledged"];
+    assert_eq!(
+        (&told["verdict"], &told["acknowledged"]),
+        (&"correct".into(), sent)
+    );
+    assert_eq!(
+        column(&told, "receivers", "received"),
+        vec![sent.clone(); 3]
+    );
+}
+
+#[test]
+fn what_makes_no_sense_is_refused_and_overwrites_nothing() {
+    let (dir, node) = node();
+    let dir = dir.path();
+    report(&node, dir, "load -n 1 --log log", 0);
+    let log = fs::read_to_string(dir.join("log")).unwrap();
+    fs::write(dir.join("other"), "hello\n").unwrap();
+    let cases = [
+        ("load -s 0 --receivers 0", 2, "nothing to do"),
+        ("load --size 100B -m hello", 2, "105 bytes"),
+        ("load -r 0", 2, "--rate"),
+        ("load --log no/where", 1, "no/where"),
+        (
+            &format!("load --log log --server {}", nobody()),
+            3,
+            "127.0.0.1",
+        ),
+        ("analyze other", 5, "no log"),
+        ("analyze log log", 5, "also in log"),
+        ("analyze --html log other", 2, "overwrite"),
+        ("analyze nowhere", 1, "nowhere"),
+    ];
+    for (words, code, cause) in cases {
+        run(&mut command(&node, dir, words))
+            .exits(code)
+            .warns(cause);
+    }
+    assert_eq!(fs::read_to_string(dir.join("log")).unwrap(), log);
+    // As a redirection in PowerShell saves it.
+    let utf_16 = format!("\u{feff}{}", log.replace('\n', "\r\n"));
+    fs::write(
+        dir.join("other"),
+        Vec::from_iter(utf_16.encode_utf16().flat_map(u16::to_le_bytes)),
+    )
+    .unwrap();
+    assert_eq!(report(&node, dir, "analyze other", 0)["verdict"], "correct");
+}

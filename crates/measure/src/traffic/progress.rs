@@ -1,0 +1,40 @@
+//! One line that tells a person how a run goes. Nothing is shown where nobody looks.
+
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+const EVERY: Duration = Duration::from_millis(250);
+
+/// A line that is gone when the run ends, however it ends.
+pub(crate) struct Bar(pub ProgressBar);
+
+impl Bar {
+    /// `position` is the template of its numbers.
+    pub(crate) fn new(length: Option<u64>, position: &str) -> Self {
+        let bar = length.map_or_else(ProgressBar::no_length, ProgressBar::new);
+        let picture = length.map_or("{spinner}", |_| "{bar:20}");
+        if let Ok(style) =
+            ProgressStyle::with_template(&format!("{position} {picture} {{wide_msg}}"))
+        {
+            bar.set_style(style);
+        }
+        Self(bar)
+    }
+
+    /// Shows the position and the text of each moment, until it is dropped.
+    pub(crate) async fn show(self, now: impl Fn() -> (u64, String)) {
+        loop {
+            let (position, text) = now();
+            self.0.set_position(position);
+            self.0.set_message(text);
+            tokio::time::sleep(EVERY).await;
+        }
+    }
+}
+
+impl Drop for Bar {
+    fn drop(&mut self) {
+        self.0.finish_and_clear();
+    }
+}
