@@ -84,6 +84,8 @@ pub(crate) enum Command {
     /// Run a cluster on this machine, to try things out.
     #[command(subcommand)]
     Local(local::LocalCommand),
+    /// Start, stop, upgrade and inspect the nodes on many machines over SSH.
+    Fleet(fleet::FleetArgs),
     /// Send numbered messages from several senders at once, and measure how they arrive.
     Load(Box<load::LoadArgs>),
     /// Write messages, read them back, and report lost, duplicated or reordered ones.

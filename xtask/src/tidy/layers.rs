@@ -61,6 +61,7 @@ const LAW: &[(&str, &str)] = &[
         "local",
         "model durable http-api client terminal node harness",
     ),
+    ("fleet", "terminal node"),
     ("analysis", ""),
     (
         "measure",
@@ -68,7 +69,7 @@ const LAW: &[(&str, &str)] = &[
     ),
     (
         "hark",
-        "model catalog login control peer broker http-api door-http client terminal node pubsub local measure",
+        "model catalog login control peer broker http-api door-http client terminal node pubsub local fleet measure",
     ),
     (
         "sim",
@@ -106,13 +107,13 @@ const HOMES: &[(&str, &str)] = &[
     ("maud", "analysis"),
     (
         "serde",
-        "http-api door-http client terminal node harness pubsub local analysis measure hark",
+        "http-api door-http client terminal node harness pubsub local fleet analysis measure hark",
     ),
     (
         "serde_json",
-        "http-api door-http client terminal node harness pubsub local analysis measure hark e2e xtask",
+        "http-api door-http client terminal node harness pubsub local fleet analysis measure hark e2e xtask",
     ),
-    ("clap", "terminal node pubsub local measure hark"),
+    ("clap", "terminal node pubsub local fleet measure hark"),
     ("reqwest", "client node harness pubsub measure e2e"),
     ("anyhow", "e2e xtask"),
     ("zstd", "compress"),

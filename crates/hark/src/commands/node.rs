@@ -1,6 +1,7 @@
 //! `hark node`: list the nodes of the cluster, add, drain, replace and remove them.
 
 mod add;
+mod clean;
 mod recover;
 mod show;
 
@@ -17,6 +18,7 @@ use terminal::prompt::prompt;
 use terminal::text::ID_DIGITS_MIN;
 
 use self::add::AddArgs;
+use self::clean::CleanArgs;
 use self::recover::RecoverArgs;
 pub(super) use self::show::{cluster_rows, nodes_table};
 
@@ -29,6 +31,8 @@ pub(crate) enum NodeCommand {
     Ask(AskCommand),
     /// Restart a cluster from one survivor after a majority of its voters is lost permanently.
     Recover(RecoverArgs),
+    /// Delete all data of a stopped node on this machine.
+    Clean(CleanArgs),
 }
 
 /// What a node that runs is asked.
@@ -78,6 +82,7 @@ enum Forever {
 pub(crate) fn run(command: NodeCommand, settings: &Settings, data: Option<PathBuf>) -> Outcome {
     match command {
         NodeCommand::Ask(command) => with_client(settings, |context| ask(command, context)),
+        NodeCommand::Clean(args) => clean::run(args, settings.format, data),
         NodeCommand::Recover(args) => recover::run(args, settings, data),
     }
 }

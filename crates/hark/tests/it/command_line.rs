@@ -19,6 +19,7 @@ const EVERY_COMMAND: [&[&str]; 20] = [
     &["node", "remove"],
     &["key"],
     &["ready"],
+    &["fleet"],
     &["load"],
     &["verify"],
     &["analyze"],

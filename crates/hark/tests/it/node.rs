@@ -205,3 +205,52 @@ fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
         assert_eq!(read, message);
     }
 }
+
+#[test]
+fn clean_deletes_all_that_a_stopped_node_has_written_and_nothing_else() {
+    for engine in ["log", "sqlite"] {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("data");
+        let clean =
+            |more: &[&str]| run(hark(&["node", "clean"]).args(more).env("HARK_DATA", &data));
+        let mut serve = hark(&[
+            "--output",
+            "json",
+            "serve",
+            "--http",
+            "127.0.0.1:0",
+            "--store",
+            engine,
+        ]);
+        serve
+            .env("HARK_DATA", &data)
+            .env("HARK_STORAGE_KEY", format!("1:{}", "ab".repeat(32)));
+        let node = Node::spawn(serve);
+        node.ok(&[
+            "topic",
+            "create",
+            "t",
+            "--mode",
+            "gossip",
+            "--integrity",
+            "signed",
+        ]);
+        node.ok(&["pub", "t", "m"]);
+        fs::write(data.join("logs/mine.txt"), "").unwrap();
+        fs::write(data.join("hark.db.backup"), "").unwrap();
+        clean(&["--yes"]).exits(5);
+        node.signal("KILL");
+        node.wait();
+        clean(&[]).exits(2);
+        clean(&["--yes"]).exits(0).prints("deleted");
+        let left = |path: &std::path::Path| {
+            let entries = fs::read_dir(path).unwrap();
+            let mut names = Vec::from_iter(entries.map(|it| it.unwrap().file_name()));
+            names.sort();
+            names
+        };
+        assert_eq!(left(&data), ["hark.db.backup", "logs"], "{engine}");
+        assert_eq!(left(&data.join("logs")), ["mine.txt"]);
+        clean(&["--yes"]).exits(0).prints("no node has data");
+    }
+}

@@ -1,0 +1,175 @@
+//! The hosts of a fleet, from a fleet file or from a peers file.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use node::{PeersFile, hand_written};
+use serde::Deserialize;
+use terminal::exit::{Failure, Outcome};
+
+use crate::FleetArgs;
+
+const NAME_BYTES_MAX: usize = 64;
+
+/// One node and its machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Host {
+    pub name: String,
+    /// What `ssh` connects to.
+    pub destination: String,
+    /// Each as `NAME=VALUE`. Of two with the same name, `ssh` takes the first.
+    pub ssh_options: Vec<String>,
+    /// Where it runs as a plain process; without it, it is a service.
+    pub dir: Option<String>,
+    /// For that process, and for commands.
+    pub env: BTreeMap<String, String>,
+    /// The peers file that the process is started with, if the fleet is made of one.
+    pub peers: Option<String>,
+}
+
+/// The keys at the top hold for all hosts that do not set them.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+struct FleetFile {
+    ssh_options: Vec<String>,
+    dir: Option<String>,
+    env: BTreeMap<String, Text>,
+    hosts: BTreeMap<String, Entry>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+struct Entry {
+    ssh: Option<String>,
+    ssh_options: Vec<String>,
+    dir: Option<String>,
+    env: BTreeMap<String, Text>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "write a text, a whole number, true or false")]
+enum Text {
+    Words(String),
+    Number(i64),
+    Switch(bool),
+}
+
+/// The hosts in the order of their names.
+pub(crate) fn read(args: &FleetArgs) -> Outcome<Vec<Host>> {
+    let wrong = |why| Failure::config(format!("fleet file {}: {why}", args.file.display()));
+    let text = hand_written::read(&args.file, |text| Ok::<_, String>(text.to_owned()));
+    let text = text.map_err(wrong)?;
+    let (file, peers) = match text.trim_start().starts_with('{') {
+        true => (of_peers(&args.file)?, Some(text)),
+        false => (
+            hand_written::read(&args.file, |text| toml::from_str(text)).map_err(wrong)?,
+            None,
+        ),
+    };
+    let hosts = file.hosts.iter().map(|(name, entry)| Host {
+        peers: peers.clone(),
+        ..file.host(name, entry, args)
+    });
+    let hosts = Vec::from_iter(hosts);
+    check(&hosts).map_err(wrong)?;
+    Ok(hosts)
+}
+
+fn of_peers(path: &Path) -> Outcome<FleetFile> {
+    let entry = |(name, host): (&str, &str)| {
+        let entry = Entry {
+            ssh: Some(host.to_owned()),
+            ..Entry::default()
+        };
+        (name.to_owned(), entry)
+    };
+    Ok(FleetFile {
+        hosts: PeersFile::read(path)?.hosts().map(entry).collect(),
+        ..FleetFile::default()
+    })
+}
+
+impl FleetFile {
+    fn host(&self, name: &str, entry: &Entry, args: &FleetArgs) -> Host {
+        let filled = |text: &String| text.replace("{name}", name);
+        let dir = args
+            .dir
+            .as_ref()
+            .or(entry.dir.as_ref())
+            .or(self.dir.as_ref());
+        let options = [&args.ssh_option, &entry.ssh_options, &self.ssh_options];
+        let variable = |(name, value): (&String, &Text)| {
+            let value = match value {
+                Text::Words(words) => filled(words),
+                Text::Number(number) => number.to_string(),
+                Text::Switch(switch) => switch.to_string(),
+            };
+            (name.clone(), value)
+        };
+        Host {
+            name: name.to_owned(),
+            destination: entry.ssh.clone().unwrap_or_else(|| name.to_owned()),
+            ssh_options: options.into_iter().flatten().cloned().collect(),
+            // A command begins in the home directory.
+            dir: dir.map(filled).map(|dir| match dir.strip_prefix('~') {
+                Some(rest) if rest.is_empty() || rest.starts_with('/') => format!(".{rest}"),
+                _ => dir,
+            }),
+            env: self.env.iter().chain(&entry.env).map(variable).collect(),
+            peers: None,
+        }
+    }
+}
+
+fn check(hosts: &[Host]) -> Result<(), String> {
+    if hosts.is_empty() {
+        return Err(
+            "it names no machine: write [hosts.NAME], and below it ssh = \"user@host\"".to_owned(),
+        );
+    }
+    let mut places = BTreeMap::new();
+    for host in hosts {
+        let name = &host.name;
+        host.check()
+            .map_err(|why| format!("host '{name}': {why}"))?;
+        if let Some(other) = places.insert((&host.destination, &host.ssh_options, &host.dir), name)
+        {
+            return Err(format!(
+                "'{other}' and '{name}' are the same node: give each on a machine its own dir, as in --dir 'hark-{{name}}'"
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl Host {
+    fn check(&self) -> Result<(), String> {
+        let is_word = |text: &str, others: &[u8]| {
+            let allowed = |byte: u8| byte.is_ascii_alphanumeric() || others.contains(&byte);
+            !text.is_empty() && text.bytes().all(allowed)
+        };
+        let is_variable =
+            |name: &&String| is_word(name, b"_") && !name.starts_with(char::is_numeric);
+        let is_option = |it: &&String| {
+            it.split_once(['=', ' '])
+                .is_some_and(|(name, _)| is_word(name, b""))
+        };
+        if !is_word(&self.name, b"._-") || self.name.len() > NAME_BYTES_MAX {
+            Err(format!(
+                "a name has 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-'"
+            ))
+        } else if !is_word(&self.destination, b"._-@:/[]%+") || self.destination.starts_with('-') {
+            Err("write ssh = \"HOST\", \"USER@HOST\" or \"ssh://USER@HOST:PORT\"".to_owned())
+        } else if let Some(name) = self.env.keys().find(|name| !is_variable(name)) {
+            Err(format!("'{name}' is no name of a variable"))
+        } else if let Some(option) = self.ssh_options.iter().find(|it| !is_option(it)) {
+            Err(format!(
+                "ssh option '{option}': write NAME=VALUE, as in IdentityFile=key.pem"
+            ))
+        } else if self.dir.as_ref().is_some_and(String::is_empty) {
+            Err("dir is empty".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+}

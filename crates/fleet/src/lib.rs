@@ -1,0 +1,47 @@
+//! `hark fleet`: starts, stops, upgrades and inspects the nodes on many machines, through the system's `ssh`.
+//!
+//! ```text
+//! file ─► hosts ─► a step: a shell script for each host ─► ssh, many at once ─► a line for each host
+//! ```
+//!
+//! A machine needs only a shell. It asks its own node whether that is ready, so no port of a node and no login is needed
+//! here.
+
+mod args;
+mod changes;
+mod file;
+mod looking;
+mod session;
+mod ssh;
+mod step;
+
+use terminal::exit::Outcome;
+use terminal::output::Format;
+
+pub use self::args::FleetArgs;
+use self::args::FleetCommand;
+use self::session::Session;
+use self::step::Step;
+
+/// Runs one command on the hosts of a fleet.
+pub fn run(args: &FleetArgs, format: Format) -> Outcome {
+    let hosts = file::read(args)?;
+    let mut session = Session::new(args, &hosts, format)?;
+    let outcome = match &args.command {
+        FleetCommand::Status => looking::status(&mut session),
+        FleetCommand::Start => changes::start(&mut session),
+        FleetCommand::Stop => session.tell_chosen(&Step::Stop),
+        FleetCommand::Restart { rolling: true } => changes::roll(&mut session, &Step::Restart),
+        FleetCommand::Restart { rolling: false } => changes::restart(&mut session),
+        FleetCommand::Upgrade { program } => changes::upgrade(&mut session, program),
+        FleetCommand::Logs(logs) => looking::logs(&mut session, logs),
+        FleetCommand::Clean { yes } => changes::clean(&mut session, *yes),
+        FleetCommand::Run {
+            input,
+            command,
+            words,
+        } => looking::run(&mut session, command.as_deref(), words, input.as_deref()),
+    };
+    let finished = session.finish();
+    outcome.and(finished)
+}

@@ -1,0 +1,69 @@
+# shellcheck shell=sh disable=SC2034,SC2154
+# A node that is a plain process in a directory, beside its program, hark.toml, keys/, hark.pid and hark.log.
+case $dir in /*) ;; *) dir=$HOME/$dir ;; esac
+config=${HARK_CONFIG:-$dir/hark.toml}
+uploads=$dir
+program=$dir/hark
+[ -f "$program" ] || program=$(command -v hark)
+
+as_owner() {
+    "$@"
+}
+
+# [create]
+enter() {
+    [ $# = 0 ] || mkdir -p "$dir" || exit 1
+    cd "$dir" 2>/dev/null || fail "cannot enter the directory $dir"
+}
+
+# Another process may have its number by now.
+node_pid() {
+    pid=$(cat "$dir/hark.pid" 2>/dev/null) &&
+        [ "$(readlink "/proc/$pid/cwd")" = "$(pwd -P)" ] &&
+        [ "$(cat "/proc/$pid/comm" 2>/dev/null)" = hark ] &&
+        tr '\0' '\n' 2>/dev/null <"/proc/$pid/cmdline" | grep -qx serve &&
+        echo "$pid"
+}
+
+stop_node() {
+    pid=$(node_pid) || return 0
+    kill "$pid"
+    tenths=0
+    # Its locks are free only when its last thread has ended. A zombie has one left.
+    while [ -e "/proc/$pid/cwd" ] || [ "$(find "/proc/$pid/task" -maxdepth 1 2>/dev/null | wc -l)" -gt 2 ]; do
+        tenths=$((tenths + 1))
+        [ $tenths != 450 ] || kill -KILL "$pid"
+        [ $tenths != 600 ] || fail "process $pid does not end"
+        sleep 0.1
+    done
+    rm -f hark.pid
+}
+
+start_node() {
+    set -- serve
+    [ ! -f "$config" ] || set -- "$@" --config "$config"
+    [ ! -d keys ] || export HARK_CLUSTER_DIR="${HARK_CLUSTER_DIR:-keys}"
+    if [ -n "$peers" ]; then
+        printf %s "$peers" >peers.json || exit 1
+        set -- "$@" --peers-file peers.json --id="$HARK_HOST"
+    fi
+    nohup "$program" "$@" </dev/null >>hark.log 2>&1 &
+    echo $! >hark.pid
+}
+
+# LINES|all [follow]
+show_log() {
+    [ -f "$dir/hark.log" ] || fail "there is no $dir/hark.log"
+    if [ "$1" = all ]; then cat "$dir/hark.log"; else tail -n "$1" ${2:+-F} "$dir/hark.log"; fi
+}
+
+# KIND
+check_kind() {
+    [ "$1" = program ] || fail "a node in a directory needs the program itself, not a package"
+    [ ! -d "$dir/hark" ] || fail "$dir/hark is a directory, and must be the program"
+}
+
+install_upload() {
+    program=$dir/hark
+    mv -f "$uploads/upload" "$program" || exit 1
+}

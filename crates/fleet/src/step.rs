@@ -1,0 +1,127 @@
+//! What is done on a machine, as a shell script and in words.
+//!
+//! A script is some variables, the functions of `scripts/service.sh` or `scripts/process.sh`, those of `scripts/steps.sh`,
+//! and one call. Text from a user gets into it only quoted.
+
+use std::path::PathBuf;
+
+use terminal::text::quoted;
+use terminal::units::{Size, Span};
+
+use crate::file::Host;
+
+/// The first line that a script prints. What comes before it is from the login.
+pub(crate) const BEGINNING: &str = "hark-fleet-step-begins";
+
+const SERVICE: &str = include_str!("scripts/service.sh");
+const PROCESS: &str = include_str!("scripts/process.sh");
+const STEPS: &str = include_str!("scripts/steps.sh");
+
+/// One visit to a machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Step {
+    Status,
+    Start,
+    /// Waits until its node is ready and in sync.
+    Wait(Span),
+    Stop,
+    Restart,
+    /// Copies a program there, and tries it.
+    Upload(Upload),
+    /// Puts that program in place, and restarts a node that runs.
+    Install,
+    /// Removes it instead.
+    Discard,
+    Logs {
+        lines: Option<u32>,
+        follow: bool,
+    },
+    Clean,
+    Run {
+        command: String,
+        input: Option<PathBuf>,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Upload {
+    pub file: PathBuf,
+    pub bytes: u64,
+    pub is_package: bool,
+}
+
+impl Step {
+    pub(crate) fn script(&self, host: &Host) -> String {
+        let mut script = format!("printf '%s\\n' {BEGINNING}\n");
+        // A service does not get them, so they must not change what is asked about it.
+        let has_env = host.dir.is_some() || matches!(self, Self::Run { .. });
+        for (name, value) in host.env.iter().filter(|_| has_env) {
+            script += &format!("export {name}={}\n", quoted(value));
+        }
+        script += &format!("export HARK_HOST={}\n", quoted(&host.name));
+        script += &match &host.dir {
+            Some(dir) => {
+                let peers = host
+                    .peers
+                    .as_ref()
+                    .filter(|_| matches!(self, Self::Start | Self::Restart | Self::Install));
+                format!(
+                    "dir={}\npeers={}\n{PROCESS}",
+                    quoted(dir),
+                    quoted(peers.map_or("", |it| it))
+                )
+            }
+            None => SERVICE.to_owned(),
+        };
+        script + STEPS + &self.call()
+    }
+
+    fn call(&self) -> String {
+        match self {
+            Self::Status => "step_status".to_owned(),
+            Self::Start => "step_start".to_owned(),
+            Self::Wait(time) => format!("step_wait {}", time.0.as_secs()),
+            Self::Stop => "step_stop".to_owned(),
+            Self::Restart => "step_restart".to_owned(),
+            Self::Upload(upload) => {
+                let kind = if upload.is_package {
+                    "package"
+                } else {
+                    "program"
+                };
+                format!("step_upload {kind} {}", upload.bytes)
+            }
+            Self::Install => "step_install".to_owned(),
+            Self::Logs { lines, follow } => {
+                let lines = lines.map_or_else(|| "all".to_owned(), |lines| lines.to_string());
+                format!("show_log {lines}{}", if *follow { " follow" } else { "" })
+            }
+            Self::Discard => "step_discard".to_owned(),
+            Self::Clean => "step_clean".to_owned(),
+            Self::Run { command, .. } => format!("step_run {}", quoted(command)),
+        }
+    }
+
+    /// What it would do there, for `--dry-run`.
+    pub(crate) fn described(&self, host: &Host) -> String {
+        let node = match &host.dir {
+            Some(dir) => format!("the node in {dir}"),
+            None => "the service hark".to_owned(),
+        };
+        match self {
+            Self::Status => format!("look at {node}"),
+            Self::Start => format!("start {node}"),
+            Self::Wait(time) => format!("wait up to {time} until {node} is ready and in sync"),
+            Self::Stop => format!("stop {node}"),
+            Self::Restart => format!("restart {node}"),
+            Self::Upload(Upload { file, bytes, .. }) => {
+                format!("upload {} ({})", file.display(), Size(*bytes))
+            }
+            Self::Install => format!("install it, and restart {node} if it runs"),
+            Self::Discard => "remove the upload".to_owned(),
+            Self::Logs { .. } => format!("read the log of {node}"),
+            Self::Clean => format!("stop {node}, and delete its data"),
+            Self::Run { command, .. } => format!("run {command}"),
+        }
+    }
+}
