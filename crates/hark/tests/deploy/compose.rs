@@ -1,0 +1,150 @@
+//! `Dockerfile` and `compose.yaml`.
+
+use std::collections::BTreeSet;
+
+use crate::docker;
+use crate::shell::{HARK, Shell};
+
+const NODES: [&str; 4] = ["a", "b", "c", "d"];
+
+/// Stands in for the image of Rust. Its `cargo` hands out the program under test, which saves a release build.
+const BUILDER: &str = r#"
+strip -o hark "$PROGRAM"
+printf '#!/bin/sh\ntest -f Cargo.lock && install -D /hark target/release/hark\n' >cargo
+chmod +x cargo
+printf 'FROM hark-test-base\nCOPY hark /\nCOPY cargo /usr/bin/\n' >Dockerfile
+docker build --quiet --force-rm --label $NAME --tag "$RUST_IMAGE" .
+"#;
+
+const COMPOSE: &str = r#"#!/bin/sh
+if docker compose version >/dev/null 2>&1; then exec docker compose "$@"; else exec docker-compose "$@"; fi
+"#;
+
+#[test]
+fn four_containers_lose_nothing_whatever_happens_to_them() {
+    let Some(shell) = up() else {
+        return;
+    };
+    let limits = "docker inspect $(./compose ps -q a) --format '{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}'";
+    assert_eq!(shell.ok(limits), "7070:7070 true");
+    a_message_reaches_d_also_without_a(&shell);
+    faults_lose_nothing(&shell);
+    nodes_meet_again_at_new_addresses(&shell);
+}
+
+fn up() -> Option<Shell> {
+    let mut shell = docker::shell("compose")?;
+    Shell::with(
+        "Docker Compose",
+        "docker compose version || docker-compose version",
+    )?;
+    let name = shell.ok("echo $NAME");
+    shell.set("PROGRAM", HARK);
+    shell.set("RUST_IMAGE", format!("{name}-rust"));
+    shell.set("HARK_IMAGE", &name);
+    shell.set("COMPOSE_PROJECT_NAME", &name);
+    shell.set("COMPOSE_FILE", shell.ok("echo \"$ROOT\"/compose.yaml"));
+    for node in NODES {
+        let port = e2e::free_port().unwrap();
+        shell.set(&format!("HARK_PORT_{}", node.to_uppercase()), port);
+    }
+    shell.set("HARK_SERVER", shell.ok("echo localhost:$HARK_PORT_A"));
+    shell.write("compose", COMPOSE);
+    shell.at_end(
+        "docker rm -f $NAME-{1..5} || true; ./compose down --volumes --timeout 1; docker rmi $HARK_IMAGE; \
+         docker image prune --force --filter label=$NAME; docker rmi $RUST_IMAGE",
+    );
+    shell.ok(BUILDER);
+    shell.ok(
+        r#"chmod +x compose; default=$(sed -n 's/^ARG RUST_IMAGE=//p' "$ROOT"/Dockerfile)
+        env -u RUST_IMAGE ./compose config | grep -F "RUST_IMAGE: $default""#,
+    );
+    shell.ok("./compose up --build --detach");
+    until_whole(&shell);
+    shell.until("test $(docker inspect --format '{{.State.Health.Status}}' $(./compose ps -q a b c d) | grep -cx healthy) = 4");
+    Some(shell)
+}
+
+fn until_whole(shell: &Shell) {
+    shell.ok("for port in $HARK_PORT_{A..D}; do hark ready --in-sync --timeout 2m --server localhost:$port; done");
+    shell.until("hark status --output json | grep -o '\"role\":\"voter\"' | wc -l | grep -x 3");
+    shell.until("hark status --output json | grep '\"voters_changing\":false'");
+}
+
+fn a_message_reaches_d_also_without_a(shell: &Shell) {
+    let publish = |port: &str, message: &str| {
+        let body = format!(r#"{{"topic": "chat", "message": "{message}"}}"#);
+        let options = "-fsS --retry 20 --retry-delay 1 -X POST -H 'Content-Type: application/json'";
+        shell.ok(&format!(
+            "curl {options} -d '{body}' http://localhost:{port}/publish"
+        ));
+        shell.until(&format!("grep '{message}' on-d && grep '{message}' from-a"));
+    };
+    let _on_d =
+        shell.begin("curl -sN \"localhost:$HARK_PORT_D/topics/chat/stream?from=earliest\" >on-d");
+    // It knows only A, and must have learned the published ports of the others.
+    let _from_a = shell.begin("hark sub chat --from earliest >from-a 2>/dev/null");
+    publish("$HARK_PORT_A", "hello world");
+    shell.ok("./compose kill a");
+    let read = shell.ok("hark sub chat --from earliest -n 1 -t 60 --server localhost:$HARK_PORT_D");
+    assert_eq!(read, "hello world");
+    publish("$HARK_PORT_B", "without a");
+    shell.ok("./compose start a");
+    until_whole(shell);
+}
+
+fn faults_lose_nothing(shell: &Shell) {
+    let verify = shell.begin_verify();
+    let faults = [
+        ("./compose kill b", "./compose start b"),
+        (
+            "docker network disconnect ${NAME}_default $(./compose ps -q d)",
+            "docker network connect --alias d ${NAME}_default $(./compose ps -q d)",
+        ),
+        (
+            "c=$(./compose ps -q c); ./compose stop c; test $(docker inspect --format '{{.State.ExitCode}}' $c) = 0",
+            "./compose start c",
+        ),
+    ];
+    for (fault, repair) in faults {
+        shell.ok(fault);
+        shell.until("hark status | grep -w down");
+        let before = shell.ok("grep -c acknowledged verify.log");
+        shell.until(&format!(
+            "test $(grep -c acknowledged verify.log) -gt $(({before} + 40))"
+        ));
+        shell.ok(repair);
+        until_whole(shell);
+        shell.until("hark status >status && ! grep -wE 'down|suspect' status");
+    }
+    let report = shell.end_verify(verify);
+    assert_eq!(
+        report["receivers"].as_array().unwrap().len(),
+        9,
+        "it has read through all nodes"
+    );
+}
+
+fn nodes_meet_again_at_new_addresses(shell: &Shell) {
+    let addresses = || {
+        let format = "'{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}'";
+        let all = shell.ok(&format!(
+            "docker inspect --format {format} $(./compose ps -q a b c d)"
+        ));
+        BTreeSet::from_iter(all.lines().map(str::to_owned))
+    };
+    let before = addresses();
+    shell.ok("./compose kill");
+    shell.ok("for n in {1..5}; do docker run --detach --rm --name $NAME-$n --network ${NAME}_default hark-test-base sleep 600; done");
+    shell.ok("./compose up --detach --force-recreate");
+    until_whole(shell);
+    let after = addresses();
+    assert!(
+        after.len() == 4 && after.is_disjoint(&before),
+        "{before:?} {after:?}"
+    );
+    shell.ok("hark pub chat again");
+    let read = shell
+        .ok("hark sub chat --from earliest --until end --server localhost:$HARK_PORT_D | uniq");
+    assert_eq!(read, "hello world\nwithout a\nagain");
+}

@@ -1,0 +1,189 @@
+//! `hark fleet` with nodes as plain processes, against three `sshd` on loopback.
+
+use e2e::{Process, free_port};
+use serde_json::Value;
+
+use crate::shell::{HARK, Shell};
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+/// The nodes are stopped while the servers still run.
+struct Fleet {
+    shell: Shell,
+    servers: Vec<Process>,
+}
+
+/// Its directories have names that a shell would split and expand, and each login prints a line without an end.
+fn fleet() -> Option<Fleet> {
+    let mut shell = Shell::with(
+        "ssh and sshd",
+        "command -v ssh sshd && { test -d /run/sshd || mkdir /run/sshd || test $UID != 0; }",
+    )?;
+    shell.ok("ssh-keygen -q -t ed25519 -N '' -f key; ssh-keygen -q -t ed25519 -N '' -f host-key");
+    let here = shell.ok("pwd");
+    let ports = NAMES.map(|_| [(); 3].map(|()| free_port().unwrap()));
+    let peers = ports
+        .map(|[_, _, peer]| format!("127.0.0.1:{peer}"))
+        .join(",");
+    let mut file = format!(
+        "ssh-options = ['IdentityFile={here}/key', 'UserKnownHostsFile={here}/known', 'StrictHostKeyChecking=accept-new']\r\n\
+         dir = \"{here}/it's $(a) {{name}}\"\nenv.HARK_PEERS = '{peers}'\n"
+    );
+    let mut servers = Vec::new();
+    for (name, [ssh, http, peer]) in NAMES.into_iter().zip(ports) {
+        servers.push(shell.begin(&format!(
+            "$(command -v sshd) -D -f /dev/null -p {ssh} -h $PWD/host-key -E sshd.log -o ListenAddress=127.0.0.1 \
+             -o AuthorizedKeysFile=$PWD/key.pub -o StrictModes=no -o PidFile=none -o UsePAM=yes -o SetEnv=HOME=$PWD \
+             -o 'ForceCommand=printf \"Welcome\\nhere\"; eval \"$SSH_ORIGINAL_COMMAND\"'"
+        )));
+        file += &format!(
+            "[hosts.{name}]\nssh = 'ssh://127.0.0.1:{ssh}'\n\
+             env = {{ HARK_HTTP = '127.0.0.1:{http}', HARK_PEER_ADDRESS = '127.0.0.1:{peer}' }}\n"
+        );
+    }
+    shell.write("fleet.toml", &format!("\u{feff}{file}"));
+    shell.set("HARK_SERVER", format!("127.0.0.1:{}", ports[0][1]));
+    shell.set("PROGRAM", HARK);
+    shell.at_end("for pid in */hark.pid; do kill -KILL $(cat \"$pid\") || true; done");
+    shell.until("hark fleet run true");
+    Some(Fleet { shell, servers })
+}
+
+/// One field of each host.
+fn column(shell: &Shell, command: &str, field: &str) -> Vec<Value> {
+    let answer = shell.run(&format!("hark --output json fleet {command}"));
+    let answer: Value = serde_json::from_str(&answer.out).unwrap();
+    let mut hosts = answer["hosts"].as_array().unwrap().clone();
+    hosts.sort_by_key(|host| host["host"].to_string());
+    hosts.iter().map(|host| host[field].clone()).collect()
+}
+
+#[test]
+fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
+    let Some(Fleet { shell, .. }) = &fleet() else {
+        return;
+    };
+    let (states, pids) = (
+        || column(shell, "status", "state"),
+        || column(shell, "status", "pid"),
+    );
+    shell.ok("strip -o new \"$PROGRAM\"; hark fleet upgrade new");
+    assert_eq!(states(), ["stopped"; 3]);
+    assert_eq!(shell.ok("hark fleet start | grep -c ready"), "3");
+    shell.ok("hark fleet status; hark pub kept one");
+
+    let verify = shell.begin_verify();
+    for command in ["restart --rolling", "upgrade new"] {
+        let before = pids();
+        let said = shell.ok(&format!("hark fleet {command} | cut -c1-8"));
+        assert_eq!(said, "a  ready\nb  ready\nc  ready");
+        assert!(
+            pids()
+                .iter()
+                .all(|pid| pid.is_u64() && !before.contains(pid))
+        );
+    }
+    shell.end_verify(verify);
+
+    // Nothing is stopped for a program that does not run, or while another node is away.
+    let before = pids();
+    let refused = shell.exits(1, "head -c 100000 new >broken; hark fleet upgrade broken");
+    assert!(refused.err.contains("nothing was changed"), "{refused:?}");
+    shell.ok("hark fleet stop --only c");
+    let refused = shell.exits(1, "hark fleet restart --rolling --only a,b");
+    assert!(refused.err.contains("not touched: a, b"), "{refused:?}");
+    assert_eq!(pids()[..2], before[..2]);
+    assert_eq!(states(), ["ready", "ready", "stopped"]);
+
+    // A node that does not come back ends the round.
+    shell.ok("hark fleet start");
+    shell.ok("hark fleet run --only b 'mv hark real; printf \"#!/bin/sh\\ncase \\$1 in serve) echo no way; exit 1;; esac\\nexec ./real \\$@\" >hark; chmod +x hark'");
+    let before = pids();
+    let refused = shell.exits(1, "hark fleet restart --rolling");
+    assert!(
+        refused.out.contains("no way") && refused.err.contains("not touched: c"),
+        "{refused:?}"
+    );
+    assert_eq!(pids()[2], before[2]);
+    shell.ok("! ls */upload && hark fleet upgrade new --only b && hark fleet restart");
+    assert_eq!(shell.ok("hark last kept"), "one");
+
+    assert_eq!(
+        shell.ok("hark fleet logs -n 2 | cut -c1 | sort | tr -d '\\n'"),
+        "aabbcc"
+    );
+    shell.ok("hark fleet logs --to saved; grep -c stopping saved/{a,b,c}.log");
+    shell.exits(2, "hark fleet clean");
+    shell.ok(
+        "hark fleet clean --dry-run; hark fleet status; hark fleet run 'touch hark-data/mine'; hark fleet clean --yes; ls */hark-data/mine; hark fleet start",
+    );
+    shell.exits(4, "hark topic describe kept");
+    shell.ok("hark fleet stop");
+    assert_eq!(states(), ["stopped"; 3]);
+}
+
+#[test]
+fn commands_run_on_all_machines_at_once_and_words_stay_words() {
+    let Some(mut fleet) = fleet() else {
+        return;
+    };
+    let shell = &fleet.shell;
+    // Each waits for all others.
+    shell.ok("hark fleet run 'touch ../$HARK_HOST.here; timeout 60 sh -c \"until ls ../a.here ../b.here ../c.here; do sleep 0.1; done\"'");
+    let said = shell.ok(r#"hark fleet run --only b -- printf '[%s]\n' 'a b' '$(c)' "d'e""#);
+    assert_eq!(said, "b  [a b]\nb  [$(c)]\nb  [d'e]");
+    assert!(
+        shell
+            .ok("hark fleet run --only a pwd")
+            .ends_with("/it's $(a) a")
+    );
+    assert_eq!(
+        column(shell, "run 'test $HARK_HOST != b || exit 255'", "exit_code"),
+        [0, 255, 0]
+    );
+
+    shell.exits(2, "hark fleet run echo hi --only a");
+    shell.exits(1, "hark fleet run 'exit 255'");
+    shell.exits(1, "hark fleet --dir 'mistyped-{name}' stop");
+
+    // A number in a file from before is not the node's any more.
+    let mut other = shell.begin("env -C ./*' a' tail -qF /dev/null serve 2>/dev/null");
+    shell.ok(&format!(
+        "hark fleet run --only a 'echo {} >hark.pid'; hark fleet stop; rm */hark.pid",
+        other.0.id()
+    ));
+    assert!(other.0.try_wait().unwrap().is_none());
+
+    drop(fleet.servers.pop());
+    let said = shell.exits(3, "hark fleet run 'echo here'");
+    assert!(
+        said.out.contains("a  here") && said.err.contains("failed on c"),
+        "{said:?}"
+    );
+    assert_eq!(column(shell, "status", "state")[2], "unreachable");
+    let dry = shell.ok("hark fleet --dry-run run 'touch dry'; ! ls */dry");
+    assert_eq!(dry.matches("run touch dry").count(), 3, "{dry}");
+}
+
+#[test]
+fn a_wrong_file_is_refused_with_its_cause() {
+    let shell = Shell::new();
+    let cases = [
+        ("", "names no machine"),
+        ("[hosts.a]\nhost = 'x'", "line 2"),
+        ("[hosts.a]\nssh = '-oProxyCommand=x'", "write ssh ="),
+        ("[hosts.'a/b']\nssh = 'x'", "a name has"),
+        ("env.'A;B' = 1\n[hosts.a]", "no name of a variable"),
+        ("ssh-options = ['-i', 'key']\n[hosts.a]", "write NAME=VALUE"),
+        (r#"{"A": ["h", 1], "B": ["h", 2]}"#, "are the same node"),
+        (r#"{"A": ["h", 0]}"#, "peers file"),
+    ];
+    for (text, cause) in cases {
+        shell.write("fleet.toml", text);
+        let refused = shell.exits(78, "hark fleet status --dry-run");
+        assert!(refused.err.contains(cause), "{text}: {refused:?}");
+    }
+    shell.write("fleet.toml", "[hosts.a]");
+    shell.exits(2, "hark fleet stop --dry-run --only b");
+    shell.exits(2, "hark fleet upgrade --dry-run fleet.toml");
+}

@@ -1,0 +1,85 @@
+//! The manifests fit the schema of Kubernetes, and their settings start a node.
+
+use serde_json::Value;
+
+use crate::shell::Shell;
+
+const PYTHON: &str = "\"$ROOT\"/target/python/bin";
+const MANIFESTS: &str = "\"$ROOT\"/deploy/kubernetes/hark.yaml";
+
+fn shell() -> Option<Shell> {
+    Shell::with(
+        "kubernetes-validate",
+        &format!("test -x {PYTHON}/kubernetes-validate"),
+    )
+}
+
+#[test]
+fn the_manifests_fit_the_schema() {
+    let Some(shell) = shell() else {
+        return;
+    };
+    let validate = format!("{PYTHON}/kubernetes-validate --strict");
+    let said = shell.ok(&format!("{validate} {MANIFESTS}"));
+    assert_eq!(said.matches("passed for resource").count(), 4, "{said}");
+    let mistyped =
+        format!("sed s/readinessProbe/readyProbe/ {MANIFESTS} >wrong.yaml; {validate} wrong.yaml");
+    assert_ne!(shell.run(&mistyped).code, 0);
+}
+
+/// Volumes become directories here, and addresses those of a single node on loopback.
+#[test]
+fn a_node_starts_with_their_settings_and_the_secrets_of_the_manual() {
+    let Some(mut shell) = shell() else {
+        return;
+    };
+    let to_json =
+        "import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(sys.stdin))[-1]))";
+    let set = shell.json(&format!("{PYTHON}/python -c '{to_json}' <{MANIFESTS}"));
+    let container = &set["spec"]["template"]["spec"]["containers"][0];
+    let (here, help) = (shell.ok("pwd"), shell.ok("hark serve --help"));
+    for variable in container["env"].as_array().unwrap() {
+        let name = variable["name"].as_str().unwrap();
+        assert!(
+            name == "NAMESPACE" || help.contains(&format!("{name}=")),
+            "{name}"
+        );
+        if let Some(path) = variable["value"].as_str().filter(|it| it.starts_with('/')) {
+            shell.set(name, format!("{here}{path}"));
+        }
+    }
+    let manual = include_str!("../../../../docs/deploy.md");
+    let secrets = manual
+        .split("```")
+        .find(|it| it.contains("kubectl create secret"))
+        .unwrap();
+    shell.ok(&format!("{KUBECTL}\n{secrets}\nchmod 440 etc/hark/*/*"));
+    let http = format!("127.0.0.1:{}", e2e::free_port().unwrap());
+    let _node = shell.begin(&format!(
+        "hark serve --http {http} --peer-address 127.0.0.1:0 >log 2>&1"
+    ));
+    for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
+        let path = container[probe]["httpGet"]["path"].as_str().unwrap();
+        shell.until(&format!("cat log >&2; curl -fsS 'http://{http}{path}'"));
+    }
+    shell.until(&format!(
+        "curl -fsS --cacert hark-cluster/ca.crt -u \"$(cat admin.login)\" https://{http}/status"
+    ));
+    let status = shell.json(&format!("hark status --output json --server {http}"));
+    assert_eq!(status["login"], Value::from("required"));
+}
+
+/// Puts the files of the secret `hark-NAME` into `etc/hark/NAME`.
+const KUBECTL: &str = r#"kubectl() {
+    [ "$2" = secret ] || return 0
+    dir=etc/hark/${4#hark-}
+    mkdir -p $dir
+    for option in "${@:5}"; do
+        case $option in
+        --cert=*) cp ${option#*=} $dir/tls.crt ;;
+        --key=*) cp ${option#*=} $dir/tls.key ;;
+        --from-file=*=*) option=${option#*=} && cp ${option#*=} $dir/${option%=*} ;;
+        --from-file=*) cp ${option#*=}/* $dir ;;
+        esac
+    done
+}"#;

@@ -1,0 +1,147 @@
+//! The alert rules and the dashboard, with a real Prometheus that scrapes real nodes.
+
+use std::collections::BTreeSet;
+
+use e2e::{Cluster, Process, free_port};
+use serde_json::Value;
+
+use crate::shell::{Shell, until};
+
+const RULES: &str = include_str!("../../../../deploy/prometheus/alerts.yml");
+const DASHBOARD: &str = include_str!("../../../../deploy/grafana/hark.json");
+
+fn shell() -> Option<Shell> {
+    Shell::with(
+        "prometheus, promtool and openssl",
+        "command -v prometheus && command -v promtool && command -v openssl",
+    )
+}
+
+#[test]
+fn the_rules_wait_and_count_as_they_should() {
+    let Some(shell) = shell() else {
+        return;
+    };
+    shell.ok("cd \"$ROOT\"/deploy/prometheus; promtool check config prometheus.yml; promtool test rules alerts.test.yml");
+}
+
+#[test]
+fn faults_of_real_nodes_raise_their_alerts_and_each_panel_has_figures() {
+    let Some(mut shell) = shell() else {
+        return;
+    };
+    let mut cluster = cluster(&shell);
+    shell.set("HARK_SERVER", cluster.node(0).http);
+    let _prometheus = prometheus(&mut shell, &cluster);
+    shell.ok("hark topic create t -p 3; hark topic create single -p 3 --rf 1; hark pub t first; hark sub t -g g -n 1 >/dev/null");
+    alerts_become(&shell, &["CertificateExpiresSoon"]);
+
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap().iter();
+    for target in panels.flat_map(|panel| panel["targets"].as_array().unwrap()) {
+        let expression = target["expr"].as_str().unwrap();
+        let filled = expression
+            .replace("$job", "hark")
+            .replace("$instance", ".*");
+        until_figures(&shell, &filled.replace("$__rate_interval", "1m"));
+    }
+    // Also of the rules that no fault here raises.
+    let words = RULES.split(|it: char| !it.is_ascii_lowercase() && it != '_');
+    for metric in BTreeSet::from_iter(words.filter(|it| it.starts_with("hark_"))) {
+        until_figures(&shell, metric);
+    }
+    let almost_full = RULES
+        .split_once("HarkDiskAlmostFull")
+        .unwrap()
+        .1
+        .split_once("expr: |")
+        .unwrap()
+        .1;
+    until_figures(&shell, almost_full.split_once("< 0.15").unwrap().0);
+
+    shell.ok("seq 2000 | hark pub t");
+    let mut expected = vec!["CertificateExpiresSoon", "GroupFallsBehind"];
+    alerts_become(&shell, &expected);
+    shell.ok("hark sub t -g g --until end >/dev/null");
+    cluster.node(2).kill();
+    expected.pop();
+    expected.extend([
+        "NodeDown",
+        "NodeUnreachable",
+        "PartitionsUnavailable",
+        "PartitionsUnderReplicated",
+    ]);
+    alerts_become(&shell, &expected);
+    cluster.node(1).kill();
+    expected.push("NoController");
+    alerts_become(&shell, &expected);
+    cluster.node(0).kill();
+    alerts_become(&shell, &["ClusterUnreachable", "NodeUnreachable"]);
+}
+
+/// Three nodes whose certificate expires in a week.
+fn cluster(shell: &Shell) -> Cluster {
+    shell.ok("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7 -subj /CN=localhost -keyout key -out cert");
+    let mut cluster = Cluster::new(3).unwrap();
+    cluster.introduce();
+    let [cert, key] = ["cert", "key"].map(|name| shell.path(name).display().to_string());
+    for node in &mut cluster.nodes {
+        node.options(["--tls-cert", &cert, "--tls-key", &key]);
+    }
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(cluster.up()).unwrap();
+    cluster
+}
+
+/// With the shipped files, in which minutes have become seconds.
+fn prometheus(shell: &mut Shell, cluster: &Cluster) -> Process {
+    let config =
+        include_str!("../../../../deploy/prometheus/prometheus.yml").replace("15s", "500ms");
+    let config = (8000..)
+        .zip(&cluster.nodes)
+        .fold(config, |config, (port, node)| {
+            config.replace(&format!("localhost:{port}"), &node.http.to_string())
+        });
+    shell.write(
+        "prometheus.yml",
+        &config.replace(", \"localhost:8003\"", ""),
+    );
+    shell.write(
+        "alerts.yml",
+        &RULES.replace("[5m] offset 5m", "[2s] offset 2s"),
+    );
+    shell.ok("sed -i -E 's/for: [0-9]+m/for: 1s/' alerts.yml");
+    shell.set("PROMETHEUS", format!("127.0.0.1:{}", free_port().unwrap()));
+    let options =
+        "--config.file prometheus.yml --storage.tsdb.path data --web.listen-address $PROMETHEUS";
+    let process = shell.begin(&format!("prometheus {options} >log 2>&1"));
+    shell.until("curl -fsS $PROMETHEUS/-/ready");
+    process
+}
+
+fn query(shell: &Shell, expression: &str) -> Vec<Value> {
+    shell.write("query", expression);
+    let answer = shell.json("curl -fsS --data-urlencode query@query $PROMETHEUS/api/v1/query");
+    answer["data"]["result"].as_array().unwrap().clone()
+}
+
+fn until_figures(shell: &Shell, expression: &str) {
+    until(expression, || {
+        query(shell, expression).is_empty().then_some("nothing")
+    });
+}
+
+/// Those about disks depend on the machine.
+fn alerts_become(shell: &Shell, expected: &[&str]) {
+    let expected = BTreeSet::from_iter(expected.iter().map(|name| format!("Hark{name}")));
+    until(&format!("{expected:?}"), || {
+        let firing = query(
+            shell,
+            r#"ALERTS{alertstate="firing", alertname!~"HarkDisk.*"}"#,
+        );
+        let names = firing
+            .iter()
+            .map(|it| it["metric"]["alertname"].as_str().unwrap().to_owned());
+        Some(BTreeSet::from_iter(names)).filter(|names| *names != expected)
+    });
+}

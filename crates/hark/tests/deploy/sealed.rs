@@ -1,0 +1,25 @@
+//! The manual's example in Python and the program open what the other has sealed.
+
+use crate::shell::Shell;
+
+#[test]
+fn python_and_hark_open_each_others_messages() {
+    let probe =
+        "\"$ROOT\"/target/python/bin/python -c 'from cryptography.hazmat.primitives import hpke'";
+    let Some(mut shell) = Shell::with("Python with the package cryptography", probe) else {
+        return;
+    };
+    shell.set(
+        "HARK_HTTP",
+        format!("127.0.0.1:{}", e2e::free_port().unwrap()),
+    );
+    shell.set("HARK_SERVER", shell.ok("echo $HARK_HTTP"));
+    let _node = shell.begin("hark serve --peer-address 127.0.0.1:0 >log 2>&1");
+    let opened = shell.ok(r#"sealed() { "$ROOT"/target/python/bin/python "$ROOT"/docs/examples/sealed.py "$@"; }
+        { hark ready -t 1m; hark key new; hark key new other.key; } >/dev/null
+        printf 'from Python' | sealed seal hark.key.pub k | curl -fsS "$HARK_HTTP/topics/t/records?key=k" --data-binary @- >/dev/null
+        hark last t --open hark.key
+        hark pub t 'from hark' --key j --seal other.key.pub --seal hark.key.pub >/dev/null
+        curl -fsS $HARK_HTTP/topics/t/last | sed -E 's/.*"message":"([^"]*)".*/\1/' | base64 -d | sealed open hark.key j"#);
+    assert_eq!(opened, "from Python\nfrom hark");
+}

@@ -1,0 +1,191 @@
+//! Runs commands as the manual shows them.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use e2e::Process;
+use serde_json::Value;
+use tempfile::TempDir;
+
+pub(crate) const HARK: &str = env!("CARGO_BIN_EXE_hark");
+const DEADLINE: Duration = Duration::from_secs(120);
+
+/// A shell in a directory of its own. It finds the program under test, and the repository in `$ROOT`.
+pub(crate) struct Shell {
+    dir: TempDir,
+    variables: Vec<(String, String)>,
+    /// Runs when the test ends, however it ends.
+    tidy_up: Vec<String>,
+}
+
+/// What a command answered.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub code: i32,
+    pub out: String,
+    pub err: String,
+}
+
+impl Shell {
+    pub(crate) fn new() -> Self {
+        let programs = Path::new(HARK).parent().unwrap().display();
+        let mut shell = Self {
+            dir: tempfile::tempdir().unwrap(),
+            variables: Vec::new(),
+            tidy_up: Vec::new(),
+        };
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        shell.set("ROOT", root.canonicalize().unwrap().display());
+        shell.set(
+            "PATH",
+            format!("{programs}:{}:/usr/sbin", std::env::var("PATH").unwrap()),
+        );
+        shell.set("PYTHONDONTWRITEBYTECODE", 1);
+        shell
+    }
+
+    /// The same if this command succeeds. Otherwise the test is skipped for lack of `what`.
+    pub(crate) fn with(what: &str, probe: &str) -> Option<Self> {
+        let shell = Self::new();
+        let answer = shell.run(probe);
+        if answer.code == 0 {
+            return Some(shell);
+        }
+        assert!(
+            std::env::var_os("HARK_TEST_ALL").is_none(),
+            "{what}: {answer:?}"
+        );
+        // Past the capture of a test's output.
+        let line = format!("skipped: this test needs {what}\n");
+        std::io::stderr().write_all(line.as_bytes()).unwrap();
+        None
+    }
+
+    pub(crate) fn set(&mut self, name: &str, value: impl ToString) {
+        self.variables.push((name.to_owned(), value.to_string()));
+    }
+
+    pub(crate) fn at_end(&mut self, script: &str) {
+        self.tidy_up.push(script.to_owned());
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.path(name), text).unwrap();
+    }
+
+    /// A file that may not be there yet.
+    pub(crate) fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    pub(crate) fn run(&self, script: &str) -> Answer {
+        let output = self.command(script).output().unwrap();
+        Answer {
+            code: output.status.code().unwrap_or(-1),
+            out: String::from_utf8_lossy(&output.stdout)
+                .trim_end()
+                .to_owned(),
+            err: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
+    }
+
+    /// The output of a script that must end with this code.
+    #[track_caller]
+    pub(crate) fn exits(&self, code: i32, script: &str) -> Answer {
+        let answer = self.run(script);
+        assert_eq!(
+            answer.code, code,
+            "{script}\n{}\n{}",
+            answer.out, answer.err
+        );
+        answer
+    }
+
+    #[track_caller]
+    pub(crate) fn ok(&self, script: &str) -> String {
+        self.exits(0, script).out
+    }
+
+    #[track_caller]
+    pub(crate) fn json(&self, script: &str) -> Value {
+        serde_json::from_str(&self.ok(script)).unwrap()
+    }
+
+    /// Starts one command, which ends with the test at the latest.
+    pub(crate) fn begin(&self, command: &str) -> Process {
+        Process(self.command(&format!("exec {command}")).spawn().unwrap())
+    }
+
+    /// Runs a script until it succeeds.
+    #[track_caller]
+    pub(crate) fn until(&self, script: &str) {
+        until(script, || Some(self.run(script)).filter(|it| it.code != 0));
+    }
+
+    /// Starts `hark verify`, and returns when it writes.
+    pub(crate) fn begin_verify(&self) -> Process {
+        let verify = self.begin(
+            "hark verify --duration 1h --rate 20 --writers 2 --partitions 4 --members 1 --log verify.log >verified 2>&1",
+        );
+        self.until("grep -q acknowledged verify.log");
+        verify
+    }
+
+    /// Ends it; all that was acknowledged must be there. Gives the report of its log.
+    pub(crate) fn end_verify(&self, mut verify: Process) -> Value {
+        verify.signal(e2e::Signal::INT).unwrap();
+        let code = verify.0.wait().unwrap().code();
+        let said = self.read("verified");
+        assert!(
+            code == Some(130) && !said.contains("not answered"),
+            "{code:?}\n{said}"
+        );
+        let report = self.json("hark analyze verify.log --output json");
+        assert_eq!(report["verdict"], "correct", "{said}");
+        report
+    }
+
+    fn command(&self, script: &str) -> Command {
+        let mut bash = Command::new("bash");
+        bash.args(["-euo", "pipefail", "-c", script]);
+        let of_hark = std::env::vars().filter(|(name, _)| name.starts_with("HARK_"));
+        for (name, _) in of_hark {
+            bash.env_remove(name);
+        }
+        bash.envs(self.variables.iter().cloned());
+        bash.current_dir(self.dir.path()).stdin(Stdio::null());
+        bash
+    }
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        for script in self.tidy_up.iter().rev() {
+            self.run(script);
+        }
+    }
+}
+
+/// Looks until there is no obstacle any more. Each look starts programs, so they are not frequent.
+#[track_caller]
+pub(crate) fn until<T: std::fmt::Debug>(what: &str, mut obstacle: impl FnMut() -> Option<T>) {
+    let begun = Instant::now();
+    while let Some(obstacle) = obstacle() {
+        assert!(begun.elapsed() < DEADLINE, "{what}: {obstacle:?}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+#[test]
+fn the_scripts_pass_shellcheck() {
+    let Some(shell) = Shell::with("shellcheck", "shellcheck --version") else {
+        return;
+    };
+    shell.ok("cd \"$ROOT\"; shellcheck .ci/run deploy/{package,image-root,debian/*} crates/fleet/src/scripts/*");
+}
