@@ -39,26 +39,27 @@ services:
     <<: *node
     command: serve --id 0 --node-name A --advertise a --advertise-http localhost:${HARK_PORT_A:-8000}
     ports: ["127.0.0.1:${HARK_PORT_A:-8000}:7070"]
-    volumes: ["a:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
+    volumes: ["data-a:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
   b:
     <<: *node
     command: serve --id 1 --node-name B --advertise b --advertise-http localhost:${HARK_PORT_B:-8001}
     ports: ["127.0.0.1:${HARK_PORT_B:-8001}:7070"]
-    volumes: ["b:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
+    volumes: ["data-b:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
   c:
     <<: *node
     command: serve --id 2 --node-name C --advertise c --advertise-http localhost:${HARK_PORT_C:-8002}
     ports: ["127.0.0.1:${HARK_PORT_C:-8002}:7070"]
-    volumes: ["c:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
+    volumes: ["data-c:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
   d:
     <<: *node
     command: serve --id 3 --node-name D --advertise d --advertise-http localhost:${HARK_PORT_D:-8003}
     ports: ["127.0.0.1:${HARK_PORT_D:-8003}:7070"]
-    volumes: ["d:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
+    volumes: ["data-d:/var/lib/hark", "keys:/var/lib/hark-keys:ro"]
 
+# A name of one letter would be taken for a drive of Windows.
 volumes:
   keys:
-  a:
-  b:
-  c:
-  d:
+  data-a:
+  data-b:
+  data-c:
+  data-d:
