@@ -260,7 +260,7 @@ fn written(name: &str, cursor: &str) -> String {
         // Joins, and takes partitions from the other member.
         "consumer" => return format!("consumer=new&group={GROUP}"),
         "acks" => "all",
-        "lose_partitions" | "last" => "true",
+        "lose_partitions" | "last" | "in_sync" => "true",
         "principal" => "anonymous",
         "effect" => "allow",
         "operation" => "all",
