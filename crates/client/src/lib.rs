@@ -98,7 +98,7 @@ impl Client {
         })
     }
 
-    /// The servers that it was made with.
+    /// The configured servers, without those learned from the cluster.
     pub fn named(&self) -> Vec<ServerUrl> {
         self.servers.lock().named()
     }

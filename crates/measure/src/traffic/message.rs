@@ -40,7 +40,7 @@ pub(crate) struct Message {
     pub series: Series,
     /// Its place in the series, from 0.
     pub number: u64,
-    /// When it was made, in microseconds since 1970.
+    /// Creation time, in microseconds since 1970.
     pub micros: u64,
 }
 

@@ -24,7 +24,7 @@ use super::retry::first_patience;
 use super::{Ends, Following, Origin, time_of_cluster};
 use crate::group_request;
 
-/// Each has a connection of its own. A member of a group has no more either.
+/// Maximum number of topics, the same as for a member of a group. Each topic takes one connection.
 const TOPICS_MAX: usize = GROUP_TOPICS_PER_MEMBER_MAX;
 /// Between two looks for new topics, at least; a long list is asked for less often.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
