@@ -7,6 +7,7 @@ use serde::Serialize;
 use terminal::output::Table;
 
 use super::machine::Limits;
+use crate::traffic::micros;
 
 /// The results of one run.
 #[derive(Debug, Serialize)]
@@ -145,8 +146,4 @@ impl Times {
     pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
         self.0.value_at_quantile(quantile) as f64 / 1000.0
     }
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
