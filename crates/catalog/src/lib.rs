@@ -44,7 +44,7 @@ pub use topic::{CopyChanges, CopySettings, PartitionState, Topic, TopicChanges, 
 pub use wire::codec::DecodeError;
 
 /// The newest version of commands and messages that this program understands.
-pub const NEWEST_VERSION: u8 = 9;
+pub const NEWEST_VERSION: u8 = 10;
 
 /// Maps and sets that grow with the topics. A clone shares all entries, and a change after it copies only the path to
 /// the entry: making a topic costs the same whether there are ten others or a hundred thousand.
