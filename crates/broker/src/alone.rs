@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use catalog::{Addresses, Catalog, Claim, Command, Outcome, Registration};
 use futures_util::future::BoxFuture;
-use model::{BootId, ClusterId, Incarnation, NodeId, Site, StorageId, Timestamp};
+use model::{ClusterId, Incarnation, NodeId, Site, StorageId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -161,7 +161,7 @@ fn found(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalog, O
         id: Some(ME),
         site: Site::EVERYWHERE,
         storage: StorageId::from_bytes(storage),
-        boot: BootId::from_bytes(boot),
+        boot: catalog::new_boot_id(boot),
         known_boots: Vec::new(),
         addresses: Addresses::default(),
         rack: None,

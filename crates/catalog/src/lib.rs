@@ -23,6 +23,7 @@ mod refusal;
 mod succession;
 mod topic;
 mod touched;
+mod version;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -41,10 +42,8 @@ pub use node::{Addresses, Node, NodeState, RaftId};
 pub use refusal::Refusal;
 pub use succession::Succession;
 pub use topic::{CopyChanges, CopySettings, PartitionState, Topic, TopicChanges, TopicSettings};
+pub use version::{NEWEST_VERSION, new_boot_id};
 pub use wire::codec::DecodeError;
-
-/// The newest version of commands and messages that this program understands.
-pub const NEWEST_VERSION: u8 = 10;
 
 /// Maps and sets that grow with the topics. A clone shares all entries, and a change after it copies only the path to
 /// the entry: making a topic costs the same whether there are ten others or a hundred thousand.

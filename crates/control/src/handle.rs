@@ -43,6 +43,7 @@ impl Inner {
         match &request {
             Request::Who => return Response::ItIs(self.boot),
             Request::Status => return Response::Status(Box::new(Status::of(self))),
+            Request::Users => return self.users(),
             _ => {}
         }
         let Some(running) = self.engine.get() else {
@@ -106,7 +107,9 @@ impl Inner {
             }
             Request::Propose(proposal) => self.take_proposal(running, proposal).await,
             Request::Read => self.confirm_lead(running).await,
-            Request::Who | Request::Status => Response::Failed("asked already".to_owned()),
+            Request::Who | Request::Status | Request::Users => {
+                Response::Failed("asked already".to_owned())
+            }
         }
     }
 

@@ -17,6 +17,7 @@ pub mod decide;
 mod duplicate;
 mod engine;
 mod error;
+mod first_user;
 mod hand_over;
 mod handle;
 mod identity;

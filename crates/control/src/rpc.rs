@@ -12,6 +12,7 @@
 //! | 7 | read | |
 //! | 8 | who | |
 //! | 9 | status | |
+//! | 10 | users | |
 //!
 //! | kind | answer | |
 //! |---|---|---|
@@ -26,6 +27,7 @@
 //! | 8 | it is I | boot id 16 bytes |
 //! | 9 | status | see `status` |
 //! | 10 | not the leader | leader `u64` (optional) |
+//! | 11 | users | revision of the catalog `u64`, whether it has users `u8` |
 
 use bytes::Bytes;
 use catalog::{Outcome, RaftId, Refusal};
@@ -54,6 +56,8 @@ pub(crate) enum Request {
     /// Which start of the node is it that answers.
     Who,
     Status,
+    /// Whether the catalog of the receiver has users. Releases before version 10 answer with a failure.
+    Users,
 }
 
 /// A part of a snapshot on its way.
@@ -84,6 +88,8 @@ pub(crate) enum Response {
     ItIs(BootId),
     Status(Box<Status>),
     NotLeader(Option<RaftId>),
+    /// The revision of the catalog, and whether it has users.
+    Users(u64, bool),
 }
 
 impl Request {
@@ -94,7 +100,7 @@ impl Request {
             Self::Vote(request) | Self::PreVote(request) => Some(&request.vote),
             Self::Snapshot(chunk) => Some(&chunk.vote),
             Self::Transfer(request) => Some(request.from_leader()),
-            Self::Propose(_) | Self::Read | Self::Who | Self::Status => None,
+            Self::Propose(_) | Self::Read | Self::Who | Self::Status | Self::Users => None,
         }
     }
 
@@ -128,6 +134,7 @@ wire::coded! { Consensus:
         7 => Read,
         8 => Who,
         9 => Status,
+        10 => Users,
     }
     enum Response {
         0 => Failed(why),
@@ -141,6 +148,7 @@ wire::coded! { Consensus:
         8 => ItIs(boot),
         9 => Status(status),
         10 => NotLeader(leader),
+        11 => Users(revision, has_users),
     }
     struct AppendEntriesRequest<Engine> { vote, prev_log_id, leader_commit, entries => is_consecutive }
     enum AppendEntriesResponse<Engine> {

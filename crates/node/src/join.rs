@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use catalog::{Catalog, Node, Refusal};
 use control::{Control, ControlError, Introduction};
-use model::ClusterId;
+use model::{ClusterId, NodeId};
 use peer::Target;
 use system::SystemClock;
 use terminal::exit::{Exit, Failure, Outcome};
@@ -255,16 +255,37 @@ impl Join {
     async fn ask_around(&self, told: BTreeSet<PeerAddress>) -> Outcome<BTreeSet<PeerAddress>> {
         let told_of = self.told_of().await;
         let answers = self.ask_at(told_of.iter().cloned().chain(told)).await;
+        let mut readable_with = None;
         if let Some(member) = self.control.identity().member {
             let each = answers.iter();
             let each = each.map(|(answer, address)| (answer, told_of.contains(address)));
             check_wanted(member.cluster, each)?;
-            self.note_answers(member.cluster, &answers).await?;
+            readable_with = self.note_answers(member.cluster, &answers).await?;
         }
         let heard = answers.into_iter();
-        Ok(heard
+        let known = heard
             .flat_map(|(answer, address)| self.hear(answer, address))
-            .collect())
+            .collect();
+        // After `hear`, which records the current addresses of the members.
+        if let Some(members) = readable_with {
+            self.admit_readers(members).await;
+        }
+        Ok(known)
+    }
+
+    /// Lets clients read before this start is registered, unless the local catalog would let them in without the login
+    /// that the cluster now requires.
+    async fn admit_readers(&self, members: BTreeSet<NodeId>) {
+        if self.progress.is_readable() {
+            return;
+        }
+        if self.control.has_missed_first_user(members).await {
+            tracing::info!(
+                "the cluster got its first user while this node was down; clients wait until it has caught up"
+            );
+        } else {
+            self.progress.set_member();
+        }
     }
 
     /// Asks at these addresses, and wherever else there may be nodes.
@@ -297,8 +318,8 @@ impl Join {
         }
     }
 
-    /// Notes who is there; nobody has refused this node. So clients may read what it holds, if it was a
-    /// member by its own catalog, and no process answers that has the same data directory.
+    /// Records the answers, none of which has refused this node. Returns the members that answered if clients may read what
+    /// this node holds: it is a member by its own catalog, and no other process has the same data directory.
     ///
     /// # Errors
     /// When such a process is the registered one.
@@ -306,7 +327,7 @@ impl Join {
         &self,
         mine: ClusterId,
         answers: &[(Result<Answer, Unanswered>, PeerAddress)],
-    ) -> Outcome {
+    ) -> Outcome<Option<BTreeSet<NodeId>>> {
         let (identity, catalog) = (self.control.identity(), self.control.view());
         let known = identity.node().and_then(|id| catalog.node(id));
         let known = known.filter(|known| known.storage == identity.storage);
@@ -336,11 +357,9 @@ impl Join {
         }
         let may_be_read =
             identity.confirmed.is_some() && known.is_some() && heard.duplicate.is_none();
+        let members = may_be_read.then(|| heard.members.clone());
         self.progress.set_heard(heard);
-        if may_be_read {
-            self.progress.set_member();
-        }
-        Ok(())
+        Ok(members)
     }
 
     /// Who has the same data directory there.

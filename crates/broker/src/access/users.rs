@@ -38,8 +38,9 @@ impl Access {
         is_new: bool,
     ) -> Result<UserDescription, AccessError> {
         login::check_user_name(name)?;
-        if is_new && self.catalog_to_change().await?.users().next().is_none() {
-            // A node that does not learn of the first user stays open to everybody.
+        let is_first = is_new && self.catalog_to_change().await?.users().next().is_none();
+        if is_first {
+            // Nodes of older releases must be up: after a restart they would not ask whether they missed the first user.
             let agreed = self.remote.agree_on_version(VERSION_OF_USERS).await;
             agreed.map_err(unavailable)?;
         }
@@ -52,7 +53,23 @@ impl Access {
             account.password = keys.clone().or_else(|| account.password.take());
             Ok(())
         });
-        Ok(described(name, changed.await?))
+        let account = changed.await?;
+        if is_first {
+            self.warn_of_open_nodes();
+        }
+        Ok(described(name, account))
+    }
+
+    /// Logs the nodes that cannot have learned of the first user.
+    fn warn_of_open_nodes(&self) {
+        let catalog = self.node.catalog();
+        let nodes = catalog.nodes().map(|node| node.id);
+        for node in nodes.filter(|id| self.node.cluster.is_down(*id)) {
+            tracing::warn!(
+                %node,
+                "the first user was added while this node is down: it requires no login until it reaches the cluster again"
+            );
+        }
     }
 
     pub(crate) async fn delete_user(

@@ -1,8 +1,9 @@
 //! The versions of commands and messages. A cluster uses a feature once all its nodes understand it.
 
+use std::fmt::Display;
 use std::time::Duration;
 
-use catalog::Command;
+use catalog::{Catalog, Command};
 use model::NodeId;
 
 use super::copying::ANSWER_PATIENCE;
@@ -45,7 +46,10 @@ const NO_SESSION: Session = Session {
 };
 
 impl Remote {
-    /// Makes sure that all nodes understand commands and messages of this version.
+    /// Raises the version of the cluster to `version`, unless it is there already. Call it before the first use of a
+    /// feature: older releases refuse the catalog afterwards.
+    ///
+    /// For an answer without any call, see [`Catalog::all_understand`].
     pub(crate) async fn know_version(&self, version: u8) -> Result<(), TopicError> {
         match self.cluster.catalog().version() >= version {
             true => Ok(()),
@@ -53,23 +57,32 @@ impl Remote {
         }
     }
 
-    /// The same, but all nodes must answer now, also if they have agreed before.
+    /// Checks all nodes, even if the version was raised before, and raises it.
     pub(crate) async fn agree_on_version(&self, version: u8) -> Result<(), TopicError> {
-        let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
-        for node in catalog.nodes().map(|node| node.id).filter(|id| *id != me) {
-            let asked = self.understands(node, version).await;
-            asked.map_err(|why| {
-                TopicError::Unavailable(format!(
-                    "all nodes must be able to do this, and {why}; try again once it can, or is removed"
+        let local = self.cluster.catalog();
+        self.check_nodes(&local, version).await?;
+        // The local catalog may lack the registration of a node that has joined or was rolled back.
+        let fresh = self.cluster.fresh().await.map_err(unavailable)?;
+        if fresh.revision() != local.revision() {
+            self.check_nodes(&fresh, version).await?;
+        }
+        let raised = self.cluster.propose(Command::RaiseVersion { version });
+        raised.await.map(drop).map_err(unavailable)
+    }
+
+    /// Asks the nodes that have not announced `version`. The others may be down.
+    async fn check_nodes(&self, catalog: &Catalog, version: u8) -> Result<(), TopicError> {
+        let nodes = catalog.nodes_not_announcing(version).map(|node| node.id);
+        let others: Vec<NodeId> = nodes.filter(|id| *id != self.cluster.me()).collect();
+        for node in others {
+            self.understands(node, version).await.map_err(|why| {
+                unavailable(format!(
+                    "all nodes must support this feature, and node {node} last started with an older release ({why}); \
+                     start it with this release, or remove it"
                 ))
             })?;
         }
-        let raised = self
-            .cluster
-            .propose(Command::RaiseVersion { version })
-            .await;
-        let failed = |error: crate::seams::ProposeError| TopicError::Unavailable(error.to_string());
-        raised.map(drop).map_err(failed)
+        Ok(())
     }
 
     /// Whether a node understands commands and messages of this version, or why that cannot be said.
@@ -86,9 +99,7 @@ impl Remote {
             false => Ask::Understands { version },
         };
         match self.ask_once(node, 0, ask, ANSWER_PATIENCE).await {
-            Ok(Response::Refused(_)) => Err(format!(
-                "node {node} runs an older release: upgrade it first"
-            )),
+            Ok(Response::Refused(_)) => Err(format!("node {node} does not know version {version}")),
             answer => answer.map(drop).map_err(Trouble::into_text),
         }
     }
@@ -102,4 +113,8 @@ impl Remote {
             _ => None,
         }
     }
+}
+
+fn unavailable(why: impl Display) -> TopicError {
+    TopicError::Unavailable(why.to_string())
 }

@@ -136,14 +136,24 @@ impl Hub {
         (hub, started)
     }
 
+    /// Registers a node of this release.
     pub(crate) fn register(&self, id: NodeId) {
+        self.register_with(id, catalog::new_boot_id);
+    }
+
+    /// Registers a node of a release that announces no version.
+    pub(crate) fn register_older(&self, id: NodeId) {
+        self.register_with(id, BootId::from_bytes);
+    }
+
+    fn register_with(&self, id: NodeId, boot: fn([u8; 16]) -> BootId) {
         let [low, high] = id.0.to_be_bytes();
         let identity = [low, high, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1];
         let registration = Registration {
             id: Some(id),
             site: Site::EVERYWHERE,
             storage: StorageId::from_bytes(identity),
-            boot: BootId::from_bytes(identity),
+            boot: boot(identity),
             known_boots: Vec::new(),
             addresses: Addresses {
                 peer: format!("node-{id}:7946"),

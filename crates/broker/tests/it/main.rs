@@ -36,3 +36,4 @@ mod signing;
 mod slow_disk;
 mod switching;
 mod topics;
+mod versions;

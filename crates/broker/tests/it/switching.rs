@@ -357,8 +357,6 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     };
     let (first, away) = (&nodes[0].broker, NodeId(2));
     first.create_topic(new).await.unwrap();
-    let version = catalog::NEWEST_VERSION;
-    hub.agree(&Command::RaiseVersion { version }).unwrap();
     say(first, &name, &["0:0", "0:1"]).await;
     let fence = |fenced| Command::Fence {
         id: away,

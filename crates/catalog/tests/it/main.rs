@@ -17,3 +17,4 @@ mod sharing;
 mod signing;
 mod switching;
 mod topics;
+mod versions;

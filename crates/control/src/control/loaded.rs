@@ -48,7 +48,7 @@ impl Control {
         Ok(Loaded {
             observer: Observer {
                 identity: Arc::new(Mutex::new(identity)),
-                boot: BootId::from_bytes(draw(entropy)),
+                boot: catalog::new_boot_id(draw(entropy)),
                 catalog: views.catalog.subscribe(),
             },
             timings: options.timings,

@@ -56,6 +56,7 @@ fn requests() -> Vec<Request> {
         Request::Read,
         Request::Who,
         Request::Status,
+        Request::Users,
     ]
 }
 
@@ -78,6 +79,7 @@ fn responses() -> Vec<Response> {
         Response::Status(Box::new(status())),
         Response::NotLeader(Some(RaftId(4))),
         Response::NotLeader(None),
+        Response::Users(14, true),
     ]
 }
 

@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use client::Request;
 use http_api::{
-    ChangeUserRequest, CreateUserRequest, DeletedAnswer, UserAnswer, UsersAnswer, WhoamiAnswer,
+    ChangeUserRequest, ClusterAnswer, CreateUserRequest, DeletedAnswer, UserAnswer, UsersAnswer,
+    WhoamiAnswer,
 };
+use model::NodeId;
 use serde::de::DeserializeOwned;
 use terminal::access::new_password;
 use terminal::context::Context;
@@ -112,6 +114,11 @@ pub(crate) async fn run(command: UserCommand, mut context: Context) -> Outcome {
 async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     // First, so that nobody types a password for a node that is not there.
     let before = whoami(context).await?;
+    // Before the first user, after which this request would need a login.
+    let down = match before.login == "off" {
+        true => nodes_down(context).await?,
+        false => Vec::new(),
+    };
     let file = args.new.password_file.as_deref();
     let user = CreateUserRequest {
         password: (!args.no_password)
@@ -140,6 +147,11 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
             "hark: this is the first user, so clients have to log in from now on: set HARK_USER and HARK_PASSWORD",
         );
     }
+    for node in down {
+        note(&format!(
+            "hark: node {node} is down: if it runs without reaching the cluster, it requires no login until it is back"
+        ));
+    }
     note_if(before.login == "off" && !answer.admin);
     if !answer.admin {
         let (program, name) = (&context.program, quoted(&answer.name));
@@ -148,6 +160,12 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
         ));
     }
     Ok(())
+}
+
+async fn nodes_down(context: &Context) -> Outcome<Vec<NodeId>> {
+    let answer: ClusterAnswer = call(context, &Request::get(&["admin", "nodes"])).await?;
+    let down = answer.nodes.iter().filter(|node| node.liveness == "down");
+    Ok(down.map(|node| NodeId(node.id)).collect())
 }
 
 async fn list(context: &mut Context) -> Outcome {

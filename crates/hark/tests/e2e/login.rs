@@ -184,17 +184,62 @@ async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
     .await;
 }
 
-/// A node that misses the first user would stay open to everybody, and one that forgets a change would undo it.
+/// Returns the status of an anonymous read, or 0 without an answer.
+async fn anonymous_status(node: &e2e::Node) -> u16 {
+    let http = client::plain_http().build().unwrap();
+    let request = http.get(node.url() + "/admin/topics");
+    let answer = request.timeout(Duration::from_secs(2)).send().await;
+    answer.map_or(0, |it| it.status().as_u16())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_node_misses_the_first_user_and_a_change_outlasts_a_crash() {
+async fn a_node_that_missed_the_first_user_lets_no_anonymous_client_in() {
+    let mut cluster = Cluster::form(5).await.unwrap();
+    let url = cluster.nodes[0].url();
+    cluster.node(4).stop().await.unwrap();
+    run(&url, "user add app --admin --password-file -")
+        .input(PASSWORD)
+        .ok();
+    until("node 1 requires a login", DEADLINE, async || {
+        anonymous_status(&cluster.nodes[1]).await == 401
+    })
+    .await;
+
+    // Without a majority node 4 cannot catch up. Only node 1 can report the user.
+    for node in [0, 2, 3] {
+        cluster.node(node).kill();
+    }
+    cluster.node(4).start().unwrap();
+    let log = cluster.nodes[4].data.join("logs");
+    until("node 4 notices", DEADLINE, async || {
+        assert_ne!(anonymous_status(&cluster.nodes[4]).await, 200);
+        let mut files = std::fs::read_dir(&log).unwrap();
+        files.any(|file| {
+            let text = std::fs::read_to_string(file.unwrap().path()).unwrap_or_default();
+            text.contains("first user while this node was down")
+        })
+    })
+    .await;
+    for node in [0, 2, 3] {
+        cluster.node(node).start().unwrap();
+    }
+    until("node 4 requires a login", DEADLINE, async || {
+        let status = anonymous_status(&cluster.nodes[4]).await;
+        assert_ne!(status, 200);
+        status == 401
+    })
+    .await;
+}
+
+/// A node that forgot a change in a crash would undo it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_a_user_outlasts_a_crash() {
     let mut cluster = Cluster::form(3).await.unwrap();
     let url = cluster.nodes[0].url();
     run(&url, "acl allow app read,write t").ok();
-    cluster.node(2).kill();
-    let add = || run(&url, "user add app --admin --password-file -").input(PASSWORD);
-    add().fails(6, "all nodes");
-    cluster.node(2).start().unwrap();
-    until("all nodes answer", DEADLINE, async || add().output().0 == 0).await;
+    run(&url, "user add app --admin --password-file -")
+        .input(PASSWORD)
+        .ok();
 
     let http = client::plain_http().build().unwrap();
     let changed = http

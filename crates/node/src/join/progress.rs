@@ -70,6 +70,11 @@ impl Progress {
         self.reach(Stage::Registered);
     }
 
+    /// Returns whether clients may already be answered.
+    pub(crate) fn is_readable(&self) -> bool {
+        *self.0.stage.borrow() >= Stage::Member
+    }
+
     /// Returns once clients may be answered with what is here.
     pub(crate) async fn may_be_read(&self) {
         let mut stages = self.0.stage.subscribe();

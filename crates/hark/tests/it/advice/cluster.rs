@@ -84,12 +84,7 @@ fn a_node_that_never_comes_back() {
     let pair = Pair::new();
     let second = pair.serve("second", "--cluster-dir ca/node-1");
     let node = pair.shell.node(&second);
-    for topic in ["old", "new"] {
-        pair.shell
-            .ok(&format!("hark topic create {topic} --mode gossip"));
-    }
-    // All nodes must know how, so the first change needs them.
-    pair.shell.ok("hark topic mode old leader");
+    pair.shell.ok("hark topic create new --mode gossip");
     // Killed, not stopped: nobody knows what it took last.
     drop(node);
     eventually("the cluster notices", PATIENCE, || {

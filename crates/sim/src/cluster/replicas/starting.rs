@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker::seams::{Clock, Entropy};
 use broker::{Broker, BrokerOptions, TopicSettings};
 use catalog::{Addresses, Claim, Command, Outcome, Registration};
-use model::{BootId, Instant, Rng, Site, Timestamp};
+use model::{Instant, Rng, Site, Timestamp};
 use parking_lot::Mutex;
 use seglog::Progress;
 use simdisk::Crash;
@@ -69,7 +69,7 @@ impl World {
             Violation::new(S2, format!("node {} does not start: {error}", place.id))
         })?;
         let files = place.next_files().map_err(|error| broken(&error))?;
-        let boot = BootId::from_bytes(bytes(seed, 2));
+        let boot = catalog::new_boot_id(bytes(seed, 2));
         let claim = Claim {
             cluster,
             id: Some(place.id),

@@ -1,0 +1,117 @@
+//! The first use of a feature while a node is down.
+
+use std::sync::Arc;
+
+use broker::{Broker, NewTopic, TopicKind, UserChanges};
+use catalog::Command;
+use model::{Incarnation, Mode, NodeId};
+
+use crate::cluster::{ClusterNode, Hub};
+use crate::node::{options, topic};
+
+const DOWN: NodeId = NodeId(2);
+
+#[derive(Debug, Clone, Copy)]
+enum Feature {
+    Copies,
+    MinInSync,
+    Gossip,
+    ModeChange,
+    Compaction,
+    Signing,
+    Repartitioning,
+    Users,
+}
+
+const FEATURES: [Feature; 8] = [
+    Feature::Copies,
+    Feature::MinInSync,
+    Feature::Gossip,
+    Feature::ModeChange,
+    Feature::Compaction,
+    Feature::Signing,
+    Feature::Repartitioning,
+    Feature::Users,
+];
+
+/// Uses the feature on the topic `old`, or on a new topic.
+async fn try_feature(broker: &Broker, feature: Feature) -> Result<(), String> {
+    let (old, mut new) = (topic("old"), NewTopic::named(topic("new")));
+    let outcome = match feature {
+        Feature::Copies => {
+            new.replication_factor = Some(2);
+            broker.create_topic(new).await
+        }
+        Feature::MinInSync => {
+            new.in_sync_min = Some(1);
+            broker.create_topic(new).await
+        }
+        Feature::Gossip => {
+            new.mode = Mode::Gossip;
+            broker.create_topic(new).await
+        }
+        Feature::Signing => {
+            (new.mode, new.kind) = (Mode::Gossip, TopicKind::Signed);
+            broker.create_topic(new).await
+        }
+        Feature::ModeChange => broker.switch_mode(&old, Mode::Gossip, None).await,
+        Feature::Compaction => broker.set_compaction(&old, true).await,
+        Feature::Repartitioning => broker.repartition(&old, 7).await,
+        Feature::Users => {
+            let added = broker.add_user("alice", UserChanges::default()).await;
+            return added.map(drop).map_err(|error| error.to_string());
+        }
+    };
+    outcome.map(drop).map_err(|error| error.to_string())
+}
+
+/// Starts nodes 0 and 1 and creates the topic `old`. Node [`DOWN`] has registered and never answers.
+async fn with_a_node_down(register: fn(&Hub, NodeId)) -> (Arc<Hub>, Vec<ClusterNode>) {
+    let hub = Hub::new(1);
+    (0..2).for_each(|id| hub.register(NodeId(id)));
+    register(&hub, DOWN);
+    let fence = Command::Fence {
+        id: DOWN,
+        incarnation: Incarnation(1),
+        fenced: true,
+    };
+    hub.agree(&fence).unwrap();
+    let mut nodes = Vec::new();
+    for id in 0..2 {
+        nodes.push(hub.start(NodeId(id), options()).await);
+    }
+    let old = NewTopic::named(topic("old"));
+    nodes[0].broker.create_topic(old).await.unwrap();
+    (hub, nodes)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_feature_works_while_a_node_of_this_release_is_down() {
+    for feature in FEATURES {
+        let (hub, nodes) = with_a_node_down(Hub::register).await;
+        assert!(hub.catalog().version() <= 1, "an unused version was raised");
+        let outcome = try_feature(&nodes[0].broker, feature).await;
+        assert_eq!(outcome, Ok(()), "{feature:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_of_an_older_release_that_is_down_blocks_every_feature() {
+    let (hub, nodes) = with_a_node_down(Hub::register_older).await;
+    for feature in FEATURES {
+        let why = try_feature(&nodes[0].broker, feature).await.unwrap_err();
+        let names_it = why.contains(&format!("node {DOWN} last started with an older release"));
+        assert!(names_it, "{feature:?}: {why}");
+    }
+    assert_eq!(hub.catalog().version(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stale_catalog_does_not_hide_an_older_node() {
+    let (hub, nodes) = with_a_node_down(Hub::register).await;
+    hub.make_late(NodeId(0), true);
+    hub.register_older(NodeId(3));
+    let outcome = try_feature(&nodes[0].broker, Feature::Signing).await;
+    assert!(outcome.unwrap_err().contains("an older release"));
+    assert!(hub.catalog().version() <= 1);
+}

@@ -1,0 +1,55 @@
+//! The version of commands and messages that each node understands.
+//!
+//! A node announces its version in its boot id: 9 random bytes, [`MARKER`], and the version. So the catalog records it
+//! with every registration, in bytes that earlier releases store unchanged. Their own boot ids are all random and announce
+//! nothing. See `docs/decisions/2026-12-26-versions.md`.
+
+use model::BootId;
+
+use crate::{Catalog, Node};
+
+/// The newest version of commands and messages that this program understands.
+pub const NEWEST_VERSION: u8 = 10;
+
+/// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
+const MARKER: [u8; 6] = *b"hark-v";
+
+/// Returns a boot id that keeps the first 9 bytes of `random` and announces [`NEWEST_VERSION`].
+#[must_use]
+pub fn new_boot_id(random: [u8; 16]) -> BootId {
+    let mut bytes = random;
+    let suffix = MARKER.into_iter().chain([NEWEST_VERSION]);
+    for (byte, value) in bytes.iter_mut().rev().zip(suffix.rev()) {
+        *byte = value;
+    }
+    BootId::from_bytes(bytes)
+}
+
+impl Node {
+    /// Returns the version that the node announced at its last registered start. Releases before version 10 announce none.
+    #[must_use]
+    pub fn announced_version(&self) -> Option<u8> {
+        let [rest @ .., version] = self.boot.as_bytes();
+        rest.ends_with(&MARKER).then_some(*version)
+    }
+}
+
+impl Catalog {
+    /// Returns whether all nodes are known to understand `version`, including those that are down.
+    ///
+    /// Unlike [`Self::version`], this needs no command and can become false again, when a node of an older release
+    /// registers. Propose [`crate::Command::RaiseVersion`] before the first command of that version.
+    #[must_use]
+    pub fn all_understand(&self, version: u8) -> bool {
+        self.version >= version || self.nodes_not_announcing(version).next().is_none()
+    }
+
+    /// Returns the nodes that have not announced `version` or a later one. Skips nodes whose disk was given up: the
+    /// replacement is checked when it joins.
+    pub fn nodes_not_announcing(&self, version: u8) -> impl Iterator<Item = &Node> {
+        let nodes = self.nodes().map(AsRef::as_ref);
+        nodes.filter(move |node: &&Node| {
+            !node.awaits_disk && node.announced_version() < Some(version)
+        })
+    }
+}

@@ -1,0 +1,46 @@
+//! Detects that the cluster got its first user while this node was down.
+//!
+//! A catalog without users lets every client in, so such a node must not serve clients before it has caught up.
+
+use catalog::RaftId;
+use futures_util::future::join_all;
+use model::NodeId;
+
+use crate::Control;
+use crate::control::Inner;
+use crate::rpc::{Request, Response};
+
+impl Control {
+    /// Returns whether the local catalog has no users while one of `peers` has a newer catalog with users. Needs no
+    /// majority. Ignores peers that do not answer, and releases that do not know the request.
+    pub async fn has_missed_first_user(&self, peers: impl IntoIterator<Item = NodeId>) -> bool {
+        let catalog = self.view();
+        if catalog.users().next().is_some() {
+            return false;
+        }
+        let (me, timeout) = (self.identity().node(), self.inner.timings().call);
+        // A node that joined meanwhile is not in this catalog, and most likely has its first disk.
+        let raft_id = |id| {
+            catalog
+                .node(id)
+                .map_or_else(|| RaftId::new(id, 0), |it| it.raft_id())
+        };
+        let requests: Vec<_> = peers
+            .into_iter()
+            .filter(|id| Some(*id) != me)
+            .map(|id| self.inner.ask(raft_id(id), &Request::Users, timeout))
+            .collect();
+        join_all(requests).await.iter().any(|answer| {
+            matches!(answer, Ok(Response::Users(revision, true)) if *revision > catalog.revision())
+        })
+    }
+}
+
+impl Inner {
+    /// Answers [`Request::Users`].
+    pub(crate) fn users(&self) -> Response {
+        let catalog = self.views.catalog.borrow().clone();
+        let has_users = catalog.users().next().is_some();
+        Response::Users(catalog.revision(), has_users)
+    }
+}
