@@ -14,6 +14,7 @@ use openraft::raft::AppendEntriesResponse;
 use crate::control::{Inner, Running};
 use crate::engine::{Proposal, Snapshot, Vote};
 use crate::incoming::{Incoming, Progress};
+use crate::network::INSTALL_PATIENCE;
 use crate::rpc::{Request, Response, SnapshotChunk};
 use crate::runtime::compute;
 use crate::{Control, Status, snapshot};
@@ -131,14 +132,33 @@ impl Inner {
         if let Err(error) = read {
             return Response::Failed(format!("the snapshot cannot be read: {error}"));
         }
+        let last = chunk.meta.last_log_id;
         let snapshot = Snapshot {
             meta: chunk.meta,
             snapshot: contents,
         };
         let installed = running.raft.install_full_snapshot(chunk.vote, snapshot);
-        reply(installed.await, |response| {
-            Response::SnapshotInstalled(response.vote)
-        })
+        match (installed.await, last) {
+            (Ok(response), Some(last)) if response.vote == chunk.vote => {
+                let durable = self.wait_durable(last.index).await;
+                reply(durable, |()| Response::SnapshotInstalled(response.vote))
+            }
+            (outcome, _) => reply(outcome, |it| Response::SnapshotInstalled(it.vote)),
+        }
+    }
+
+    /// Waits until the state at `index` is on disk. openraft acknowledges a snapshot at once if this node knows its
+    /// entries to be committed, even if their write is still queued.
+    async fn wait_durable(&self, index: u64) -> Result<(), String> {
+        let timeout = self.timings().call.saturating_mul(INSTALL_PATIENCE);
+        // Entries and snapshots are queued before they are applied, and the writer keeps their order.
+        if !self.wait_applied(index, timeout).await {
+            return Err(format!("entry {index} is not applied yet"));
+        }
+        match tokio::time::timeout(timeout, self.writer.write(Vec::new())).await {
+            Ok(written) => written.map_err(|error| error.to_string()),
+            Err(_) => Err(format!("entry {index} is not on disk yet")),
+        }
     }
 
     async fn take_proposal(&self, running: &Running, proposal: Proposal) -> Response {

@@ -183,12 +183,14 @@ impl RaftStateMachine<Engine> for Machine {
         let decoded = compute(|| snapshot::decode_contents(contents.clone()));
         let (catalog, recent) = decoded.map_err(io::Error::other)?;
         check_version(catalog.version()).map_err(io::Error::other)?;
-        self.restore(meta, catalog, recent);
         let snapshot = Snapshot {
             meta: meta.clone(),
             snapshot: contents,
         };
-        save(snapshot, &self.current, &self.writer).await
+        // Queued before it is shown as applied; `Inner::wait_durable` relies on that order.
+        let written = save(snapshot, &self.current, &self.writer);
+        self.restore(meta, catalog, recent);
+        written.await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
@@ -219,21 +221,26 @@ impl RaftSnapshotBuilder<Engine> for Builder {
     }
 }
 
-/// Makes this snapshot the one that there is, unless a newer one came meanwhile, and waits for the disk.
-async fn save(snapshot: Snapshot, current: &Current, writer: &Writer) -> io::Result<()> {
+/// Queues the snapshot for the disk at once, unless a newer one is current. The future completes when it is written.
+fn save(
+    snapshot: Snapshot,
+    current: &Current,
+    writer: &Writer,
+) -> impl Future<Output = io::Result<()>> + use<> {
     let bytes = compute(|| snapshot::encode(&snapshot));
-    let written = {
-        // Compared and handed over under one lock: an older snapshot that passes a newer one on its way
-        // to the disk would end before the log begins.
-        let mut current = current.lock();
-        let is_newer = |held: &Snapshot| held.meta.last_log_id > snapshot.meta.last_log_id;
-        if current.as_ref().is_some_and(is_newer) {
-            return Ok(());
-        }
+    // Compared and queued under one lock: an older snapshot that overtook a newer one would end before the log begins.
+    let mut current = current.lock();
+    let is_newer = |held: &Snapshot| held.meta.last_log_id > snapshot.meta.last_log_id;
+    let written = (!current.as_ref().is_some_and(is_newer)).then(|| {
         *current = Some(snapshot);
         writer.begin(vec![Change::Put(Key::Snapshot, bytes)])
-    };
-    written.await.map_err(io::Error::other)
+    });
+    async move {
+        match written {
+            Some(written) => written.await.map_err(io::Error::other),
+            None => Ok(()),
+        }
+    }
 }
 
 #[cfg(test)]

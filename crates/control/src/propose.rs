@@ -50,13 +50,13 @@ impl Control {
     /// A catalog that holds everything that was agreed on before this call. The leader makes sure, by
     /// asking a quorum, that it still leads; no clock is trusted.
     pub async fn fresh(&self) -> Result<Arc<Catalog>, ProposeError> {
-        match self.inner.ask_leader(Request::Read).await? {
-            Response::ReadFrom(index) => {
-                self.inner.catch_up(index).await?;
-                Ok(self.view())
-            }
-            other => Err(ProposeError::Unavailable(unexpected(&other))),
+        let index = self.inner.read_index().await?;
+        tokio::select! {
+            biased;
+            applied = self.inner.catch_up(index) => applied?,
+            () = Box::pin(self.inner.repeat_read()) => {}
         }
+        Ok(self.view())
     }
 
     /// What another node knows of the agreement.
@@ -71,6 +71,28 @@ impl Control {
 }
 
 impl Inner {
+    /// Returns the index that a fresh read must have applied (`ReadIndex`).
+    async fn read_index(self: &Arc<Self>) -> Result<u64, ProposeError> {
+        match self.ask_leader(Request::Read).await? {
+            Response::ReadFrom(index) => Ok(index),
+            other => Err(ProposeError::Unavailable(unexpected(&other))),
+        }
+    }
+
+    /// Requests new read indexes until one is applied. A read index may name the uncommitted first entry of a leader. If
+    /// the next leader has a shorter log, an idle cluster never reaches that index.
+    async fn repeat_read(self: &Arc<Self>) {
+        let interval = self.timings().election_min;
+        loop {
+            tokio::time::sleep(interval).await;
+            if let Ok(index) = self.read_index().await
+                && self.wait_applied(index, interval).await
+            {
+                return;
+            }
+        }
+    }
+
     /// Asks the leader, until one answers or the time is over.
     async fn ask_leader(self: &Arc<Self>, request: Request) -> Result<Response, ProposeError> {
         let Some(running) = self.engine.get() else {

@@ -10,6 +10,7 @@ mod agreement;
 mod chaos;
 mod closing;
 mod duplicates;
+mod engine;
 mod far;
 mod hostile;
 mod identity;

@@ -238,6 +238,18 @@ impl World {
         self.nodes.values().filter_map(|node| node.control.as_ref())
     }
 
+    /// Returns the kinds of answers that a node has sent since the last call.
+    pub(crate) fn take_answer_kinds(&self, id: u16) -> Vec<u8> {
+        let answered = std::mem::take(&mut *self.shared.answered.lock());
+        let of_node = answered.into_iter().filter(|(node, _)| *node == id);
+        of_node.map(|(_, kind)| kind).collect()
+    }
+
+    /// Answers the next such request between two nodes with `answer`, without delivering it.
+    pub(crate) fn answer_once(&self, request: Vec<u8>, answer: Vec<u8>) {
+        *self.shared.canned.lock() = Some((request.into(), answer.into()));
+    }
+
     /// How many messages arrived at each node.
     pub(crate) fn arrived(&self) -> BTreeMap<u16, u64> {
         self.shared.arrived.lock().clone()
