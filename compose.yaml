@@ -1,5 +1,7 @@
 # Four nodes, A to D, with HTTP and gRPC on localhost:8000 to 8003:
 #     docker compose up --build
+# New topics are in leader mode. For gossip:
+#     HARK_DEFAULT_MODE=gossip docker compose up --build
 # The cluster has no user, so its ports are published on loopback only. See docs/deploy.md.
 
 x-container: &container
@@ -19,6 +21,7 @@ x-node: &node
     HARK_PEERS: a,b,c,d
     HARK_PEER_ADDRESS: 0.0.0.0:7946
     HARK_CLUSTER_DIR: /var/lib/hark-keys/node-any
+    HARK_DEFAULT_MODE: ${HARK_DEFAULT_MODE:-leader}
   restart: unless-stopped
   stop_grace_period: 30s
 

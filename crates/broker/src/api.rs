@@ -6,6 +6,7 @@ mod health;
 mod read;
 pub(crate) mod settings;
 mod share;
+mod totals;
 
 use std::time::Duration;
 
@@ -25,11 +26,14 @@ pub use self::health::{Condition, NodeHealth};
 pub use self::read::*;
 pub use self::settings::check_settings;
 pub use self::share::Share;
+pub use self::totals::{Predecessor, Totals};
 use crate::error::{PublishError, TopicError};
 
 /// What a broker is told at its start.
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
+    /// The name under which the cluster lists this node.
+    pub node_name: Option<String>,
     /// Whether a publish to an unknown topic makes it.
     pub auto_create_topics: bool,
     /// Partitions of a new topic, unless set.
@@ -147,7 +151,7 @@ pub struct TopicDescription {
     pub id: TopicId,
     /// Its promise.
     pub mode: Mode,
-    /// When it was made.
+    /// When it was created, before any change of its mode or partitions.
     pub created: Timestamp,
     /// Its settings as given.
     pub settings: TopicSettings,
@@ -163,6 +167,8 @@ pub struct TopicDescription {
     pub homes: usize,
     /// Its partitions, by index.
     pub partitions: Vec<PartitionDescription>,
+    /// Its parts from before changes of mode or partitions, oldest first, if the other nodes were asked.
+    pub predecessors: Vec<Predecessor>,
     /// Who has published to it lately, if the other nodes were asked; the last one first.
     pub publishers: Vec<Publisher>,
 }
@@ -354,7 +360,7 @@ pub struct NodeStatus {
     /// What has to come before the cluster has registered this start, as in "waiting for …"; none once it
     /// has. Until then the node is read from, and takes nothing.
     pub waits_for: Option<String>,
-    /// The gossiped topics that the node is subscribed to, by name.
+    /// The topics that the node is subscribed to, by name.
     pub subscriptions: Vec<TopicName>,
     /// Nodes whose clocks are wrong, and by how many milliseconds they are ahead of the others; negative if behind.
     pub clocks_off: Vec<(NodeId, i64)>,
@@ -375,11 +381,13 @@ pub struct Publisher {
     pub records: u64,
 }
 
-/// A gossiped topic and the nodes that keep it.
+/// A topic and its subscribed nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSubscribers {
     /// Which topic.
     pub topic: TopicName,
+    /// Its mode; `None` if it does not exist yet.
+    pub mode: Option<Mode>,
     /// The nodes that are subscribed, by command or because it is read there.
     pub nodes: Vec<NodeId>,
     /// The nodes that keep it in any case.

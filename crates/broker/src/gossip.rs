@@ -36,6 +36,7 @@ use tokio::time::sleep;
 
 use self::interest::Interests;
 use self::signing::Signing;
+use crate::directory::Directory;
 use crate::node::Node;
 use crate::remote::Remote;
 use crate::replica::origin::Grown;
@@ -62,6 +63,7 @@ pub(crate) struct Gossip {
     node: Arc<Node>,
     remote: Remote,
     topics: Arc<Topics>,
+    directory: Arc<Directory>,
     machine: Mutex<Spread>,
     grown: Arc<Grown>,
     /// The state from which the members of topics were last computed.
@@ -90,6 +92,7 @@ impl Gossip {
         node: Arc<Node>,
         remote: Remote,
         topics: Arc<Topics>,
+        directory: Arc<Directory>,
         data: &Path,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -103,6 +106,7 @@ impl Gossip {
             node,
             remote,
             topics,
+            directory,
         })
     }
 

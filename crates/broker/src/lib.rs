@@ -17,6 +17,7 @@ mod blocking;
 mod bond;
 mod broker;
 mod client;
+mod directory;
 pub mod error;
 mod gossip;
 mod groups;
@@ -53,6 +54,7 @@ pub use bond::bind;
 pub use broker::Broker;
 pub use catalog::NodeState;
 pub use client::*;
+pub use directory::{NodeNames, NodeSyntax};
 pub use error::*;
 
 pub use admin::nodes::NodeChange;

@@ -6,7 +6,8 @@
 //! | `node` | the node: storage id, its last start, whether a broker has ever used this, the cluster whose catalog it follows, one past the last producer id that it was given, the defaults for topics that the store was told of |
 //! | `topics` | each topic of users of which the store holds something |
 //! | `held` | each partition that the store was told to make |
-//! | `awaited` | each subscription of a node to a topic that does not exist yet |
+//! | `profiles` | each node with a name or subscriptions |
+//! | `awaited` | each subscription that waits for its topic or its node |
 //! | `producers` | each partition that an idempotent producer has written to: a [snapshot](SavedProducers) |
 //! | `lifetime` | the node: [how long it has run](crate::ages) |
 //! | `ages` | each partition of users with records: [since when it reaches how far](SavedAges) |
@@ -15,7 +16,7 @@
 //! node has made. `PRAGMA user_version` is the version of the schema. SQLite blocks, so everything here is run off
 //! the async workers, through [`Metadata::run`].
 
-mod awaited;
+mod profiles;
 pub(crate) mod rows;
 mod schema;
 #[cfg(test)]

@@ -292,7 +292,7 @@ impl Reconciler {
                     .coordinators
                     .partitions_changed(&topic, partitions);
                 self.topics.expected.notify(&topic.name);
-                if self.gossip.interests.awaited.has_some() {
+                if self.gossip.has_subscription(&topic.name) {
                     self.gossip.interests.changed.notify_one();
                 }
             }

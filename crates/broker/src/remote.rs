@@ -18,6 +18,7 @@ pub(crate) mod copying;
 mod fetches;
 mod gather;
 pub(crate) mod message;
+mod profiles;
 mod spread;
 mod status;
 #[cfg(test)]

@@ -12,7 +12,8 @@ use tokio::time::timeout;
 use wire::Batch;
 
 use crate::api::{Acks, ReadRequest, Start, deadline};
-use crate::error::PublishError;
+use crate::directory::Profile;
+use crate::error::{PublishError, TopicError};
 use crate::groups::STAND_IN;
 use crate::node::budget::AnswerMemory;
 use crate::partition::extent;
@@ -236,7 +237,23 @@ impl Services {
                     .into()
             }
             Ask::Subscribe { topic, is_on } => {
-                match Box::pin(self.gossip.subscribe_locally(topic, is_on)).await {
+                match Box::pin(self.gossip.subscribe_by_id(topic, is_on)).await {
+                    Ok(()) => Response::Noted.into(),
+                    Err(error) => Response::Refused(error.to_string()).into(),
+                }
+            }
+            Ask::ChangeSubscriptions {
+                node,
+                topics,
+                is_on,
+            } => match Box::pin(self.gossip.change_subscriptions(node, &topics, is_on)).await {
+                Ok(()) => Response::Profile(Ok(Profile::clone(&self.directory.own()))).into(),
+                Err(TopicError::TooMany(why)) => Response::Profile(Err(why)).into(),
+                Err(error) => Response::Refused(error.to_string()).into(),
+            },
+            Ask::Profiles { profiles } => {
+                self.directory.note_sender(from);
+                match Box::pin(self.directory.receive(profiles)).await {
                     Ok(()) => Response::Noted.into(),
                     Err(error) => Response::Refused(error.to_string()).into(),
                 }
@@ -253,7 +270,7 @@ impl Services {
             Ask::Health(health) => Response::Health(self.watchdog.hear_health(from, health)).into(),
             Ask::Visits { group } => Response::Visits(self.groups.visits_of(&group)).into(),
             Ask::Publishers { topic } => {
-                Response::Publishers(self.publish.publishers.of(topic, self.node.now())).into()
+                Response::Publishers(self.publish.local_publishers(topic)).into()
             }
             Ask::Time => Response::Time(self.node.clock.wall()).into(),
             Ask::Ages { logs } => Response::Ages(self.retention.told_ages(&logs)).into(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::access::Access;
 use crate::admin::Admin;
 use crate::api::BrokerOptions;
+use crate::directory::Directory;
 use crate::error::OpenError;
 use crate::gossip::Gossip;
 use crate::groups::Groups;
@@ -29,6 +30,7 @@ use crate::watchdog::Watchdog;
 pub(crate) struct Services {
     pub(crate) node: Arc<Node>,
     pub(crate) access: Arc<Access>,
+    pub(crate) directory: Arc<Directory>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) retention: Arc<Retention>,
@@ -52,6 +54,7 @@ impl Services {
         let node = Node::new(seams, options, restored.metadata, restored.registration);
         let remote = Remote::new(node.cluster.clone(), node.counts.clone());
         let access = Access::new(node.clone(), remote.clone());
+        let directory = Directory::open(node.clone(), remote.clone()).await?;
         let topics = Topics::new(
             node.clone(),
             remote.clone(),
@@ -71,7 +74,13 @@ impl Services {
             topics.clone(),
             watchdog.clone(),
         );
-        let gossip = Gossip::new(node.clone(), remote.clone(), topics.clone(), data);
+        let gossip = Gossip::new(
+            node.clone(),
+            remote.clone(),
+            topics.clone(),
+            directory.clone(),
+            data,
+        );
         let publish = Publishing::new(node.clone(), remote.clone(), topics.clone(), gossip.clone());
         let switching = Arc::new(Switching {
             node: node.clone(),
@@ -116,6 +125,7 @@ impl Services {
         let services = Arc::new(Self {
             node,
             access,
+            directory,
             topics,
             watchdog,
             retention,
@@ -149,6 +159,7 @@ impl Services {
         tasks.spawn(&self.gossip, Gossip::spread_logs);
         tasks.spawn(switching, Switching::close_former_topics);
         tasks.spawn(&self.gossip, Gossip::exchange_subscriptions);
+        tasks.spawn(&self.directory, Directory::share_profiles);
         tasks.spawn(&self.gossip, Gossip::announce_key);
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);

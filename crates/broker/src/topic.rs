@@ -254,6 +254,7 @@ impl Topic {
             is_compacted: false,
             is_signed: false,
             partitions: self.known_partitions().map(Partition::describe).collect(),
+            predecessors: Vec::new(),
             publishers: Vec::new(),
         }
     }

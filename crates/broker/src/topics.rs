@@ -223,6 +223,8 @@ impl Topics {
     /// A topic as far as this node knows it by itself.
     pub(crate) fn described(&self, topic: &Topic) -> TopicDescription {
         let mut described = topic.describe();
+        let created = self.topics_before(topic).into_iter().map(|it| it.created);
+        described.created = created.fold(described.created, Ord::min);
         described.is_compacted = self.node.catalog().is_compacted(topic.id);
         if !topic.needs_leaders() {
             described.is_signed = self.node.catalog().is_signed(topic.id);

@@ -2,7 +2,9 @@
 
 use std::fmt::Write as _;
 
-use broker::{AccessError, Denied, Fault, FetchError, GroupError, PublishError, TopicError};
+use broker::{
+    AccessError, Denied, Fault, FetchError, GroupError, NodeError, PublishError, TopicError,
+};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use listener::LimitError;
@@ -131,6 +133,7 @@ from_broker!(
     AccessError,
     FetchError,
     GroupError,
+    NodeError,
     PublishError,
     TopicError
 );

@@ -1,7 +1,7 @@
 //! `Status`: how the node is, and the cluster as it sees it.
 
-use broker::Condition;
 use broker::seams::NodeOverview;
+use broker::{Condition, NodeNames};
 use door::Door;
 use grpc_api::{Node, StatusRequest, StatusResponse};
 
@@ -11,6 +11,7 @@ use crate::words;
 pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusResponse, Refusal> {
     let (client, monitor) = (door.client(), door.client().describe_cluster()?);
     let (status, cluster) = (monitor.status(), monitor.overview());
+    let names = monitor.node_names();
     Ok(StatusResponse {
         node: door.name().to_owned(),
         id: words::node(status.node),
@@ -31,13 +32,23 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
         cluster: cluster.cluster.map(|id| id.to_string()).unwrap_or_default(),
         controller: cluster.controller.map(words::node),
         has_majority: cluster.has_majority,
-        nodes: cluster.nodes.into_iter().map(node).collect(),
+        nodes: cluster
+            .nodes
+            .into_iter()
+            .map(|it| node(it, &names))
+            .collect(),
+        subscriptions: status
+            .subscriptions
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
     })
 }
 
-fn node(node: NodeOverview) -> Node {
+fn node(node: NodeOverview, names: &NodeNames) -> Node {
     Node {
         id: words::node(node.id),
+        name: names.of(node.id).unwrap_or_default().to_owned(),
         http: node.registered.addresses.http.clone(),
         liveness: node.liveness.as_str().to_owned(),
         role: node.role.as_str().to_owned(),

@@ -7,8 +7,8 @@ use broker::{Delivered, GapReason, Operation, Resource, Start};
 use door::{Door, Follower, Item, Member, ReadOptions};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
+use model::PartitionIndex;
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
-use model::{NodeId, PartitionIndex};
 
 use crate::frames;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
@@ -94,7 +94,7 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<Follower, Refus
         "hlc" => true,
         _ => return Err(Refusal::request("'order' is 'partition' or 'hlc'")),
     };
-    let prefer = words::small("prefer", request.prefer)?.map(NodeId);
+    let prefer = words::preferred_node(door, request.prefer, &request.prefer_name)?;
     let options = ReadOptions::new(prefer, by_time).map_err(Refusal::request)?;
     let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
     Ok(Follower::alone(door, slot, topic, partitions, start, options).await?)
@@ -105,6 +105,7 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
         ("cursor", !request.cursor.is_empty()),
         ("partitions", !request.partitions.is_empty()),
         ("prefer", request.prefer.is_some()),
+        ("prefer_name", !request.prefer_name.is_empty()),
         ("order", !matches!(request.order.as_str(), "" | "partition")),
     ];
     if let Some((name, _)) = of_others.iter().find(|(_, is_given)| *is_given) {

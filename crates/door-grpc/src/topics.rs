@@ -9,7 +9,8 @@ use broker::{
 use door::Door;
 use grpc_api::{
     ConfigureTopicRequest, CreateTopicRequest, Done, ListTopicsRequest, ListTopicsResponse,
-    Partition, SwitchModeRequest, Topic, TopicConfig, TopicRequest, TopicSummary, Unavailable,
+    Partition, Placement, Predecessor, SwitchModeRequest, Topic, TopicConfig, TopicRequest,
+    TopicSummary, Unavailable,
 };
 
 use crate::refusal::Refusal;
@@ -31,22 +32,36 @@ pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<T
         settings: TopicSettings::default().with(&settings(&config)),
         kind: TopicKind::of(is_compacted, is_signed)?,
     };
-    Ok(topic(&client.create_topic(new).await?))
+    Ok(topic(door, &client.create_topic(new).await?))
 }
 
 pub(crate) async fn list(door: &Door, _: ListTopicsRequest) -> Result<ListTopicsResponse, Refusal> {
     let topics = door.client().topics_detailed().await;
     let topics = topics.iter().map(summary).collect();
-    Ok(ListTopicsResponse { topics })
+    Ok(ListTopicsResponse {
+        topics,
+        node_names: words::node_names(door),
+    })
 }
 
 pub(crate) async fn describe(door: &Door, request: TopicRequest) -> Result<Topic, Refusal> {
-    Ok(topic(
-        &door
-            .client()
-            .topic_detailed(&topic_name(&request.topic)?)
-            .await?,
-    ))
+    let name = topic_name(&request.topic)?;
+    let described = door.client().topic_detailed(&name).await?;
+    let predecessors = described.predecessors.iter().map(|it| Predecessor {
+        id: it.id.to_string(),
+        mode: it.mode.as_str().to_owned(),
+        partitions: u32::try_from(it.partitions.len()).unwrap_or(u32::MAX),
+        records: it.totals().records,
+        bytes: it.totals().bytes,
+        until: it.until.as_millis(),
+    });
+    let totals = described.totals();
+    Ok(Topic {
+        records: Some(totals.records),
+        bytes: Some(totals.bytes),
+        predecessors: predecessors.collect(),
+        ..topic(door, &described)
+    })
 }
 
 pub(crate) async fn configure(
@@ -74,12 +89,16 @@ pub(crate) async fn configure(
     for field in &request.reset {
         reset(&mut changes, field)?;
     }
-    Ok(topic(&door.client().reconfigure(&name, changes).await?))
+    Ok(topic(
+        door,
+        &door.client().reconfigure(&name, changes).await?,
+    ))
 }
 
 pub(crate) async fn switch_mode(door: &Door, request: SwitchModeRequest) -> Result<Topic, Refusal> {
     let (name, mode) = (topic_name(&request.topic)?, words::mode(&request.mode)?);
     Ok(topic(
+        door,
         &door
             .client()
             .switch_mode(&name, mode, request.partitions)
@@ -139,7 +158,7 @@ fn reset(changes: &mut Reconfiguration, field: &str) -> Result<(), Refusal> {
     }
 }
 
-fn topic(topic: &TopicDescription) -> Topic {
+fn topic(door: &Door, topic: &TopicDescription) -> Topic {
     let word = |[off, on]: [&str; 2], is_on| if is_on { on } else { off }.to_owned();
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let (given, effective) = (&topic.settings, &topic.effective);
@@ -170,19 +189,29 @@ fn topic(topic: &TopicDescription) -> Topic {
         effective: Some(effective),
         partitions: topic.partitions.iter().map(partition).collect(),
         unavailable: silent(topic),
+        node_names: words::node_names(door),
+        ..Topic::default()
     }
 }
 
 fn summary(topic: &TopicDescription) -> TopicSummary {
-    let partitions = || topic.partitions.iter();
+    let placement = topic.partitions.iter().map(|partition| Placement {
+        partition: partition.index.0,
+        leader: partition.leader.map(words::node),
+        replicas: words::nodes(&partition.replicas),
+        isr: words::nodes(&partition.isr),
+    });
+    let totals = topic.totals();
     TopicSummary {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
         mode: topic.mode.as_str().to_owned(),
         partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
         replication_factor: topic.replication_factor().into(),
-        records: partitions().filter_map(PartitionDescription::records).sum(),
-        bytes: partitions().filter_map(|it| Some(it.held?.bytes)).sum(),
+        records: totals.records,
+        bytes: totals.bytes,
+        leaders: words::nodes(&topic.leaders()),
+        placement: placement.collect(),
         unavailable: silent(topic),
         created: topic.created.as_millis(),
     }
@@ -192,13 +221,8 @@ fn partition(partition: &PartitionDescription) -> Partition {
     Partition {
         partition: partition.index.0,
         leader: partition.leader.map(words::node),
-        replicas: partition
-            .replicas
-            .iter()
-            .copied()
-            .map(words::node)
-            .collect(),
-        isr: partition.isr.iter().copied().map(words::node).collect(),
+        replicas: words::nodes(&partition.replicas),
+        isr: words::nodes(&partition.isr),
         start: partition.held.map(|held| held.start.get()),
         end: partition.held.map(|held| held.end.get()),
         records: partition.records(),
@@ -209,7 +233,7 @@ fn partition(partition: &PartitionDescription) -> Partition {
 }
 
 fn silent(topic: &TopicDescription) -> Vec<Unavailable> {
-    let silent = topic.partitions.iter().filter_map(|partition| {
+    let silent = topic.all_partitions().filter_map(|partition| {
         Some(Unavailable {
             reason: partition.silence.clone()?,
             partition: partition.index.0,

@@ -1,8 +1,9 @@
 //! Fields that several methods share. In protobuf an empty text is one that is not set.
 
 use broker::Start;
-use grpc_api::Assignment;
-use http_api::STARTS;
+use door::Door;
+use grpc_api::{Assignment, NodeName};
+use http_api::{NodeRef, STARTS};
 use model::{Mode, NodeId, PartitionIndex, Timestamp, TopicName};
 use wire::cursor::Cursor;
 
@@ -41,6 +42,31 @@ pub(crate) fn mode(text: &str) -> Result<Mode, Refusal> {
 
 pub(crate) fn node(id: NodeId) -> u32 {
     id.0.into()
+}
+
+pub(crate) fn nodes(ids: &[NodeId]) -> Vec<u32> {
+    ids.iter().copied().map(node).collect()
+}
+
+/// Returns the names that identify nodes.
+pub(crate) fn node_names(door: &Door) -> Vec<NodeName> {
+    let names = door.client().node_names().unambiguous().into_iter();
+    names
+        .map(|(id, name)| NodeName { id: node(id), name })
+        .collect()
+}
+
+/// Returns the node that the field `prefer` or `prefer_name` refers to.
+pub(crate) fn preferred_node(
+    door: &Door,
+    id: Option<u32>,
+    name: &str,
+) -> Result<Option<NodeId>, Refusal> {
+    match (small("prefer", id)?, given(name)) {
+        (Some(_), Some(_)) => Err(Refusal::request("give 'prefer' or 'prefer_name', not both")),
+        (id, None) => Ok(id.map(NodeId)),
+        (None, Some(name)) => Ok(door.resolve_node(Some(&NodeRef::Name(name.to_owned())))?),
+    }
 }
 
 pub(crate) fn assignment(held: &[(TopicName, Vec<PartitionIndex>)]) -> Vec<Assignment> {

@@ -11,8 +11,8 @@ use model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
 use crate::convert::{
-    changes, followers, mode_name, mode_of, new_topic, numbers, partition_answer, publishers,
-    topic_answer, topic_summary,
+    changes, followers, mode_name, mode_of, new_topic, node_names, numbers, partition_answer,
+    topic_answer, topic_details, topic_summary,
 };
 use crate::door::Door;
 use crate::error::{Code, Refusal};
@@ -64,7 +64,7 @@ pub(crate) async fn create(
     let topic = door.client().create_topic(new).await?;
     Ok(reply::json(
         StatusCode::CREATED,
-        &client.shown(topic_answer(&topic, &door.client().addresses())),
+        &client.shown(topic_answer(&topic, door.client())),
     ))
 }
 
@@ -73,6 +73,7 @@ pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let topics = door.client().topics_detailed().await;
     reply::ok(&TopicsAnswer {
         topics: topics.iter().map(topic_summary).collect(),
+        node_names: node_names(door.client()),
     })
 }
 
@@ -92,9 +93,7 @@ pub(crate) async fn describe(
     client: OfFirstRelease,
 ) -> Reply {
     let topic = door.client().topic_detailed(&topic).await?;
-    let mut answer = topic_answer(&topic, &door.client().addresses());
-    answer.publishers = publishers(&topic, door.client().now());
-    reply::ok(&client.shown(answer))
+    reply::ok(&client.shown(topic_details(&topic, door.client())))
 }
 
 /// `PATCH /admin/topics/{topic}`
@@ -106,7 +105,7 @@ pub(crate) async fn configure(
     Json(request, _memory): Json<ConfigRequest>,
 ) -> Reply {
     let topic = door.client().reconfigure(&topic, changes(&request)).await?;
-    reply::ok(&client.shown(topic_answer(&topic, &door.client().addresses())))
+    reply::ok(&client.shown(topic_answer(&topic, door.client())))
 }
 
 /// `POST /admin/topics/{topic}/mode`
@@ -119,7 +118,7 @@ pub(crate) async fn switch_mode(
     let mode = mode_of(request.mode);
     let switched = door.client().switch_mode(&topic, mode, request.partitions);
     let topic = switched.await?;
-    reply::ok(&topic_answer(&topic, &door.client().addresses()))
+    reply::ok(&topic_answer(&topic, door.client()))
 }
 
 /// `DELETE /admin/topics/{topic}`
@@ -206,5 +205,6 @@ pub(crate) async fn replicas(door: Door, Topic(topic): Topic, _: NoQuery) -> Rep
         topic: topic.name.to_string(),
         mode: mode_name(topic.mode),
         partitions: partitions.collect(),
+        node_names: node_names(door.client()),
     })
 }

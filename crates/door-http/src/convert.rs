@@ -7,9 +7,9 @@ mod records;
 
 pub(crate) use admin::{
     changes, followers, mode_name, mode_of, new_topic, partition_answer, producer_topic,
-    publishers, topic_answer, topic_summary,
+    topic_answer, topic_details, topic_summary,
 };
-pub(crate) use cluster::{cluster_answer, numbers};
+pub(crate) use cluster::{cluster_answer, node_names, numbers};
 pub(crate) use groups::{group_answer, groups_answer};
 pub(crate) use records::{
     assignment, batch_receipt, cursor, gap_answer, line_record, receipt, request_record,

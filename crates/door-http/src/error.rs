@@ -74,7 +74,6 @@ door_codes! {
     /// Not a name that a topic can have.
     InvalidTopicName = "invalid_topic_name", BAD_REQUEST;
     /// Not the number of a node.
-    InvalidNode = "invalid_node_id", BAD_REQUEST;
     /// Not a cursor, or a damaged one.
     InvalidCursor = "invalid_cursor", BAD_REQUEST;
     /// Not a place to begin.

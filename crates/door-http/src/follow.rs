@@ -1,7 +1,7 @@
 //! How SSE and WebSocket begin to follow a topic.
 
 use door::Follower;
-use http_api::{Partitions, list_text_or_null, owned_text_or_null};
+use http_api::{NodeRef, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
 use serde::Deserialize;
 
@@ -18,7 +18,7 @@ pub(crate) struct FollowQuery {
     pub(crate) from: Option<String>,
     #[serde(default, deserialize_with = "list_text_or_null::<Partitions, _>")]
     pub(crate) partition: Option<String>,
-    pub(crate) prefer: Option<u16>,
+    pub(crate) prefer: Option<NodeRef>,
     pub(crate) order: Option<Order>,
 }
 
@@ -30,6 +30,6 @@ pub(crate) async fn follow(
     let (slot, now) = (door.readers().slot()?, door.client().now());
     let partitions = query.partition.as_deref().map(partitions).transpose()?;
     let start = start(now, query.cursor.as_deref(), query.from.as_deref())?;
-    let options = read_options(query.prefer, query.order)?;
+    let options = read_options(door, query.prefer.as_ref(), query.order)?;
     Ok(Follower::alone(door, slot, topic, partitions, start, options).await?)
 }

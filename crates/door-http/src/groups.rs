@@ -4,8 +4,8 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use broker::{Commit, GroupSubscribe};
 use http_api::{
-    AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, ResetRequest, SubscribeRequest,
-    UnsubscribeRequest,
+    AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, NodeRef, ResetRequest,
+    SubscribeRequest, UnsubscribeRequest,
 };
 use model::TopicName;
 use serde::Deserialize;
@@ -25,9 +25,9 @@ pub(crate) async fn subscribe(
     Json(request, _memory): Json<SubscribeRequest>,
 ) -> Reply {
     let topics = topics_named(request.topic.as_ref(), &request.topics)?;
-    let member = member(request.group, request.consumer, request.node)?;
+    let member = member(request.group, request.consumer, request.node.as_ref())?;
     let Some((group, consumer)) = member else {
-        return subscriptions::change(&door, request.node, topics, true).await;
+        return subscriptions::change(&door, request.node.as_ref(), topics, true).await;
     };
     let subscribe = GroupSubscribe {
         group: group.clone(),
@@ -51,10 +51,10 @@ pub(crate) async fn unsubscribe(
     _: NoQuery,
     Json(request, _memory): Json<UnsubscribeRequest>,
 ) -> Reply {
-    let member = member(request.group, request.consumer, request.node)?;
+    let member = member(request.group, request.consumer, request.node.as_ref())?;
     let Some((group, consumer)) = member else {
         let topics = topics_named(request.topic.as_ref(), &request.topics)?;
-        return subscriptions::change(&door, request.node, topics, false).await;
+        return subscriptions::change(&door, request.node.as_ref(), topics, false).await;
     };
     if request.topic.is_some() || !request.topics.is_empty() {
         let why = "a consumer leaves its group with all topics: leave out 'topic' and 'topics'";
@@ -71,7 +71,7 @@ pub(crate) async fn unsubscribe(
 fn member(
     group: Option<String>,
     consumer: Option<String>,
-    node: Option<u16>,
+    node: Option<&NodeRef>,
 ) -> Result<Option<(String, String)>, Refusal> {
     let why = match (group, consumer) {
         (Some(group), Some(consumer)) if node.is_none() => return Ok(Some((group, consumer))),

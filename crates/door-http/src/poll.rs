@@ -6,13 +6,13 @@ use axum::response::Response;
 use broker::{GroupPoll, Poll, Polled, Start};
 use door::ReadOptions;
 use http_api::{
-    Partitions, PollAnswer, list_text_or_null, owned_text_or_null, record_answer, too_many,
+    NodeRef, Partitions, PollAnswer, list_text_or_null, owned_text_or_null, record_answer, too_many,
 };
 use model::limits::{
     PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX, POLL_TIMEOUT_DEFAULT,
     POLL_TIMEOUT_MAX, SESSION_TIMEOUT_DEFAULT,
 };
-use model::{NodeId, PartitionIndex, Timestamp, TopicName};
+use model::{PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
 use wire::cursor::Cursor;
 
@@ -40,7 +40,7 @@ pub(crate) struct PollQuery {
     session_timeout_ms: Option<u64>,
     auto_commit: Option<bool>,
     after: Option<String>,
-    prefer: Option<u16>,
+    prefer: Option<NodeRef>,
     order: Option<Order>,
 }
 
@@ -55,10 +55,11 @@ pub(crate) enum Order {
 }
 
 pub(crate) fn read_options(
-    prefer: Option<u16>,
+    door: &Door,
+    prefer: Option<&NodeRef>,
     order: Option<Order>,
 ) -> Result<ReadOptions, Refusal> {
-    let options = ReadOptions::new(prefer.map(NodeId), order == Some(Order::Hlc));
+    let options = ReadOptions::new(door.resolve_node(prefer)?, order == Some(Order::Hlc));
     options.map_err(|why| invalid(why.to_owned()))
 }
 
@@ -75,7 +76,7 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
         }
         Box::pin(wait_in_group(&door, &reader, poll, after)).await
     } else {
-        let options = read_options(query.prefer, query.order)?;
+        let options = read_options(&door, query.prefer.as_ref(), query.order)?;
         let poll = plain_poll(query, door.client().now())?;
         if reader.is_head() {
             return head(&door, &poll.topic).await;

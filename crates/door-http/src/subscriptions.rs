@@ -1,41 +1,42 @@
-//! Which nodes keep which gossiped topics.
+//! Subscriptions of nodes to topics.
 
-use http_api::{SubscribersAnswer, SubscriptionAnswer, TopicSubscribersAnswer};
-use model::{NodeId, TopicName};
+use http_api::{NodeRef, SubscribersAnswer, SubscriptionAnswer, TopicSubscribersAnswer};
+use model::TopicName;
 
-use crate::convert::numbers;
+use crate::convert::{mode_name, node_names, numbers};
 use crate::door::Door;
 use crate::input::NoQuery;
 use crate::reply::{self, Reply};
 
 /// `GET /subscribers`
 pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
-    let topics = door.client().subscribers().into_iter();
-    let topics = topics.map(|found| TopicSubscribersAnswer {
-        topic: found.topic.to_string(),
-        nodes: numbers(&found.nodes),
-        homes: numbers(&found.homes),
+    let node_names = node_names(door.client());
+    let topics = door.client().subscribers().into_iter().map(|found| {
+        let nodes = numbers(&found.nodes);
+        TopicSubscribersAnswer {
+            topic: found.topic.to_string(),
+            mode: found.mode.map(mode_name),
+            names: node_names.labels(&nodes),
+            nodes,
+            homes: numbers(&found.homes),
+        }
     });
-    reply::ok(&SubscribersAnswer {
-        topics: topics.collect(),
-    })
+    let topics = topics.collect();
+    reply::ok(&SubscribersAnswer { topics, node_names })
 }
 
 /// `POST /subscribe` and `POST /unsubscribe` without a group.
 pub(crate) async fn change(
     door: &Door,
-    node: Option<u16>,
+    node: Option<&NodeRef>,
     topics: Vec<TopicName>,
     is_on: bool,
 ) -> Reply {
-    let node = node.map_or_else(|| door.client().node(), NodeId);
-    for topic in &topics {
-        door.client()
-            .subscribe_node(topic, Some(node), is_on)
-            .await?;
-    }
+    let (client, node) = (door.client(), door.resolve_node(node)?);
+    let node = client.subscribe_node(&topics, node, is_on).await?;
     reply::ok(&SubscriptionAnswer {
         node: node.0,
+        name: client.node_names().of(node).map(str::to_owned),
         topics: names(topics),
         subscribed: is_on,
     })

@@ -1,7 +1,7 @@
 //! Where a read begins, which copy it reads, and in which order.
 
-use broker::{Order, Poll, ReadRequest, Start};
-use http_api::StartAt;
+use broker::{NodeError, NodeSyntax, Order, Poll, ReadRequest, Start};
+use http_api::{NodeRef, StartAt};
 use model::{NodeId, Timestamp};
 
 use crate::Door;
@@ -32,6 +32,17 @@ impl ReadOptions {
             false => request.max_bytes = door.share().clone(),
         }
         request
+    }
+}
+
+impl Door {
+    /// Returns the id of the node that a request refers to, if any.
+    pub fn resolve_node(&self, node: Option<&NodeRef>) -> Result<Option<NodeId>, NodeError> {
+        let resolve = |node: &NodeRef| {
+            self.client()
+                .resolve_node(&node.to_string(), NodeSyntax::Lenient)
+        };
+        node.map(resolve).transpose()
     }
 }
 

@@ -54,11 +54,11 @@ pub(crate) enum Command {
     /// Make, rotate and show keys for sealed messages, which no node can read.
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// Subscribe a node to a gossiped topic.
+    /// Subscribe a node to a topic.
     Subscribe(subscription::SubscribeNodeArgs),
-    /// Unsubscribe a node from a gossiped topic.
+    /// Unsubscribe a node from a topic.
     Unsubscribe(subscription::UnsubscribeNodeArgs),
-    /// Show which nodes are subscribed to which gossiped topics.
+    /// Show which nodes are subscribed to which topics.
     Subscribers,
     /// List, describe, reset and delete consumer groups.
     #[command(subcommand)]

@@ -190,6 +190,7 @@ mod tests {
     fn node(id: u16, role: &'static str) -> NodeAnswer {
         NodeAnswer {
             id,
+            name: None,
             corner: String::new(),
             liveness: "alive".into(),
             since: 0,

@@ -7,10 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::known_settings;
 use crate::lists::{
-    AllPartitions, AllTopics, Away, ClocksOff, Followers, Homes, InSync, Nodes, Publishers,
-    Replicas, Subscriptions, Warnings, assignment, list,
+    AllPartitions, AllTopics, Away, ClocksOff, Followers, Homes, InSync, Leaders, Names, Nodes,
+    Placements, Predecessors, Publishers, Replicas, Subscriptions, Warnings, assignment, list,
 };
-use crate::{ClusterAnswer, ModeName, TopicConfig, UnavailableAnswer};
+use crate::{
+    ClusterAnswer, ModeName, NodeNameMap, PlacementAnswer, PredecessorAnswer, TopicConfig,
+    UnavailableAnswer,
+};
 
 /// Every answer with a status of 400 or more.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +62,8 @@ pub struct TopicSummary {
     pub partitions: u32,
     /// How many copies.
     pub replication_factor: u16,
-    /// How many records there are, over all partitions whose leaders answer.
+    /// How many records there are, over all partitions whose leaders answer, including those from before a change of
+    /// mode or partitions.
     pub records: u64,
     /// Bytes on disk, of the same partitions.
     pub bytes: u64,
@@ -69,6 +73,12 @@ pub struct TopicSummary {
     pub unavailable: Vec<UnavailableAnswer>,
     /// When it was created.
     pub created: i64,
+    /// The ids of the nodes that lead at least one partition.
+    #[serde(default, deserialize_with = "list::<Leaders, _, _>")]
+    pub leaders: Vec<u16>,
+    /// The leader and replicas of each partition.
+    #[serde(default, deserialize_with = "list::<Placements, _, _>")]
+    pub placement: Vec<PlacementAnswer>,
 }
 
 /// `GET /admin/topics` and `GET /topics`.
@@ -77,6 +87,9 @@ pub struct TopicsAnswer {
     /// By name.
     #[serde(deserialize_with = "list::<AllTopics, _, _>")]
     pub topics: Vec<TopicSummary>,
+    /// The names of the nodes, by id.
+    #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
+    pub node_names: NodeNameMap,
 }
 
 /// `GET /topic-names`.
@@ -117,6 +130,19 @@ pub struct TopicAnswer {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Publishers, _, _>")]
     pub publishers: Vec<PublisherAnswer>,
+    /// The number of records in `partitions` and `predecessors`; left out of the answer to a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<u64>,
+    /// Their size on disk; left out with `records`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+    /// Its parts from before changes of mode or partitions, oldest first; left out with `records`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<Predecessors, _, _>")]
+    pub predecessors: Vec<PredecessorAnswer>,
+    /// The names of the nodes, by id.
+    #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
+    pub node_names: NodeNameMap,
 }
 
 /// A client that has published to a topic.
@@ -200,6 +226,9 @@ pub struct ReplicasAnswer {
     /// By partition.
     #[serde(deserialize_with = "list::<AllPartitions, _, _>")]
     pub partitions: Vec<ReplicaAnswer>,
+    /// The names of the nodes, by id.
+    #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
+    pub node_names: NodeNameMap,
 }
 
 /// Where one partition is.
@@ -267,6 +296,9 @@ pub struct SubscriptionAnswer {
     pub topics: Vec<String>,
     /// Whether it is subscribed to them now.
     pub subscribed: bool,
+    /// The name of the node; left out if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// `GET /subscribers`.
@@ -275,9 +307,12 @@ pub struct SubscribersAnswer {
     /// By name.
     #[serde(deserialize_with = "list::<AllTopics, _, _>")]
     pub topics: Vec<TopicSubscribersAnswer>,
+    /// The names of the nodes, by id.
+    #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
+    pub node_names: NodeNameMap,
 }
 
-/// A gossiped topic and the nodes that keep it.
+/// A topic and its subscribed nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicSubscribersAnswer {
     /// Which topic.
@@ -288,6 +323,12 @@ pub struct TopicSubscribersAnswer {
     /// The numbers of the nodes that keep it in any case.
     #[serde(deserialize_with = "list::<Homes, _, _>")]
     pub homes: Vec<u16>,
+    /// For each of `nodes`, its name or else its id.
+    #[serde(default, deserialize_with = "list::<Names, _, _>")]
+    pub names: Vec<String>,
+    /// The mode of the topic; left out if it does not exist yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<ModeName>,
 }
 
 /// `GET /healthz` and `GET /readyz`.
@@ -316,7 +357,7 @@ pub struct StatusAnswer {
     /// For what a node that was started again waits before it takes anything; readers are answered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
-    /// The gossiped topics that it is subscribed to, by command or because they are read there.
+    /// The topics that it is subscribed to, by command or because they are read there.
     #[serde(default)]
     #[serde(deserialize_with = "list::<Subscriptions, _, _>")]
     pub subscriptions: Vec<String>,

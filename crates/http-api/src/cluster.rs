@@ -58,7 +58,10 @@ pub struct DiskAnswer {
 pub struct NodeAnswer {
     /// Its number.
     pub id: u16,
-    /// The same in binary: its position in the hypercube.
+    /// Its name; left out if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The id in binary: its position in the hypercube.
     pub corner: String,
     /// `alive`, `suspect` or `down`.
     pub liveness: Cow<'static, str>,

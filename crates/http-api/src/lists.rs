@@ -62,6 +62,10 @@ list_fields! {
     Acls, "acls", 1 << 20;
     Warnings, "warnings", 1 << 10;
     Nodes, "nodes", NODES;
+    Leaders, "leaders", NODES;
+    Names, "names", NODES;
+    Placements, "placement", PARTITIONS_PER_CLUSTER_MAX;
+    Predecessors, "predecessors", TOPICS_EVER_MAX;
     Homes, "homes", NODES;
     Neighbours, "neighbours", NODES;
     Replicas, "replicas", NODES;

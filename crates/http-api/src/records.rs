@@ -320,7 +320,7 @@ pub enum SocketFrame<'a> {
     },
 }
 
-/// `POST /subscribe`: join a group, or change what a member reads. Without a group a node is to keep gossiped topics.
+/// `POST /subscribe`: join a group, or change what a member reads. Without a group, subscribe a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SubscribeRequest {
@@ -330,9 +330,9 @@ pub struct SubscribeRequest {
     /// The consumer's name, unique in its group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
-    /// Without a group: the number of the node; the one that is asked when left out.
+    /// Without a group: the id or name of the node; the one that is asked when left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<u16>,
+    pub node: Option<crate::NodeRef>,
     /// One topic; this or `topics`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
@@ -345,7 +345,7 @@ pub struct SubscribeRequest {
     pub session_timeout_ms: Option<u64>,
 }
 
-/// `POST /unsubscribe`: leave a group. Without one a node no longer keeps gossiped topics for itself.
+/// `POST /unsubscribe`: leave a group. Without one, unsubscribe a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UnsubscribeRequest {
@@ -355,9 +355,9 @@ pub struct UnsubscribeRequest {
     /// The consumer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
-    /// Without a group: the number of the node; the one that is asked when left out.
+    /// Without a group: the id or name of the node; the one that is asked when left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<u16>,
+    pub node: Option<crate::NodeRef>,
     /// Without a group: one topic; this or `topics`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,

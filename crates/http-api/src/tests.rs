@@ -167,6 +167,10 @@ fn settings_that_a_client_does_not_know_are_left_out() {
         partitions: Vec::new(),
         unavailable: Vec::new(),
         publishers: Vec::new(),
+        records: None,
+        bytes: None,
+        predecessors: Vec::new(),
+        node_names: NodeNameMap::default(),
     };
     let mut later = serde_json::to_value(&answer).unwrap();
     later["config"]["colour"] = "red".into();

@@ -53,7 +53,8 @@ pub struct ServeOptions {
     /// Storage engine, chosen at the first start of a data directory [default: log].
     #[arg(long, env = "HARK_STORE", value_name = "ENGINE")]
     pub store: Option<Engine>,
-    /// Name of this node, used for its log file [default: its --id, or node].
+    /// Name of this node: lists show it, commands accept it instead of the id, and the log file
+    /// is named after it [default: its --id, or node].
     #[arg(long, env = "HARK_NODE_NAME", value_name = "NAME")]
     #[serde(deserialize_with = "name")]
     pub node_name: Option<String>,

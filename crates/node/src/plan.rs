@@ -72,6 +72,9 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         None => id,
     });
     let name = options.node_name.or(id);
+    // A node's own id in decimal says nothing new. In binary, as in a peers file of a hypercube, it is a name.
+    let is_own_id = |name: &String| cluster.wanted.is_some_and(|id| id.to_string() == *name);
+    let node_name = name.clone().filter(|name| !is_own_id(name));
     let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
     check_name(&name)?;
     let sealer = read_keys(options.encryption_key_file, key_text)?;
@@ -100,6 +103,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         sealer,
         cluster,
         broker: BrokerOptions {
+            node_name,
             auto_create_topics: !options.no_auto_create_topics,
             default_partitions: partitions,
             default_copies: copies,

@@ -166,7 +166,7 @@ impl Following {
                 _ => args.from.clone(),
             },
             partitions: args.partition.clone(),
-            prefer: args.prefer_replica,
+            prefer: args.prefer_replica.clone(),
             is_by_time: args.order == Some(Order::Hlc),
             printer: Printer::new(topic, Rc::clone(&self.output)),
             outlet: self.outlet.clone(),

@@ -8,12 +8,15 @@ use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 
 use super::Admin;
-use crate::api::{Condition, Lag, PartitionDescription, TopicDescription};
+use crate::api::{Condition, Lag, PartitionDescription, Predecessor, TopicDescription};
 use crate::error::TopicError;
+use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
 
 /// This many topics are asked for at once.
 const ASKED_AT_ONCE: usize = 16;
+/// Most predecessors of one topic that are described concurrently.
+const PREDECESSORS_AT_ONCE: usize = 4;
 
 impl Admin {
     pub(crate) async fn topic_detailed(
@@ -41,25 +44,49 @@ impl Admin {
     }
 
     async fn detailed(&self, topic: Arc<Topic>) -> TopicDescription {
-        let mut described = self.topics.described(&topic);
+        let predecessors = stream::iter(self.topics.topics_before(&topic).into_iter().rev());
+        let predecessors = predecessors.map(|it| self.describe_predecessor(it));
+        let predecessors = predecessors.buffered(PREDECESSORS_AT_ONCE).collect();
+        let (partitions, predecessors) =
+            tokio::join!(self.describe_partitions(&topic), predecessors);
+        TopicDescription {
+            partitions,
+            predecessors,
+            ..self.topics.described(&topic)
+        }
+    }
+
+    async fn describe_predecessor(&self, topic: Arc<Topic>) -> Predecessor {
+        let mut partitions = self.describe_partitions(&topic).await;
+        for reason in partitions.iter_mut().filter_map(|it| it.silence.as_mut()) {
+            reason.push_str(" (records from before a change of mode or partitions)");
+        }
+        let succession = self.topics.succession(&topic);
+        Predecessor {
+            id: topic.id,
+            mode: topic.mode(),
+            until: succession.map_or_else(|| self.node.time(), |it| it.since),
+            partitions,
+        }
+    }
+
+    /// Returns the partitions with their extents. Asks each leader once.
+    async fn describe_partitions(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
         if let Some(topic) = topic.gossiped() {
-            described.partitions = self.describe_logs(&topic).await;
-            return described;
+            return self.describe_logs(&topic).await;
         }
-        let elsewhere = described.partitions.iter().filter(|p| p.held.is_none());
+        let mut partitions: Vec<_> = topic.known_partitions().map(Partition::describe).collect();
+        let elsewhere = partitions.iter().filter(|p| p.held.is_none());
         let elsewhere: Vec<PartitionIndex> = elsewhere.map(|p| p.index).collect();
-        if elsewhere.is_empty() {
-            return described;
-        }
         let mut found = self.remote.extents(topic.id, elsewhere).await;
-        for partition in &mut described.partitions {
+        for partition in &mut partitions {
             match found.remove(&partition.index) {
                 Some(Ok(extent)) => partition.held = Some(extent),
                 Some(Err(why)) => partition.silence = Some(why),
                 None => {}
             }
         }
-        described
+        partitions
     }
 
     /// Each log is led by the node that writes it; of the nodes that keep it, those that are up get what is new.

@@ -11,6 +11,7 @@ use super::Resource::Cluster;
 use super::{Call, Client, call};
 use crate::admin::nodes::NodeChange;
 use crate::api::{Counters, GroupDescription, NodeHealth, NodeStatus};
+use crate::directory::NodeNames;
 use crate::error::{Denied, NodeError};
 use crate::seams::ClusterOverview;
 use crate::services::Services;
@@ -53,6 +54,11 @@ impl Monitor {
     /// The cluster as this node sees it.
     pub fn overview(&self) -> ClusterOverview {
         self.0.node.cluster.overview()
+    }
+
+    /// Returns the names of the nodes.
+    pub fn node_names(&self) -> NodeNames {
+        self.0.directory.names()
     }
 
     /// The lowest id that a new node could have.

@@ -16,7 +16,8 @@ use crate::api::{
     GroupDescription, GroupList, GroupMember, LoginMode, LoginOptions, TopicDescription,
     TopicSubscribers, UserDescription,
 };
-use crate::error::{AccessError, Denied, FetchError};
+use crate::directory::{NodeNames, NodeSyntax};
+use crate::error::{AccessError, Denied, FetchError, NodeError};
 use crate::services::Services;
 
 /// The broker as one caller may use it. Cheap to clone.
@@ -255,7 +256,7 @@ impl Client {
         })
     }
 
-    /// The gossiped topics and the nodes that keep them, by name.
+    /// The topics and their subscribed nodes, by name.
     pub fn subscribers(&self) -> Vec<TopicSubscribers> {
         self.visible(self.services.gossip.subscribers(), |it| {
             Resource::Topic(&it.topic)
@@ -300,6 +301,17 @@ impl Client {
         let nodes = self.services.node.cluster.overview().nodes.into_iter();
         let all = nodes.map(|node| (node.id, node.registered.addresses.http.clone()));
         all.filter(|(_, address)| !address.is_empty()).collect()
+    }
+
+    /// Returns the names of the nodes.
+    pub fn node_names(&self) -> NodeNames {
+        self.services.directory.names()
+    }
+
+    /// Returns the node with this id or name. The error lists the nodes, so the caller must be logged in if that is required.
+    pub fn resolve_node(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
+        self.has_all_rights()?;
+        self.node_names().resolve(text, syntax)
     }
 
     /// Whether the node can serve clients.

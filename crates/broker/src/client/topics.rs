@@ -103,16 +103,21 @@ impl<'a> Client {
         })
     }
 
-    /// Subscribes a node to a gossiped topic, or unsubscribes it. The default is this node.
+    /// Subscribes a node to topics of either mode, which need not exist yet, or unsubscribes it. The default is this node.
     pub fn subscribe_node(
         &'a self,
-        name: &'a TopicName,
+        topics: &'a [TopicName],
         node: Option<NodeId>,
         is_on: bool,
     ) -> Call<'a, NodeId, TopicError> {
         let node = node.unwrap_or_else(|| self.node());
-        call(self.authorize(Alter, Topic(name)), |services| async move {
-            services.gossip.subscribe_node(name, node, is_on).await?;
+        let granted = topics
+            .iter()
+            .try_fold(None, |_, name| self.authorize(Alter, Topic(name)).map(Some));
+        call(granted, |services| async move {
+            if let Some(services) = services {
+                services.gossip.subscribe_node(topics, node, is_on).await?;
+            }
             Ok(node)
         })
     }

@@ -13,6 +13,9 @@ pub enum NodeError {
     /// No such node.
     #[error("there is no node {0}; list them with `hark node list`")]
     Unknown(NodeId),
+    /// The text identifies no node, or several.
+    #[error("{0}")]
+    Name(String),
     /// It runs, or ended so short a time ago that the cluster has not noticed.
     #[error(
         "node {0} is running, or has ended a moment ago; stop it first, and try again in a few seconds"
@@ -53,6 +56,7 @@ codes!(NodeError {
     Self::NoLogin(_) => "not_authenticated", Login;
     Self::Denied(_) => "not_authorized", Denied;
     Self::Unknown(_) => "unknown_node", Missing;
+    Self::Name(_) => "invalid_node_id", Caller;
     Self::Running(_) => "node_in_use", Conflict;
     Self::HandsOn(_) | Self::Older(_) | Self::Silent(_) | Self::InUse(_) => "node_in_use", Conflict;
     Self::Unavailable(_) => "cluster_unavailable", Busy;

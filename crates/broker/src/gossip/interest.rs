@@ -3,32 +3,32 @@
 //! The homes of a topic always keep it: a few nodes that follow from its identity. Other nodes keep it as long as they are
 //! subscribed, by command or because somebody reads it there. Each node writes its subscriptions to its own log of the
 //! internal topic `__subscriptions`, a gossiped topic that every node keeps. So all nodes know them, and they change also while
-//! a node is cut off.
+//! a node is cut off. That log lists gossiped topics by id. Subscriptions by command originate in the node's profile, which
+//! lists topics of either mode by name.
 
 mod attending;
-mod awaiting;
+mod listing;
 mod quiet;
 mod record;
 mod releasing;
+mod subscribing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, TopicId, TopicName};
+use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use self::awaiting::Awaited;
 pub(crate) use self::quiet::is_quiet;
 pub use self::quiet::quietly;
 #[cfg(feature = "testing")]
 pub(crate) use self::record::reread;
 use self::record::{Subscriptions, Why};
 use super::Gossip;
-use crate::api::TopicSubscribers;
 use crate::error::TopicError;
 use crate::revision::News;
 use crate::topic::GossipedTopic;
@@ -45,8 +45,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Who is subscribed to what, as far as this node knows.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
-    /// What this node keeps by command; `None` before its own log was read.
-    asked: Mutex<Option<BTreeSet<TopicId>>>,
+    /// Whether this node has read its own log since it started.
+    is_restored: AtomicBool,
     /// What each node has written, by its log.
     said: Mutex<BTreeMap<PartitionIndex, Said>>,
     /// Grows with each change.
@@ -55,8 +55,8 @@ pub(crate) struct Interests {
     handed_on: AtomicBool,
     /// Held while this node reads or writes what it is subscribed to.
     telling: tokio::sync::Mutex<()>,
-    /// What nodes shall keep as soon as it exists.
-    pub(crate) awaited: Awaited,
+    /// Held while pending subscriptions are delivered, so that a delivery cannot undo a cancellation.
+    delivery_lock: tokio::sync::Mutex<()>,
     /// Notified when there is something to look after.
     pub(crate) changed: Notify,
 }
@@ -84,12 +84,6 @@ impl Interests {
         has_subscribed(&self.said.lock(), node, HANDED_ON_ID)
     }
 
-    /// Nothing is known before this node's own log was read.
-    fn is_asked_for(&self, topic: TopicId) -> Option<bool> {
-        let asked = self.asked.lock();
-        asked.as_ref().map(|asked| asked.contains(&topic))
-    }
-
     fn note(&self, log: PartitionIndex, said: Said) {
         self.said.lock().insert(log, said);
         self.version.fetch_add(1, Ordering::SeqCst);
@@ -100,8 +94,15 @@ impl Gossip {
     /// Looks after this node's subscriptions, and learns those of others, until it is stopped.
     pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: News) {
         loop {
-            Box::pin(self.subscribe_awaited()).await;
+            Box::pin(self.track_topics()).await;
             self.look_after_subscriptions().await;
+            if stopped
+                .unless_changed(Box::pin(self.deliver_pending()))
+                .await
+                .is_none()
+            {
+                return;
+            }
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
@@ -131,10 +132,11 @@ impl Gossip {
 
     /// Whether this node is to keep a topic for anybody but the cluster.
     fn is_subscribed(&self, topic: &GossipedTopic) -> bool {
-        let is_asked = self.interests.is_asked_for(topic.id);
         // Until it is known, what was kept before is kept.
-        let is_asked = is_asked.unwrap_or_else(|| self.has_logs_of_others(topic));
-        is_asked || topic.gossip.demand.is_recent(self.node.now())
+        let is_restored = self.interests.is_restored.load(Ordering::SeqCst);
+        self.has_subscription(&topic.name)
+            || !is_restored && self.has_logs_of_others(topic)
+            || topic.gossip.demand.is_recent(self.node.now())
     }
 
     async fn look_after_subscriptions(&self) {
@@ -158,7 +160,7 @@ impl Gossip {
     /// than its disk.
     async fn restore_subscriptions(&self, log: &GossipedTopic) -> bool {
         let _in_turn = self.interests.telling.lock().await;
-        if self.interests.asked.lock().is_some() {
+        if self.interests.is_restored.load(Ordering::SeqCst) {
             return true;
         }
         let own = match self.begin_own_log(log).await {
@@ -170,21 +172,26 @@ impl Gossip {
         };
         self.learn_subscriptions(log).await;
         let before = self.interests.said.lock().get(&own).cloned();
-        let mut asked = BTreeSet::new();
+        let mut by_command = Vec::new();
         for (id, why) in before.unwrap_or_default().subscriptions {
-            match why {
-                Why::Asked => drop(asked.insert(id)),
+            match (why, self.topics.gossiped_by_id(id)) {
+                (Why::Asked, Some(topic)) => by_command.push((topic.name.clone(), Some(id))),
                 // Its readers may be on their way back.
-                Why::Read => {
-                    let topic = self.topics.gossiped_by_id(id);
-                    topic
-                        .iter()
-                        .for_each(|it| it.gossip.demand.note(self.node.now()));
-                }
+                (Why::Read, Some(topic)) => topic.gossip.demand.note(self.node.now()),
+                (_, None) => {}
             }
         }
-        *self.interests.asked.lock() = Some(asked);
-        true
+        // Earlier releases recorded subscriptions only in this log.
+        let imported = self.directory.update(|own| {
+            for (topic, id) in by_command {
+                own.subscriptions.entry(topic).or_insert(id);
+            }
+        });
+        let is_restored = imported.await.is_ok();
+        self.interests
+            .is_restored
+            .store(is_restored, Ordering::SeqCst);
+        is_restored
     }
 
     /// Reads the last records of logs that have grown.
@@ -259,12 +266,6 @@ impl Gossip {
         subscribed.map(|(topic, why)| (topic.id, why)).collect()
     }
 
-    /// The topics that this node is subscribed to, by name.
-    pub(crate) fn subscribed_topics(&self) -> Vec<TopicName> {
-        let subscribed = self.subscribed().filter(|(topic, _)| !topic.is_former());
-        subscribed.map(|(topic, _)| topic.name.clone()).collect()
-    }
-
     /// What this node keeps for readers or by command. Topics that were changed to another mode are among them for as long as
     /// their old messages are read here.
     fn subscribed(&self) -> impl Iterator<Item = (GossipedTopic, Why)> {
@@ -273,108 +274,10 @@ impl Gossip {
             .filter(|topic| topic.name.is_of_users())
             .filter_map(move |topic| {
                 let is_read = topic.gossip.demand.is_recent(now).then_some(Why::Read);
-                let is_asked = self.interests.is_asked_for(topic.id) == Some(true);
+                let is_asked = self.has_subscription(&topic.name);
                 let why = is_asked.then_some(Why::Asked).or(is_read)?;
                 Some((topic, why))
             })
-    }
-
-    /// All gossiped topics with the nodes that are subscribed to them, by name.
-    pub(crate) fn subscribers(&self) -> Vec<TopicSubscribers> {
-        let (catalog, mine) = (self.node.catalog(), self.subscribed_topics());
-        let (me, said) = (self.node.id(), self.interests.said.lock());
-        let topics = self.topics.all();
-        let topics = topics.iter().filter_map(|it| it.gossiped());
-        let subscribers = topics.map(|topic| {
-            let is_subscribed = |node: &&Arc<catalog::Node>| match node.id == me {
-                true => mine.contains(&topic.name),
-                false => has_subscribed(&said, node, topic.id),
-            };
-            let nodes = catalog.nodes().filter(is_subscribed);
-            TopicSubscribers {
-                topic: topic.name.clone(),
-                nodes: nodes.map(|node| node.id).collect(),
-                homes: self.topics.homes(&topic),
-            }
-        });
-        subscribers.collect()
-    }
-
-    /// Subscribes a node to a topic, or ends that. Answers once that is on its disk.
-    pub(crate) async fn subscribe_node(
-        &self,
-        name: &TopicName,
-        node: NodeId,
-        is_on: bool,
-    ) -> Result<(), TopicError> {
-        let topic = match self.topics.find_topic(name).await {
-            Err(TopicError::Unknown(_)) if self.topics.would_create(name) => {
-                self.check_node(node)?;
-                return self.await_topic(name, node, is_on).await;
-            }
-            found => found?,
-        };
-        if topic.gossiped().is_none() {
-            let why = "nodes subscribe only to gossiped topics; to read this one as a member, name a group";
-            return Err(TopicError::Setting(why.to_owned()));
-        }
-        self.check_node(node)?;
-        if node == self.node.id() {
-            return self.subscribe_locally(topic.id, is_on).await;
-        }
-        let asked = self
-            .remote
-            .subscribe(node, topic.id, topic.agreed().changed, is_on);
-        asked.await.map_err(TopicError::Unavailable)
-    }
-
-    fn check_node(&self, node: NodeId) -> Result<(), TopicError> {
-        match self.node.catalog().node(node) {
-            Some(_) => Ok(()),
-            None => Err(TopicError::Setting(format!("there is no node {node}"))),
-        }
-    }
-
-    /// The same on this node.
-    pub(crate) async fn subscribe_locally(
-        &self,
-        id: TopicId,
-        is_on: bool,
-    ) -> Result<(), TopicError> {
-        let unknown = || TopicError::Unknown(id.to_string());
-        let topic = self.topics.by_id(id).and_then(|it| it.gossiped());
-        let topic = topic.ok_or_else(unknown)?;
-        let log = self
-            .topics
-            .gossiped_by_id(SUBSCRIPTIONS_ID)
-            .ok_or_else(not_known_yet)?;
-        if !self.restore_subscriptions(&log).await {
-            return Err(not_known_yet());
-        }
-        let is_news = match self.interests.asked.lock().as_mut() {
-            Some(asked) if is_on => asked.insert(id),
-            Some(asked) => asked.remove(&id),
-            None => false,
-        };
-        if !is_on && topic.waiters.is_empty() {
-            topic.gossip.demand.end();
-        }
-        let told = self
-            .tell_subscriptions(&log, self.interests.is_handed_on())
-            .await;
-        if told.is_err() && is_news {
-            // The caller gets an error, so nothing may have changed.
-            let mut asked = self.interests.asked.lock();
-            if let Some(asked) = asked.as_mut() {
-                let _ = if is_on {
-                    asked.remove(&id)
-                } else {
-                    asked.insert(id)
-                };
-            }
-        }
-        self.interests.changed.notify_one();
-        told
     }
 }
 

@@ -37,6 +37,7 @@ async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, Tem
     let store = Arc::new(LogStore::open(disk, options, None).unwrap());
     let long = Duration::from_secs(3600);
     let options = BrokerOptions {
+        node_name: None,
         auto_create_topics: false,
         default_partitions: 1,
         default_copies: 1,

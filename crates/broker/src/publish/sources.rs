@@ -1,6 +1,7 @@
 //! Who has published to a topic lately: for people who look for the source of messages. Kept in memory only.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -143,18 +144,30 @@ impl Publishing {
             .iter()
             .map(|id| timeout(PATIENCE, self.remote.publishers(*id, topic)));
         let elsewhere = join_all(asked).await.into_iter().flatten().flatten();
-        let mut all = self.publishers.of(topic, self.node.now());
-        for publisher in elsewhere {
-            let is_it =
-                |it: &&mut Publisher| it.client == publisher.client && it.agent == publisher.agent;
-            match all.iter_mut().find(is_it) {
-                Some(known) => known.add(publisher),
-                None => all.push(publisher),
+        merged(self.local_publishers(topic).into_iter().chain(elsewhere))
+    }
+
+    /// Returns the clients that published through this node to a topic or to its predecessors.
+    pub(crate) fn local_publishers(&self, topic: TopicId) -> Vec<Publisher> {
+        let ids = self.node.catalog().before(topic).into_iter().chain([topic]);
+        merged(ids.flat_map(|id| self.publishers.of(id, self.node.now())))
+    }
+}
+
+/// Combines the entries of the same client, and sorts the most recent publisher first.
+fn merged(publishers: impl Iterator<Item = Publisher>) -> Vec<Publisher> {
+    let mut by_client = BTreeMap::<_, Publisher>::new();
+    for publisher in publishers {
+        match by_client.entry((publisher.client.clone(), publisher.agent.clone())) {
+            Entry::Occupied(known) => known.into_mut().add(publisher),
+            Entry::Vacant(place) => {
+                place.insert(publisher);
             }
         }
-        all.sort_by_key(|publisher| publisher.silent);
-        all
     }
+    let mut all: Vec<Publisher> = by_client.into_values().collect();
+    all.sort_by_key(|publisher| publisher.silent);
+    all
 }
 
 impl Publisher {

@@ -18,12 +18,15 @@
 mod copying;
 pub(crate) mod groups;
 pub(crate) mod origin;
+pub(crate) mod profile;
 pub(crate) mod receipt;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
+use model::{
+    LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName,
+};
 use wire::Batch;
 use wire::codec::DecodeError;
 
@@ -32,6 +35,7 @@ use self::groups::Visit;
 pub(crate) use self::groups::{GroupAnswer, GroupAsk};
 use self::origin::LogExtent;
 pub(crate) use self::origin::Pushed;
+use self::profile::Profile;
 use self::receipt::PeerReceipt;
 use super::codec::{Reader, Rpc, Writer};
 use crate::api::{
@@ -184,6 +188,14 @@ pub(crate) enum Ask {
     Publishers { topic: TopicId },
     /// 33: how the store and the disk of the caller are; answered with the same.
     Health(NodeHealth),
+    /// 40: store these profiles, unless newer ones are known.
+    Profiles { profiles: Vec<Profile> },
+    /// 41: change the receiver's own subscriptions, or those that it holds as pending for another `node`.
+    ChangeSubscriptions {
+        node: NodeId,
+        topics: Vec<TopicName>,
+        is_on: bool,
+    },
     /// 11: as `Append`, answered once the batches are on the leader's disk.
     AppendQuickly {
         topic: TopicId,
@@ -265,6 +277,8 @@ pub(crate) enum Response {
     Publishers(Vec<Publisher>),
     /// 33: how the store and the disk of this node are.
     Health(NodeHealth),
+    /// 41: the profile of this node after the change, or the limit that prevented it.
+    Profile(Result<Profile, String>),
     /// 16: the session is not known; another one is to begin.
     NoSession,
 }
@@ -324,6 +338,8 @@ impl Ask {
             | Self::Logs { .. }
             | Self::Take { .. }
             | Self::Health(_)
+            | Self::Profiles { .. }
+            | Self::ChangeSubscriptions { .. }
             | Self::Poll(_) => None,
         }
     }
@@ -409,6 +425,8 @@ wire::coded! { Rpc:
         31 => Ages { logs },
         32 => Publishers { topic },
         33 => Health(health),
+        40 => Profiles { profiles },
+        41 => ChangeSubscriptions { node, topics, is_on },
         11 => AppendQuickly { topic, partition, batches },
     }
     enum Response {
@@ -442,5 +460,6 @@ wire::coded! { Rpc:
         31 => Ages(ages),
         32 => Publishers(publishers),
         33 => Health(health),
+        41 => Profile(outcome),
     }
 }

@@ -1,5 +1,6 @@
 //! Gossiped topics are kept by their homes and by the nodes that are subscribed.
 
+use std::slice::from_ref;
 use std::time::{Duration, Instant};
 
 use broker::{Acks, Broker, Publish, Start, TopicSubscribers, quietly};
@@ -61,7 +62,9 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     }
 
     // Any node takes the command, and all learn of it.
-    let subscribed = there.subscribe_node(&name, Some(NodeId(other)), true).await;
+    let subscribed = there
+        .subscribe_node(from_ref(&name), Some(NodeId(other)), true)
+        .await;
     assert_eq!(subscribed, Ok(NodeId(other)));
     for node in &nodes {
         until("all know of it", async || {
@@ -69,14 +72,11 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
         })
         .await;
     }
-    assert_eq!(
-        local.monitor().status().subscriptions,
-        std::slice::from_ref(&name)
-    );
+    assert_eq!(local.monitor().status().subscriptions, from_ref(&name));
     until("it comes", async || (logs(local, &name) == 1).then_some(())).await;
 
     let ended = there
-        .subscribe_node(&name, Some(NodeId(other)), false)
+        .subscribe_node(from_ref(&name), Some(NodeId(other)), false)
         .await;
     assert_eq!(ended, Ok(NodeId(other)));
     until("it goes", async || (logs(local, &name) == 0).then_some(())).await;
@@ -128,7 +128,10 @@ async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
     )
     .await;
     hub.part([NodeId(other)]);
-    local.subscribe_node(&name, None, true).await.unwrap();
+    local
+        .subscribe_node(from_ref(&name), None, true)
+        .await
+        .unwrap();
     say(local, &name, &said(1, 0..5)).await;
     hub.part([]);
     until("it has both logs", async || {
@@ -150,7 +153,10 @@ async fn what_cannot_be_subscribed_to_is_refused() {
         (name, Some(NodeId(9)), "invalid_setting"),
     ];
     for (name, node, code) in cases {
-        let refused = broker.subscribe_node(&name, node, true).await.unwrap_err();
+        let refused = broker
+            .subscribe_node(from_ref(&name), node, true)
+            .await
+            .unwrap_err();
         assert_eq!(refused.code(), code, "{refused}");
     }
 }

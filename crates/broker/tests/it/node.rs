@@ -46,6 +46,7 @@ pub(crate) use on_both;
 
 pub(crate) fn options() -> BrokerOptions {
     BrokerOptions {
+        node_name: None,
         auto_create_topics: true,
         default_partitions: 1,
         default_copies: 1,

@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 pub(crate) async fn start(data: &Path, default_partitions: u32) -> Result<(Broker, SocketAddr)> {
     let store = LogStore::open(Arc::new(RealDisk::open(data)?), LogOptions::default(), None)?;
     let options = BrokerOptions {
+        node_name: None,
         auto_create_topics: true,
         default_partitions,
         default_copies: 1,

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use broker::{
-    CopyChanges, Lag, NewTopic, PartitionDescription, Reconfiguration, TopicChanges,
+    Client, CopyChanges, Lag, NewTopic, PartitionDescription, Reconfiguration, TopicChanges,
     TopicDescription, TopicKind, TopicSettings,
 };
 use http_api::{
     CleanupName, ConfigRequest, CreateTopicRequest, FollowerAnswer, IntegrityName, ModeName,
-    PartitionAnswer, ProducerTopic, PublisherAnswer, TopicAnswer, TopicConfig, TopicSummary,
-    UnavailableAnswer,
+    PartitionAnswer, PlacementAnswer, PredecessorAnswer, ProducerTopic, PublisherAnswer,
+    TopicAnswer, TopicConfig, TopicSummary, UnavailableAnswer,
 };
 use model::{Mode, Timestamp};
 
-use super::cluster::{Addresses, numbers};
+use super::cluster::{Addresses, node_names, numbers};
 use crate::error::Refusal;
 use crate::input::topic_name;
 
@@ -85,9 +85,9 @@ pub(crate) const fn mode_name(mode: Mode) -> ModeName {
     }
 }
 
-/// A topic in full.
-pub(crate) fn topic_answer(topic: &TopicDescription, addresses: &Addresses) -> TopicAnswer {
-    let partitions = topic.partitions.iter();
+/// Converts a topic with its settings and partitions.
+pub(crate) fn topic_answer(topic: &TopicDescription, client: &Client) -> TopicAnswer {
+    let (partitions, addresses) = (topic.partitions.iter(), client.addresses());
     TopicAnswer {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
@@ -97,15 +97,39 @@ pub(crate) fn topic_answer(topic: &TopicDescription, addresses: &Addresses) -> T
         config: config(topic),
         effective: effective(topic),
         partitions: partitions
-            .map(|partition| partition_answer(partition, addresses))
+            .map(|partition| partition_answer(partition, &addresses))
             .collect(),
         unavailable: silent(topic),
         publishers: Vec::new(),
+        records: None,
+        bytes: None,
+        predecessors: Vec::new(),
+        node_names: node_names(client),
+    }
+}
+
+/// Converts a topic for which the other nodes were asked, so that its totals and publishers are known.
+pub(crate) fn topic_details(topic: &TopicDescription, client: &Client) -> TopicAnswer {
+    let predecessors = topic.predecessors.iter().map(|it| PredecessorAnswer {
+        id: it.id.to_string(),
+        mode: mode_name(it.mode),
+        partitions: u32::try_from(it.partitions.len()).unwrap_or(u32::MAX),
+        records: it.totals().records,
+        bytes: it.totals().bytes,
+        until: it.until.as_millis(),
+    });
+    let totals = topic.totals();
+    TopicAnswer {
+        publishers: publishers(topic, client.now()),
+        records: Some(totals.records),
+        bytes: Some(totals.bytes),
+        predecessors: predecessors.collect(),
+        ..topic_answer(topic, client)
     }
 }
 
 /// Who has published to a topic until now.
-pub(crate) fn publishers(topic: &TopicDescription, now: Timestamp) -> Vec<PublisherAnswer> {
+fn publishers(topic: &TopicDescription, now: Timestamp) -> Vec<PublisherAnswer> {
     let publishers = topic.publishers.iter().map(|publisher| PublisherAnswer {
         client: publisher.client.clone(),
         agent: publisher.agent.clone(),
@@ -118,7 +142,7 @@ pub(crate) fn publishers(topic: &TopicDescription, now: Timestamp) -> Vec<Publis
 
 /// The partitions whose leaders do not say what they hold.
 fn silent(topic: &TopicDescription) -> Vec<UnavailableAnswer> {
-    let silent = topic.partitions.iter().filter_map(|partition| {
+    let silent = topic.all_partitions().filter_map(|partition| {
         Some(UnavailableAnswer {
             partition: partition.index.0,
             node: partition.leader.map(|node| node.0),
@@ -185,19 +209,23 @@ pub(crate) fn producer_topic(topic: &TopicDescription, is_new: bool) -> Producer
 
 /// A topic in a list.
 pub(crate) fn topic_summary(topic: &TopicDescription) -> TopicSummary {
-    let partitions = &topic.partitions;
-    let held = || partitions.iter().filter_map(|partition| partition.held);
+    let (partitions, totals) = (&topic.partitions, topic.totals());
+    let placement = partitions.iter().map(|partition| PlacementAnswer {
+        partition: partition.index.0,
+        leader: partition.leader.map(|node| node.0),
+        replicas: numbers(&partition.replicas),
+        isr: numbers(&partition.isr),
+    });
     TopicSummary {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
         mode: mode_name(topic.mode),
         partitions: u32::try_from(partitions.len()).unwrap_or(u32::MAX),
         replication_factor: topic.replication_factor(),
-        records: partitions
-            .iter()
-            .filter_map(PartitionDescription::records)
-            .sum(),
-        bytes: held().map(|held| held.bytes).sum(),
+        records: totals.records,
+        bytes: totals.bytes,
+        leaders: numbers(&topic.leaders()),
+        placement: placement.collect(),
         unavailable: silent(topic),
         created: topic.created.as_millis(),
     }

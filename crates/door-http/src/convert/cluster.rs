@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use broker::seams::NodeOverview;
-use broker::{DiskSpace, Monitor, NodeHealth};
-use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer};
+use broker::{Client, DiskSpace, Monitor, NodeHealth, NodeNames};
+use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer, NodeNameMap};
 
 use model::NodeId;
 
@@ -14,7 +14,7 @@ const BINARY_DIGITS_MIN: u32 = 3;
 
 /// The cluster as this node sees it.
 pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
-    let overview = monitor.overview();
+    let (overview, names) = (monitor.overview(), monitor.node_names());
     let ids = overview.nodes.iter().map(|node| node.id.0);
     let highest = ids.max().unwrap_or_default();
     let digits = (u16::BITS - highest.leading_zeros()).max(BINARY_DIGITS_MIN);
@@ -31,9 +31,15 @@ pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
         nodes: overview
             .nodes
             .iter()
-            .map(|node| node_answer(node, monitor.health_of(node.id), digits as usize))
+            .map(|node| node_answer(node, &names, monitor.health_of(node.id), digits as usize))
             .collect(),
     }
+}
+
+/// Returns the names that identify nodes.
+pub(crate) fn node_names(client: &Client) -> NodeNameMap {
+    let names = client.node_names().unambiguous().into_iter();
+    NodeNameMap(names.map(|(node, name)| (node.0, name)).collect())
 }
 
 /// Where clients reach the nodes.
@@ -51,10 +57,16 @@ fn disk_answer(disk: DiskSpace) -> DiskAnswer {
     }
 }
 
-fn node_answer(node: &NodeOverview, health: Option<NodeHealth>, digits: usize) -> NodeAnswer {
+fn node_answer(
+    node: &NodeOverview,
+    names: &NodeNames,
+    health: Option<NodeHealth>,
+    digits: usize,
+) -> NodeAnswer {
     let micros = |span: std::time::Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     NodeAnswer {
         id: node.id.0,
+        name: names.of(node.id).map(str::to_owned),
         corner: node.id.binary(digits).to_string(),
         liveness: Cow::Borrowed(node.liveness.as_str()),
         since: node.since.as_millis(),

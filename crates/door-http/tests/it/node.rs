@@ -70,6 +70,7 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
     let store = FaultyStore::open(data.path());
     let clock = Arc::new(SystemClock::new());
     let broker_options = BrokerOptions {
+        node_name: None,
         auto_create_topics: true,
         default_partitions: 1,
         default_copies: 1,

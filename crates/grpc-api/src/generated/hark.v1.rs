@@ -109,6 +109,9 @@ pub struct SubscribeRequest {
     /// "partition", or "hlc" for the order of time across partitions. Not in a group.
     #[prost(string, tag = "9")]
     pub order: ::prost::alloc::string::String,
+    /// The same as `prefer`, with the name of the node.
+    #[prost(string, tag = "10")]
+    pub prefer_name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {
@@ -287,6 +290,40 @@ pub struct Topic {
     pub partitions: ::prost::alloc::vec::Vec<Partition>,
     #[prost(message, repeated, tag = "9")]
     pub unavailable: ::prost::alloc::vec::Vec<Unavailable>,
+    /// Totals over `partitions` and `predecessors`. Only DescribeTopic sets these three fields.
+    #[prost(uint64, optional, tag = "10")]
+    pub records: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "11")]
+    pub bytes: ::core::option::Option<u64>,
+    #[prost(message, repeated, tag = "12")]
+    pub predecessors: ::prost::alloc::vec::Vec<Predecessor>,
+    #[prost(message, repeated, tag = "13")]
+    pub node_names: ::prost::alloc::vec::Vec<NodeName>,
+}
+/// The part of a topic from before a change of its mode or partitions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Predecessor {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub mode: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    #[prost(uint64, tag = "4")]
+    pub records: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+    /// The time of the change.
+    #[prost(int64, tag = "6")]
+    pub until: i64,
+}
+/// A name that identifies one node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeName {
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
 }
 /// `start`, `end`, `records` and `bytes` are unset while its leader does not answer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -324,6 +361,8 @@ pub struct ListTopicsResponse {
     /// By name.
     #[prost(message, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<TopicSummary>,
+    #[prost(message, repeated, tag = "2")]
+    pub node_names: ::prost::alloc::vec::Vec<NodeName>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicSummary {
@@ -337,7 +376,7 @@ pub struct TopicSummary {
     pub partitions: u32,
     #[prost(uint32, tag = "5")]
     pub replication_factor: u32,
-    /// Of the partitions whose leaders answer.
+    /// Of the partitions whose leaders answer, including those from before a change of mode or partitions.
     #[prost(uint64, tag = "6")]
     pub records: u64,
     #[prost(uint64, tag = "7")]
@@ -346,6 +385,24 @@ pub struct TopicSummary {
     pub unavailable: ::prost::alloc::vec::Vec<Unavailable>,
     #[prost(int64, tag = "9")]
     pub created: i64,
+    /// The nodes that lead at least one partition.
+    #[prost(uint32, repeated, tag = "10")]
+    pub leaders: ::prost::alloc::vec::Vec<u32>,
+    #[prost(message, repeated, tag = "11")]
+    pub placement: ::prost::alloc::vec::Vec<Placement>,
+}
+/// The nodes that hold one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Placement {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint32, optional, tag = "2")]
+    pub leader: ::core::option::Option<u32>,
+    #[prost(uint32, repeated, tag = "3")]
+    pub replicas: ::prost::alloc::vec::Vec<u32>,
+    /// The in-sync replicas.
+    #[prost(uint32, repeated, tag = "4")]
+    pub isr: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupRequest {
@@ -489,6 +546,9 @@ pub struct StatusResponse {
     pub has_majority: bool,
     #[prost(message, repeated, tag = "20")]
     pub nodes: ::prost::alloc::vec::Vec<Node>,
+    /// The topics that this node is subscribed to.
+    #[prost(string, repeated, tag = "21")]
+    pub subscriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Node {
@@ -510,4 +570,7 @@ pub struct Node {
     pub version: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub rack: ::prost::alloc::string::String,
+    /// Empty if it has none.
+    #[prost(string, tag = "8")]
+    pub name: ::prost::alloc::string::String,
 }

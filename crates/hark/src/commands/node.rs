@@ -10,8 +10,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use client::Request;
-use http_api::ClusterAnswer;
-use model::NodeId;
+use http_api::{ClusterAnswer, NodeRef};
 use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::prompt::prompt;
@@ -20,7 +19,7 @@ use terminal::text::ID_DIGITS_MIN;
 use self::add::AddArgs;
 use self::clean::CleanArgs;
 use self::recover::RecoverArgs;
-pub(super) use self::show::{cluster_rows, nodes_table};
+pub(super) use self::show::{cluster_rows, node_label, nodes_table};
 
 /// What to do with nodes.
 #[derive(Debug, Subcommand)]
@@ -44,13 +43,13 @@ pub(crate) enum AskCommand {
     Add(AddArgs),
     /// Move the copies of a node to others, and give it nothing new.
     Drain {
-        /// Its id, decimal (3) or binary (011, 0b11).
-        id: NodeId,
+        /// Its name, or its id in decimal (3) or binary (011, 0b11).
+        node: NodeRef,
     },
     /// Let a drained node take copies again.
     Activate {
-        /// Its id, decimal (3) or binary (011, 0b11).
-        id: NodeId,
+        /// Its name, or its id in decimal (3) or binary (011, 0b11).
+        node: NodeRef,
     },
     /// Give up the lost data directory of a stopped node, so that it can start with an empty one.
     Replace(ForeverArgs),
@@ -61,8 +60,8 @@ pub(crate) enum AskCommand {
 /// Options of what cannot be taken back.
 #[derive(Debug, Args)]
 pub(crate) struct ForeverArgs {
-    /// The node's id, decimal (3) or binary (011, 0b11).
-    id: NodeId,
+    /// The node's name, or its id in decimal (3) or binary (011, 0b11).
+    node: NodeRef,
     /// Accept the loss of records that only this node has, and of commits that only it knows.
     #[arg(long)]
     lose_partitions: bool,
@@ -91,8 +90,8 @@ async fn ask(command: AskCommand, mut context: Context) -> Outcome {
     let request = match command {
         AskCommand::List => Request::get(&["admin", "nodes"]),
         AskCommand::Add(args) => return add::run(&args, context).await,
-        AskCommand::Drain { id } => change(id, "drain"),
-        AskCommand::Activate { id } => change(id, "activate"),
+        AskCommand::Drain { node } => change(&node, "drain"),
+        AskCommand::Activate { node } => change(&node, "activate"),
         AskCommand::Replace(args) => forever(&args, Forever::Replace, &context.program)?,
         AskCommand::Remove(args) => forever(&args, Forever::Remove, &context.program)?,
     };
@@ -102,13 +101,34 @@ async fn ask(command: AskCommand, mut context: Context) -> Outcome {
 }
 
 /// A change that comes to the same when it is made twice.
-fn change(id: NodeId, what: &str) -> Request {
-    Request::post(&["admin", "nodes", &id.to_string(), what]).harmless()
+fn change(node: &NodeRef, what: &str) -> Request {
+    // Decimal digits that look binary could be the name of another node.
+    let node = match argument(node) == node.to_string() {
+        true => node.to_string(),
+        false => exact(node),
+    };
+    Request::post(&["admin", "nodes", &node, what]).harmless()
+}
+
+/// Formats a node for a path. The server never takes an id with the prefix `0b` for a name.
+fn exact(node: &NodeRef) -> String {
+    match node {
+        NodeRef::Id(id) => format!("0b{}", id.binary(1)),
+        NodeRef::Name(name) => name.clone(),
+    }
+}
+
+/// Formats a node as the user would type it.
+fn argument(node: &NodeRef) -> String {
+    match node {
+        NodeRef::Id(id) => id.argument().to_string(),
+        NodeRef::Name(name) => name.clone(),
+    }
 }
 
 fn forever(args: &ForeverArgs, what: Forever, program: &str) -> Outcome<Request> {
     confirm(args, what, program)?;
-    let id = args.id.to_string();
+    let id = exact(&args.node);
     let request = match what {
         Forever::Replace => Request::post(&["admin", "nodes", &id, "replace"]),
         Forever::Remove => Request::delete(&["admin", "nodes", &id]),
@@ -128,14 +148,18 @@ fn confirm(args: &ForeverArgs, what: Forever, program: &str) -> Outcome {
             "{told} To confirm, run: {program} {command}"
         )));
     }
-    let question = format!("{told} Type its id to confirm:");
+    let kind = match args.node {
+        NodeRef::Id(_) => "id",
+        NodeRef::Name(_) => "name",
+    };
+    let question = format!("{told} Type its {kind} to confirm:");
     let typed = prompt(&question)?;
-    if typed.trim().parse() == Ok(args.id) {
+    if typed.trim().parse().as_ref() == Ok(&args.node) {
         return Ok(());
     }
     Err(Failure::new(
         Exit::Refused,
-        "that is another id; nothing was changed",
+        format!("that is another {kind}; nothing was changed"),
     ))
 }
 
@@ -150,11 +174,17 @@ impl Forever {
             true => " --lose-partitions",
             false => "",
         };
-        format!("node {command} {}{loss} --yes", args.id.argument())
+        match argument(&args.node) {
+            name if name.starts_with('-') => format!("node {command}{loss} --yes -- {name}"),
+            node => format!("node {command} {node}{loss} --yes"),
+        }
     }
 
     fn told(self, args: &ForeverArgs) -> String {
-        let node = format!("node {} ({})", args.id, args.id.binary(ID_DIGITS_MIN));
+        let node = match &args.node {
+            NodeRef::Id(id) => format!("node {id} ({})", id.binary(ID_DIGITS_MIN)),
+            NodeRef::Name(name) => format!("node {name}"),
+        };
         let loss = match args.lose_partitions {
             true => " Records and commits that only this node has will be lost.",
             false => "",
@@ -180,7 +210,7 @@ mod tests {
     #[test]
     fn what_cannot_be_taken_back_is_told_before() {
         let args = |lose_partitions| ForeverArgs {
-            id: NodeId(5),
+            node: NodeRef::Id(model::NodeId(5)),
             lose_partitions,
             yes: false,
         };

@@ -13,7 +13,7 @@ use terminal::text::counted;
 use terminal::time::{rfc3339, rough};
 use terminal::units::Size;
 
-use super::node::{cluster_rows, nodes_table};
+use super::node::{cluster_rows, node_label, nodes_table};
 
 /// Asks and shows.
 pub(crate) async fn run(mut context: Context) -> Outcome {
@@ -122,7 +122,7 @@ fn health(status: &StatusAnswer) -> String {
         } else {
             "ahead of"
         };
-        let node = clock.node;
+        let node = node_label(&status.cluster, clock.node);
         text = format!("{text}; the clock of node {node} is {by} {way} the others");
     }
     if status.partitions_unavailable > 0 {
@@ -159,9 +159,10 @@ fn disk(status: &StatusAnswer) -> String {
 fn ill(status: &StatusAnswer) -> Vec<String> {
     let nodes = status.cluster.nodes.iter();
     let others = nodes.filter(|node| node.id != status.cluster.id);
+    let label = |id| node_label(&status.cluster, id);
     let ill = others.filter_map(|node| match node.health.as_deref() {
-        Some("disk_full") => Some(format!("the disk of node {} is full", node.id)),
-        Some("stopped") => Some(format!("the store of node {} has stopped", node.id)),
+        Some("disk_full") => Some(format!("the disk of node {} is full", label(node.id))),
+        Some("stopped") => Some(format!("the store of node {} has stopped", label(node.id))),
         _ => None,
     });
     ill.collect()
@@ -171,7 +172,9 @@ fn ill(status: &StatusAnswer) -> Vec<String> {
 fn down(status: &StatusAnswer) -> String {
     let nodes = status.cluster.nodes.iter();
     let down = nodes.filter(|node| node.fenced || node.liveness == "down");
-    let ids: Vec<String> = down.map(|node| node.id.to_string()).collect();
+    let ids: Vec<String> = down
+        .map(|node| node_label(&status.cluster, node.id))
+        .collect();
     match ids.as_slice() {
         [] => "no node leads them".to_owned(),
         [one] => format!("node {one} is down"),
@@ -193,7 +196,7 @@ fn lost_majority(status: &StatusAnswer) -> Option<String> {
     Some(format!("{lost}."))
 }
 
-/// The gossiped topics that the node keeps for somebody.
+/// Lists the topics that the node is subscribed to.
 fn subscriptions(status: &StatusAnswer) -> String {
     match status.subscriptions.as_slice() {
         [] => "none".to_owned(),

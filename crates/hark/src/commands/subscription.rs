@@ -1,8 +1,10 @@
-//! `hark subscribe`, `hark unsubscribe`, `hark subscribers`: which nodes keep which gossiped topics.
+//! `hark subscribe`, `hark unsubscribe`, `hark subscribers`: subscriptions of nodes to topics.
 
 use clap::Args;
 use client::Request;
-use http_api::{SubscribeRequest, SubscribersAnswer, SubscriptionAnswer, UnsubscribeRequest};
+use http_api::{
+    NodeRef, SubscribeRequest, SubscribersAnswer, SubscriptionAnswer, UnsubscribeRequest,
+};
 use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::Outcome;
@@ -11,21 +13,21 @@ use terminal::output::{Format, Table};
 /// Options of `hark subscribe`.
 #[derive(Debug, Args)]
 pub(crate) struct SubscribeNodeArgs {
-    /// The gossiped topic.
+    /// The topic, in either mode. It need not exist yet.
     topic: TopicName,
-    /// Id of the node to subscribe [default: the node that answers].
-    #[arg(long, env = "HARK_SUBSCRIBE_NODE", value_name = "ID")]
-    node: Option<u16>,
+    /// Name or id of the node to subscribe [default: the node that answers].
+    #[arg(long, env = "HARK_SUBSCRIBE_NODE", value_name = "NODE", value_parser = NodeRef::verbatim)]
+    node: Option<NodeRef>,
 }
 
 /// Options of `hark unsubscribe`.
 #[derive(Debug, Args)]
 pub(crate) struct UnsubscribeNodeArgs {
-    /// The gossiped topic.
+    /// The topic, in either mode. It need not exist yet.
     topic: TopicName,
-    /// Id of the node to unsubscribe [default: the node that answers].
-    #[arg(long, env = "HARK_UNSUBSCRIBE_NODE", value_name = "ID")]
-    node: Option<u16>,
+    /// Name or id of the node to unsubscribe [default: the node that answers].
+    #[arg(long, env = "HARK_UNSUBSCRIBE_NODE", value_name = "NODE", value_parser = NodeRef::verbatim)]
+    node: Option<NodeRef>,
 }
 
 pub(crate) async fn subscribe(args: SubscribeNodeArgs, context: Context) -> Outcome {
@@ -49,7 +51,11 @@ pub(crate) async fn unsubscribe(args: UnsubscribeNodeArgs, context: Context) -> 
 async fn change(request: &Request, mut context: Context) -> Outcome {
     let answer: SubscriptionAnswer = context.client.call(request).await?;
     context.out.show(&answer, || {
-        let (node, topics) = (answer.node, answer.topics.join(", "));
+        let node = answer
+            .name
+            .clone()
+            .unwrap_or_else(|| answer.node.to_string());
+        let topics = answer.topics.join(", ");
         let is_now = if answer.subscribed {
             "is"
         } else {
@@ -70,7 +76,7 @@ pub(crate) async fn list(mut context: Context) -> Outcome {
         context.out.json(&answer)?;
     } else {
         for found in &answer.topics {
-            let nodes: Vec<String> = found.nodes.iter().map(u16::to_string).collect();
+            let nodes = answer.node_names.labels(&found.nodes);
             let line = format!("{}: [{}]", found.topic, nodes.join(", "));
             context.out.line(&line)?;
         }

@@ -20,7 +20,8 @@ use terminal::prompt::prompt;
 use terminal::text::escaped;
 use terminal::units::{Size, Span};
 
-use self::table::{ABOUT_LOGS, logs, partitions, publishers, summary};
+use self::table::{ABOUT_LOGS, logs, partitions, predecessors, publishers, summary};
+use super::node::node_label;
 
 /// How many partitions get a note below the table.
 const NOTES_MAX: usize = 20;
@@ -238,7 +239,7 @@ async fn list(context: &mut Context) -> Outcome {
         .client
         .call(&Request::get(&["admin", "topics"]))
         .await?;
-    context.out.show(&answer, || table::list(&answer.topics))?;
+    context.out.show(&answer, || table::list(&answer))?;
     context.out.flush()?;
     let incomplete = answer.topics.iter().filter(|it| !it.unavailable.is_empty());
     for topic in incomplete.take(NOTES_MAX) {
@@ -271,6 +272,10 @@ async fn describe(name: &TopicName, context: &mut Context) -> Outcome {
         context.out.line("")?;
         context.out.line(ABOUT_LOGS)?;
     }
+    if !topic.predecessors.is_empty() {
+        context.out.line("")?;
+        context.out.line(&predecessors(&topic).text())?;
+    }
     if !topic.publishers.is_empty() {
         context.out.line("")?;
         context.out.line(&publishers(&topic).text())?;
@@ -297,6 +302,10 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
         min_isr: args.min_isr.map(|copies| copies.0),
         cleanup: args.cleanup.map(|policy| Some(policy.name())),
     };
+    let before = match changes.partitions {
+        Some(_) => fetch(&args.name, context).await.ok(),
+        None => None,
+    };
     let topic = if changes == ConfigRequest::default() {
         fetch(&args.name, context).await?
     } else {
@@ -306,7 +315,20 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
             .call(&Request::patch(&path).json(&changes))
             .await?
     };
-    context.out.show(&topic, || summary(&topic))
+    context.out.show(&topic, || summary(&topic))?;
+    context.out.flush()?;
+    note_offset_jump(before.as_ref(), &topic);
+    Ok(())
+}
+
+/// Prints a note if the topic has a successor now, which shows in a new id.
+fn note_offset_jump(before: Option<&TopicAnswer>, after: &TopicAnswer) {
+    if before.is_some_and(|before| before.id != after.id) {
+        note(&format!(
+            "hark: offsets of {} jump to higher numbers from here on. The earlier records are kept, and readers get them first",
+            after.name
+        ));
+    }
 }
 
 async fn switch_mode(args: &ModeArgs, context: &mut Context) -> Outcome {
@@ -314,11 +336,13 @@ async fn switch_mode(args: &ModeArgs, context: &mut Context) -> Outcome {
         mode: args.mode.name(),
         partitions: args.partitions,
     };
+    let before = fetch(&args.name, context).await.ok();
     let path = ["admin", "topics", args.name.as_str(), "mode"];
     let request = Request::post(&path).json(&request);
     let topic: TopicAnswer = context.client.call(&request).await?;
     context.out.show(&topic, || summary(&topic))?;
     context.out.flush()?;
+    note_offset_jump(before.as_ref(), &topic);
     tell_of_silent_nodes(context).await
 }
 
@@ -329,8 +353,9 @@ async fn tell_of_silent_nodes(context: &Context) -> Outcome {
     let down = answer.nodes.iter().filter(|node| node.liveness == "down");
     for node in down.map(|node| NodeId(node.id)) {
         note(&format!(
-            "hark: node {node} is down: messages from after the change can be read once it is back. If it never comes \
+            "hark: node {} is down: messages from after the change can be read once it is back. If it never comes \
              back, remove it and what only it has: `{} node remove {} --lose-partitions`",
+            node_label(&answer, node.0),
             context.program,
             node.argument()
         ));

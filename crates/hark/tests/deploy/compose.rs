@@ -28,8 +28,10 @@ fn four_containers_lose_nothing_whatever_happens_to_them() {
     let limits = "docker inspect $(./compose ps -q a) --format '{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}'";
     assert_eq!(shell.ok(limits), "7070:7070 true");
     a_message_reaches_d_also_without_a(&shell);
+    subscriptions_are_listed_by_name(&shell);
     faults_lose_nothing(&shell);
     nodes_meet_again_at_new_addresses(&shell);
+    a_variable_selects_gossip(&shell);
 }
 
 fn up() -> Option<Shell> {
@@ -91,6 +93,23 @@ fn a_message_reaches_d_also_without_a(shell: &Shell) {
     publish("$HARK_PORT_B", "without a");
     shell.ok("./compose start a");
     until_whole(shell);
+}
+
+fn subscriptions_are_listed_by_name(shell: &Shell) {
+    for topic in ["news", "chat"] {
+        shell.ok(&format!(
+            r#"curl -fsS -d '{{"topic": "{topic}"}}' localhost:$HARK_PORT_B/subscribe"#
+        ));
+    }
+    shell
+        .until(r#"test "$(./compose exec -T a hark subscribers | xargs)" = 'chat: [B] news: [B]'"#);
+}
+
+fn a_variable_selects_gossip(shell: &Shell) {
+    shell.ok("HARK_DEFAULT_MODE=gossip ./compose up --detach");
+    until_whole(shell);
+    shell.ok("hark pub news first && hark topic list | grep -E '^news +gossip'");
+    shell.until(r#"test "$(hark subscribers | xargs)" = 'chat: [B] news: [B]'"#);
 }
 
 fn faults_lose_nothing(shell: &Shell) {

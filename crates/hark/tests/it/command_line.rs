@@ -63,7 +63,7 @@ fn a_wrong_command_line_ends_with_2() {
         &["pub", "t", "m", "--header", "nothing"],
         &["pub"],
         &["topic", "delete", "precious"],
-        &["node", "drain", "x"],
+        &["node", "drain", "a/b"],
         &["node", "remove", "3"],
         &["node", "replace", "3", "--lose-partitions"],
         &["node", "add", "--site", "1x0"],

@@ -22,6 +22,7 @@ mod local;
 mod lossy;
 mod minority;
 mod missing;
+mod names;
 mod node;
 mod outage;
 mod patterns;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use http_api::{STARTS, StartAt, parse_start};
-use model::{NodeId, Timestamp, TopicName};
+use http_api::{NodeRef, STARTS, StartAt, parse_start};
+use model::{Timestamp, TopicName};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
 use terminal::units::Span;
@@ -93,7 +93,7 @@ pub struct SubscribeArgs {
         value_name = "NODE",
         conflicts_with = "group"
     )]
-    pub(super) prefer_replica: Option<NodeId>,
+    pub(super) prefer_replica: Option<NodeRef>,
     /// Order of messages from several partitions or nodes.
     #[arg(
         long,

@@ -245,7 +245,7 @@ impl Runner {
             None => {
                 let request = request
                     .query_opt("partition", self.reading.partition_list())
-                    .query_opt("prefer", self.reading.prefer.map(|node| node.0))
+                    .query_opt("prefer", self.reading.prefer.as_ref())
                     .query_opt("order", self.reading.is_by_time.then_some("hlc"));
                 match fetched {
                     Some(fetched) => request.query("cursor", fetched),

@@ -58,8 +58,8 @@ async fn read_once(
 ) -> Outcome<Result<(), CallError>> {
     let path = ["topics", reading.topic.as_str(), "stream"];
     let request = Request::get(&path).or_post(&path).streams();
-    let request = match reading.prefer {
-        Some(node) => request.query("prefer", node.0),
+    let request = match &reading.prefer {
+        Some(node) => request.query("prefer", node),
         None if reading.is_by_time => request.query("order", "hlc"),
         None => request,
     };

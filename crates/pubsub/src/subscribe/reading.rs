@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::Client;
-use model::{NodeId, TopicName};
+use http_api::NodeRef;
+use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
@@ -36,7 +37,7 @@ pub(super) struct Reading {
     /// Those that are read; all, if it names none.
     pub partitions: Vec<u32>,
     /// The node whose copies are read.
-    pub prefer: Option<NodeId>,
+    pub prefer: Option<NodeRef>,
     /// Whether messages come in the order of their times.
     pub is_by_time: bool,
     pub printer: Printer,

@@ -17,6 +17,7 @@ use wire::{Batch, BatchBuilder};
 use super::errors::{fetch_error, group_error, publish_error};
 use crate::api::{Condition, NodeHealth, *};
 use crate::remote::message::groups::Visit;
+use crate::remote::message::profile::Profile;
 use crate::remote::message::receipt::PeerReceipt;
 use crate::remote::message::{Ask, GroupAnswer, GroupAsk, Led, Pushed, Request, Response};
 
@@ -44,6 +45,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         vec(publisher(), 0..3).prop_map(Response::Publishers),
         vec(vec((offset(), duration()), 0..3), 0..3).prop_map(Response::Ages),
         health().prop_map(Response::Health),
+        either(profile(), text()).prop_map(Response::Profile),
         group_error().prop_map(Response::GroupFailed),
         (vec(group_description(), 0..3), any::<bool>())
             .prop_map(|(groups, more)| Response::Groups { groups, more }),
@@ -65,9 +67,33 @@ fn health() -> impl Strategy<Value = NodeHealth> {
     (condition, of(disk)).prop_map(|(condition, disk)| NodeHealth { condition, disk })
 }
 
+fn profile() -> impl Strategy<Value = Profile> {
+    let lists = (
+        vec((topic_name(), of(topic())), 0..3),
+        vec((node(), topic_name()), 0..3),
+    );
+    (node(), any::<u64>(), of(text()), lists).prop_map(|(node, version, name, (own, pending))| {
+        Profile {
+            node,
+            version,
+            name,
+            subscriptions: own.into_iter().collect(),
+            pending: pending.into_iter().collect(),
+        }
+    })
+}
+
 fn ask() -> impl Strategy<Value = Ask> {
     prop_oneof![
         health().prop_map(Ask::Health),
+        vec(profile(), 0..3).prop_map(|profiles| Ask::Profiles { profiles }),
+        (node(), vec(topic_name(), 0..3), any::<bool>()).prop_map(|(node, topics, is_on)| {
+            Ask::ChangeSubscriptions {
+                node,
+                topics,
+                is_on,
+            }
+        }),
         (topic(), led(), vec(batch(), 0..3)).prop_map(|(topic, partition, batches)| Ask::Append {
             topic,
             partition,

@@ -196,6 +196,7 @@ mod tests {
     fn node(id: u16, peer: &str, liveness: &'static str) -> NodeAnswer {
         NodeAnswer {
             id,
+            name: None,
             corner: String::new(),
             liveness: liveness.into(),
             since: 0,

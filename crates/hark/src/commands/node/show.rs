@@ -18,7 +18,7 @@ pub(in crate::commands) fn nodes_table(cluster: &ClusterAnswer) -> Table {
 pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static str, String); 3] {
     let id = cluster.cluster.as_deref().unwrap_or("none yet");
     let controller = match cluster.controller {
-        Some(id) => format!("node {id}, term {}", cluster.term),
+        Some(id) => format!("node {}, term {}", node_label(cluster, id), cluster.term),
         None if !cluster.has_majority => "none without a majority of the voters".to_owned(),
         None => "none is known".to_owned(),
     };
@@ -27,6 +27,15 @@ pub(in crate::commands) fn cluster_rows(cluster: &ClusterAnswer) -> [(&'static s
         ("controller", controller),
         ("id", format!("{} ({})", cluster.id, corner(cluster))),
     ]
+}
+
+/// Returns a node for use in a sentence: `1`, or `1 (B)` if it has a name.
+pub(in crate::commands) fn node_label(cluster: &ClusterAnswer, id: u16) -> String {
+    let node = cluster.nodes.iter().find(|node| node.id == id);
+    match node.and_then(|node| node.name.as_ref()) {
+        Some(name) => format!("{id} ({name})"),
+        None => id.to_string(),
+    }
 }
 
 fn corner(cluster: &ClusterAnswer) -> String {
@@ -38,7 +47,8 @@ fn corner(cluster: &ClusterAnswer) -> String {
 }
 
 fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
-    let mut table = Table::new(&[
+    let has_names = cluster.nodes.iter().any(|node| node.name.is_some());
+    let mut header = vec![
         "ID",
         "CORNER",
         "LIVENESS",
@@ -52,14 +62,18 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
         "HTTP",
         "PEER",
         "RACK",
-    ]);
+    ];
+    if has_names {
+        header.insert(1, "NAME");
+    }
+    let mut table = Table::new(&header);
     for node in &cluster.nodes {
         let round_trip = match node.round_trip_us {
             _ if node.id == cluster.id => "here".to_owned(),
             Some(micros) => round_trip(micros),
             None => "-".to_owned(),
         };
-        table.row([
+        let mut row = vec![
             node.id.to_string(),
             node.corner.clone(),
             node.liveness.to_string(),
@@ -73,7 +87,11 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
             node.http.clone(),
             node.peer.clone(),
             node.rack.clone().unwrap_or_else(|| "-".to_owned()),
-        ]);
+        ];
+        if has_names {
+            row.insert(1, node.name.clone().unwrap_or_else(|| "-".to_owned()));
+        }
+        table.row(row);
     }
     table
 }
@@ -132,6 +150,7 @@ mod tests {
     fn node(id: u16) -> NodeAnswer {
         NodeAnswer {
             id,
+            name: None,
             corner: NodeId(id).binary(3).to_string(),
             liveness: "alive".into(),
             since: 1_000,

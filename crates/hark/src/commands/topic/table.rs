@@ -1,13 +1,17 @@
 //! Tables about a topic.
 
-use http_api::{CleanupName, IntegrityName, ModeName, TopicAnswer, TopicSummary};
+use std::collections::BTreeSet;
+
+use http_api::{
+    CleanupName, IntegrityName, ModeName, NodeNameMap, TopicAnswer, TopicSummary, TopicsAnswer,
+};
 use terminal::output::Table;
 use terminal::text::escaped;
 use terminal::time::rfc3339;
 use terminal::units::{Size, Span};
 
 /// All topics.
-pub(super) fn list(topics: &[TopicSummary]) -> Table {
+pub(super) fn list(TopicsAnswer { topics, node_names }: &TopicsAnswer) -> Table {
     let mut table = Table::new(&[
         "TOPIC",
         "MODE",
@@ -16,6 +20,9 @@ pub(super) fn list(topics: &[TopicSummary]) -> Table {
         "RECORDS",
         "SIZE",
         "CREATED",
+        "LEADERS",
+        "ISR",
+        "BEHIND",
     ]);
     for topic in topics {
         // A plus stands for what could not be counted.
@@ -24,6 +31,7 @@ pub(super) fn list(topics: &[TopicSummary]) -> Table {
         } else {
             "+"
         };
+        let (in_sync, behind) = replicas_by_state(topic);
         table.row([
             topic.name.clone(),
             mode(topic.mode).to_owned(),
@@ -32,6 +40,42 @@ pub(super) fn list(topics: &[TopicSummary]) -> Table {
             format!("{}{more}", topic.records),
             format!("{}{more}", Size(topic.bytes)),
             rfc3339(topic.created),
+            nodes(node_names, &topic.leaders),
+            nodes(node_names, &in_sync),
+            nodes(node_names, &behind),
+        ]);
+    }
+    table
+}
+
+/// Returns the nodes whose replicas of a topic are all in sync, and the nodes with at least one that is not.
+fn replicas_by_state(topic: &TopicSummary) -> (Vec<u16>, Vec<u16>) {
+    let (mut in_sync, mut behind) = (BTreeSet::new(), BTreeSet::new());
+    for partition in &topic.placement {
+        let isr: BTreeSet<u16> = partition.isr.iter().copied().collect();
+        behind.extend(
+            partition
+                .replicas
+                .iter()
+                .copied()
+                .filter(|node| !isr.contains(node)),
+        );
+        in_sync.extend(isr);
+    }
+    let in_sync = in_sync.difference(&behind).copied().collect();
+    (in_sync, behind.into_iter().collect())
+}
+
+/// Lists the parts of a topic from before changes of its mode or partitions.
+pub(super) fn predecessors(topic: &TopicAnswer) -> Table {
+    let mut table = Table::new(&["BEFORE", "MODE", "PARTITIONS", "RECORDS", "SIZE"]);
+    for predecessor in &topic.predecessors {
+        table.row([
+            rfc3339(predecessor.until),
+            mode(predecessor.mode).to_owned(),
+            predecessor.partitions.to_string(),
+            predecessor.records.to_string(),
+            Size(predecessor.bytes).to_string(),
         ]);
     }
     table
@@ -56,10 +100,12 @@ pub(super) fn logs(topic: &TopicAnswer) -> Table {
     for log in &topic.partitions {
         table.row([
             log.partition.to_string(),
-            log.leader
-                .map_or_else(|| "-".to_owned(), |id| format!("node {id}")),
-            ids(&log.replicas),
-            ids(&log.isr),
+            log.leader.map_or_else(
+                || "-".to_owned(),
+                |id| format!("node {}", topic.node_names.label(id)),
+            ),
+            nodes(&topic.node_names, &log.replicas),
+            nodes(&topic.node_names, &log.isr),
             known(log.end),
             known(log.records),
             known(log.bytes.map(Size)),
@@ -90,9 +136,9 @@ pub(super) fn partitions(topic: &TopicAnswer) -> Table {
             partition.partition.to_string(),
             partition
                 .leader
-                .map_or_else(|| "-".to_owned(), |id| id.to_string()),
-            ids(&partition.replicas),
-            ids(&partition.isr),
+                .map_or_else(|| "-".to_owned(), |id| topic.node_names.label(id)),
+            nodes(&topic.node_names, &partition.replicas),
+            nodes(&topic.node_names, &partition.isr),
             known(partition.start),
             known(partition.end),
             known(records),
@@ -126,9 +172,11 @@ pub(super) fn publishers(topic: &TopicAnswer) -> Table {
     table
 }
 
-fn ids(nodes: &[u16]) -> String {
-    let ids: Vec<String> = nodes.iter().map(u16::to_string).collect();
-    ids.join(",")
+fn nodes(names: &NodeNameMap, ids: &[u16]) -> String {
+    match ids {
+        [] => "-".to_owned(),
+        ids => names.labels(ids).join(","),
+    }
 }
 
 /// A value, or a mark in the place of one that nobody could tell.
@@ -187,6 +235,15 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
     let is_shown = |name: &str| name != "min-isr" || topic.mode == ModeName::Leader;
     let rows = rows.into_iter().filter(|(name, _)| is_shown(name));
     rows.for_each(|(name, value)| table.row([name, &value]));
+    if let Some((records, bytes)) = topic.records.zip(topic.bytes) {
+        let more = if topic.unavailable.is_empty() {
+            ""
+        } else {
+            "+"
+        };
+        table.row(["records", &format!("{records}{more}")]);
+        table.row(["size", &format!("{}{more}", Size(bytes))]);
+    }
     table
 }
 

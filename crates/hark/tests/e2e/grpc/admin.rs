@@ -11,6 +11,36 @@ fn named(topic: &str) -> TopicRequest {
 }
 
 #[tokio::test]
+async fn answers_have_names_placement_and_totals() {
+    let (_dir, node) = e2e::single(&["--node-name", "A"], None).await.unwrap();
+    let hark = Hark::of(&node);
+    hark.publish(message("t", "first")).await.unwrap();
+    let changes = ConfigureTopicRequest {
+        topic: "t".to_owned(),
+        partitions: Some(2),
+        ..ConfigureTopicRequest::default()
+    };
+    hark.call::<Topic>("ConfigureTopic", changes).await.unwrap();
+    let list: ListTopicsResponse = hark.call("ListTopics", ListTopicsRequest {}).await.unwrap();
+    let listed = &list.topics[0];
+    assert_eq!((listed.records, &*list.node_names[0].name), (1, "A"));
+    assert_eq!(
+        (&listed.leaders, &listed.placement[1].isr),
+        (&vec![0], &vec![0])
+    );
+    let topic: Topic = hark.call("DescribeTopic", named("t")).await.unwrap();
+    assert_eq!((topic.records, topic.predecessors[0].records), (Some(1), 1));
+    let status: StatusResponse = hark.call("Status", StatusRequest {}).await.unwrap();
+    assert_eq!(status.nodes[0].name, "A");
+    let by_name = SubscribeRequest {
+        prefer_name: "A".to_owned(),
+        ..follow("t", "earliest")
+    };
+    let mut reader = hark.subscribe(by_name).await;
+    assert_eq!(records(&mut reader, 1).await.0[0].message(), b"first");
+}
+
+#[tokio::test]
 async fn topics_are_created_changed_and_deleted() {
     let (_dir, node) = e2e::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);

@@ -86,7 +86,10 @@ impl World {
                 let process = self.lock().machines[machine].process.clone();
                 let broker = process.and_then(|process| process.broker);
                 let is_subscribed = match broker {
-                    Some(broker) => broker.subscribe_node(&topic.name, None, true).await.is_ok(),
+                    Some(broker) => broker
+                        .subscribe_node(std::slice::from_ref(&topic.name), None, true)
+                        .await
+                        .is_ok(),
                     None => false,
                 };
                 if is_subscribed {

@@ -230,6 +230,7 @@ impl State {
 
 fn options() -> BrokerOptions {
     BrokerOptions {
+        node_name: None,
         auto_create_topics: false,
         default_partitions: 1,
         default_copies: 3,

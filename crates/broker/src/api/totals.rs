@@ -1,0 +1,67 @@
+//! Sums over the partitions of a topic and of its predecessors.
+
+use std::collections::BTreeSet;
+
+use model::{Mode, NodeId, Timestamp, TopicId};
+
+use super::{PartitionDescription, TopicDescription};
+
+/// The part of a topic from before a change of its mode or partitions. Its records can still be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Predecessor {
+    /// The id that the topic had.
+    pub id: TopicId,
+    /// The mode that the topic had.
+    pub mode: Mode,
+    /// The time of the change.
+    pub until: Timestamp,
+    /// Its partitions, by index.
+    pub partitions: Vec<PartitionDescription>,
+}
+
+/// The contents of those partitions whose leaders have answered.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// The number of records.
+    pub records: u64,
+    /// Their size on disk, on one replica.
+    pub bytes: u64,
+}
+
+impl Predecessor {
+    /// Returns the sum over its partitions.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        sum(self.partitions.iter())
+    }
+}
+
+impl TopicDescription {
+    /// Returns the sum over its partitions and those of its predecessors.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        sum(self.all_partitions())
+    }
+
+    /// Returns its partitions, followed by those of its predecessors.
+    pub fn all_partitions(&self) -> impl Iterator<Item = &PartitionDescription> {
+        let earlier = self.predecessors.iter().flat_map(|it| &it.partitions);
+        self.partitions.iter().chain(earlier)
+    }
+
+    /// Returns the nodes that lead at least one partition, in order.
+    #[must_use]
+    pub fn leaders(&self) -> Vec<NodeId> {
+        let leaders: BTreeSet<NodeId> = self.partitions.iter().filter_map(|it| it.leader).collect();
+        leaders.into_iter().collect()
+    }
+}
+
+fn sum<'a>(partitions: impl Iterator<Item = &'a PartitionDescription>) -> Totals {
+    partitions.fold(Totals::default(), |sum, partition| Totals {
+        records: sum.records.saturating_add(partition.records().unwrap_or(0)),
+        bytes: sum
+            .bytes
+            .saturating_add(partition.held.map_or(0, |held| held.bytes)),
+    })
+}

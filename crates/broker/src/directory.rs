@@ -1,0 +1,210 @@
+//! The names and subscriptions of all nodes.
+//!
+//! Each node is the only writer of its own [`Profile`], so the copy with the highest version is the current one and no
+//! majority is needed. Every node stores all profiles in `hark.db`, and so knows the nodes that are down.
+
+mod names;
+mod sharing;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::limits::TOPICS_AWAITED_MAX;
+use model::{NodeId, TopicName};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+pub use self::names::{NodeNames, NodeSyntax};
+use self::sharing::Peer;
+use crate::error::{OpenError, TopicError};
+use crate::node::Node;
+use crate::remote::Remote;
+pub(crate) use crate::remote::message::profile::Profile;
+
+/// The profiles of the cluster's nodes.
+#[derive(Debug)]
+pub(crate) struct Directory {
+    node: Arc<Node>,
+    remote: Remote,
+    profiles: Mutex<BTreeMap<NodeId, Arc<Profile>>>,
+    /// Held from reading a profile until its replacement is stored.
+    write_lock: tokio::sync::Mutex<()>,
+    peers: Mutex<BTreeMap<NodeId, Peer>>,
+    /// Notified when there may be profiles to send.
+    changed: Notify,
+}
+
+impl Directory {
+    /// Loads the stored profiles, and gives this node's profile the configured name.
+    pub(crate) async fn open(node: Arc<Node>, remote: Remote) -> Result<Arc<Self>, OpenError> {
+        let stored = node.metadata.run(|it| Ok((it.profiles()?, it.awaited()?)));
+        let (stored, awaited) = stored.await.map_err(|error| {
+            let error = TopicError::from(error);
+            OpenError::Corrupt(format!("reading node profiles in hark.db: {error}"))
+        })?;
+        let mut profiles = BTreeMap::new();
+        for bytes in stored {
+            match Profile::from_stored(bytes) {
+                Ok(profile) => drop(profiles.insert(profile.node, Arc::new(profile))),
+                Err(error) => {
+                    tracing::warn!(%error, "ignoring an unreadable node profile in hark.db");
+                }
+            }
+        }
+        let me = node.id();
+        let before = profiles.get(&me).cloned();
+        let before = before.unwrap_or_else(|| Arc::new(Profile::empty(me)));
+        let own = at_start(&before, node.options.node_name.clone(), awaited);
+        let directory = Self {
+            profiles: Mutex::new(profiles),
+            write_lock: tokio::sync::Mutex::default(),
+            peers: Mutex::default(),
+            changed: Notify::new(),
+            node,
+            remote,
+        };
+        if own != *before
+            && let Err(error) = directory.save(vec![own.clone()]).await
+        {
+            // The next start derives the same profile again, so a full disk need not stop this one.
+            tracing::warn!(%error, "cannot store the name of this node");
+            directory.profiles.lock().insert(me, Arc::new(own));
+        }
+        Ok(Arc::new(directory))
+    }
+
+    /// Returns this node's profile.
+    pub(crate) fn own(&self) -> Arc<Profile> {
+        let me = self.node.id();
+        let own = self.profiles.lock().get(&me).cloned();
+        own.unwrap_or_else(|| Arc::new(Profile::empty(me)))
+    }
+
+    /// Returns the profiles of the registered nodes, except those that an earlier release has left behind in a rollback.
+    pub(crate) fn current(&self) -> Vec<Arc<Profile>> {
+        let mut profiles = self.registered();
+        profiles.retain(|profile| !self.runs_older_release(profile.node));
+        profiles
+    }
+
+    /// Returns a snapshot of the names of the nodes.
+    pub(crate) fn names(&self) -> NodeNames {
+        let profiles = self.registered();
+        let names = profiles
+            .iter()
+            .filter_map(|it| Some((it.node, it.name.clone()?)));
+        NodeNames::new(self.node.catalog(), names.collect())
+    }
+
+    /// Changes this node's profile, and returns once the change is on disk.
+    pub(crate) async fn update(&self, change: impl FnOnce(&mut Profile)) -> Result<(), TopicError> {
+        let _lock = self.write_lock.lock().await;
+        let before = self.own();
+        let mut after = Profile::clone(&before);
+        change(&mut after);
+        if after == *before {
+            return Ok(());
+        }
+        if after.awaited().count() > TOPICS_AWAITED_MAX.max(before.awaited().count()) {
+            return Err(TopicError::TooMany(format!(
+                "a node holds at most {TOPICS_AWAITED_MAX} subscriptions for topics that do not exist or for nodes that are \
+                 down; create the topic or start the node first"
+            )));
+        }
+        after.version = before.version.saturating_add(1);
+        self.save(vec![after]).await
+    }
+
+    /// Stores those of the received profiles that are newer than the local copies.
+    pub(crate) async fn receive(&self, received: Vec<Profile>) -> Result<(), TopicError> {
+        let _lock = self.write_lock.lock().await;
+        let me = self.node.id();
+        let newer = received.into_iter().filter_map(|profile| {
+            if profile.node == me {
+                return recovered(&self.own(), profile);
+            }
+            let known = self.profiles.lock().get(&profile.node).map(|it| it.version);
+            (Some(profile.version) > known).then_some(profile)
+        });
+        let newer: Vec<Profile> = newer.filter(|it| it.version > 0).collect();
+        if newer.is_empty() {
+            return Ok(());
+        }
+        newer.iter().for_each(|it| self.warn_of_duplicate_name(it));
+        self.save(newer).await
+    }
+
+    fn registered(&self) -> Vec<Arc<Profile>> {
+        let (catalog, profiles) = (self.node.catalog(), self.profiles.lock());
+        let registered = catalog.nodes().filter_map(|node| profiles.get(&node.id));
+        registered.cloned().collect()
+    }
+
+    async fn save(&self, profiles: Vec<Profile>) -> Result<(), TopicError> {
+        let rows: Vec<_> = profiles
+            .iter()
+            .map(|it| (it.node, it.to_stored()))
+            .collect();
+        let own = profiles.iter().find(|it| it.node == self.node.id());
+        let awaited: Option<Vec<_>> = own.map(|own| {
+            own.awaited()
+                .map(|(node, topic)| (node, topic.clone()))
+                .collect()
+        });
+        let metadata = &self.node.metadata;
+        metadata
+            .run(move |it| it.save_profiles(&rows, awaited.as_deref()))
+            .await?;
+        let profiles = profiles.into_iter().map(|it| (it.node, Arc::new(it)));
+        self.profiles.lock().extend(profiles);
+        self.changed.notify_one();
+        Ok(())
+    }
+
+    fn warn_of_duplicate_name(&self, other: &Profile) {
+        let known = self.profiles.lock().get(&other.node).cloned();
+        let is_new_name = known.is_none_or(|known| known.name != other.name);
+        if let Some(name) = &other.name
+            && is_new_name
+            && other.node != self.node.id()
+            && other.name == self.node.options.node_name
+        {
+            tracing::warn!(
+                "node {} has the same name as this node, '{name}'; use their ids, or restart one with another --node-name",
+                other.node
+            );
+        }
+    }
+}
+
+/// Returns the stored profile with the configured name, and with the rows of `awaited`, which an earlier release may have
+/// changed.
+fn at_start(stored: &Profile, name: Option<String>, awaited: Vec<(NodeId, TopicName)>) -> Profile {
+    let mut own = Profile {
+        name,
+        ..stored.clone()
+    };
+    own.subscriptions.retain(|_, id| id.is_some());
+    own.pending.clear();
+    for (node, topic) in awaited {
+        if node == own.node {
+            own.subscriptions.entry(topic).or_default();
+        } else {
+            own.pending.insert((node, topic));
+        }
+    }
+    own.version = own.version.saturating_add(u64::from(own != *stored));
+    own
+}
+
+/// Merges another node's copy of this node's profile, if the local one does not supersede it: the disk was replaced.
+fn recovered(own: &Profile, mut copy: Profile) -> Option<Profile> {
+    if copy.version < own.version || copy == *own {
+        return None;
+    }
+    copy.version = copy.version.saturating_add(1);
+    copy.name.clone_from(&own.name);
+    copy.subscriptions.extend(own.subscriptions.clone());
+    copy.pending.extend(own.pending.clone());
+    Some(copy)
+}

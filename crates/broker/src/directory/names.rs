@@ -1,0 +1,128 @@
+//! Finds nodes by id or name.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use catalog::Catalog;
+use model::NodeId;
+
+use crate::error::NodeError;
+
+/// Most names that an error message lists.
+const LISTED_MAX: usize = 12;
+/// Most characters of the caller's input that an error message repeats.
+const QUOTED_CHARS_MAX: usize = 64;
+
+/// A snapshot of the names of the cluster's nodes. Names need not be unique, and may look like numbers.
+#[derive(Debug, Clone)]
+pub struct NodeNames {
+    catalog: Arc<Catalog>,
+    names: BTreeMap<NodeId, String>,
+}
+
+/// How to read digits that are neither a node's decimal id nor its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeSyntax {
+    /// Never as binary, so that a request cannot remove the wrong node.
+    Strict,
+    /// As decimal with leading zeros, and then as binary.
+    Lenient,
+}
+
+impl NodeNames {
+    pub(super) const fn new(catalog: Arc<Catalog>, names: BTreeMap<NodeId, String>) -> Self {
+        Self { catalog, names }
+    }
+
+    /// Returns the name of a node, if it has one.
+    #[must_use]
+    pub fn of(&self, node: NodeId) -> Option<&str> {
+        self.names.get(&node).map(String::as_str)
+    }
+
+    /// Returns the names that can be shown instead of ids: those that no other node has, and that do not read as another id.
+    #[must_use]
+    pub fn unambiguous(&self) -> BTreeMap<NodeId, String> {
+        let mut uses = BTreeMap::<&str, usize>::new();
+        for name in self.names.values() {
+            *uses.entry(name).or_default() += 1;
+        }
+        let is_other_id = |node: NodeId, name: &str| {
+            let id = name.parse::<NodeId>().ok().filter(|id| *id != node);
+            id.is_some_and(|id| self.is_taken(id) || id.to_string() != name)
+        };
+        let names = self.names.iter();
+        let names = names.filter(|(node, name)| {
+            uses.get(name.as_str()) == Some(&1) && !is_other_id(**node, name)
+        });
+        names.map(|(node, name)| (*node, name.clone())).collect()
+    }
+
+    /// Returns the node with this id or name. An id takes precedence over a name, and an exact name over one that differs in
+    /// case. A number that matches no node is returned as an id, for the operation to handle.
+    pub fn resolve(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
+        let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+        let padded = text.parse().ok().filter(|_| is_digits).map(NodeId);
+        let decimal = padded.filter(|id| id.to_string() == text);
+        let argument = text.parse::<NodeId>().ok();
+        let binary = argument.filter(|_| text.starts_with("0b"));
+        if let Some(id) = binary.or_else(|| decimal.filter(|id| self.is_taken(*id))) {
+            return Ok(id);
+        }
+        if let Some(id) = self.find_name(text)? {
+            return Ok(id);
+        }
+        let number = match syntax {
+            NodeSyntax::Strict => decimal,
+            NodeSyntax::Lenient => {
+                let mut readings = padded.into_iter().chain(argument);
+                readings
+                    .find(|id| self.is_taken(*id))
+                    .or(padded)
+                    .or(argument)
+            }
+        };
+        number.ok_or_else(|| self.unknown(text))
+    }
+
+    fn is_taken(&self, id: NodeId) -> bool {
+        self.catalog.node(id).is_some() || self.catalog.is_removed(id)
+    }
+
+    fn find_name(&self, text: &str) -> Result<Option<NodeId>, NodeError> {
+        let similar = self
+            .names
+            .iter()
+            .filter(|(_, name)| name.eq_ignore_ascii_case(text));
+        let has_exact = similar.clone().any(|(_, name)| name == text);
+        let matching = similar.filter(|(_, name)| !has_exact || *name == text);
+        let nodes: Vec<NodeId> = matching.map(|(node, _)| *node).collect();
+        if nodes.len() > 1 {
+            let ids = listed(nodes.iter().map(ToString::to_string));
+            let why = format!("several nodes are named '{text}'; use one of their ids: {ids}");
+            return Err(NodeError::Name(why));
+        }
+        Ok(nodes.first().copied())
+    }
+
+    fn unknown(&self, text: &str) -> NodeError {
+        let text: String = text.chars().take(QUOTED_CHARS_MAX).collect();
+        let nodes = self.catalog.nodes().map(|node| match self.of(node.id) {
+            Some(name) => format!("{name} ({})", node.id),
+            None => node.id.to_string(),
+        });
+        NodeError::Name(format!(
+            "no node has the name or id '{}'; the nodes are {}",
+            text.escape_debug(),
+            listed(nodes)
+        ))
+    }
+}
+
+fn listed(mut items: impl Iterator<Item = String>) -> String {
+    let shown: Vec<String> = items.by_ref().take(LISTED_MAX).collect();
+    match items.count() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

@@ -1,0 +1,174 @@
+//! Sends profiles to the other nodes.
+//!
+//! A node sends its own profile to every node. It relays all profiles to its two successors in the ring of live nodes, which
+//! is how a new node learns of nodes that are down. It also returns each node's own profile to it, in case that node has lost
+//! its disk. Nothing is sent while nothing changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{Incarnation, Instant, NodeId};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::{Directory, Profile};
+use crate::revision::News;
+
+/// How often to check for nodes that have started, and to retry failed calls.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// How often to check whether a node with an earlier release has been upgraded.
+const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const RELAY_SUCCESSORS: usize = 2;
+const CONCURRENT_CALLS: usize = 16;
+/// A message is full once its profiles have this many entries.
+const ENTRIES_PER_MESSAGE: usize = 4096;
+
+/// The state of the exchange with one other node. A restart of that node resets it.
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    incarnation: Incarnation,
+    /// Whether its release has profiles; `None` until it has answered.
+    has_profiles: Option<bool>,
+    /// The profile versions that it has acknowledged.
+    acknowledged: BTreeMap<NodeId, u64>,
+    is_call_running: bool,
+    retry_at: Option<Instant>,
+}
+
+/// Profiles that a node has not acknowledged yet.
+#[derive(Debug)]
+struct Delivery {
+    to: NodeId,
+    incarnation: Incarnation,
+    profiles: Vec<Arc<Profile>>,
+}
+
+impl Directory {
+    /// Keeps the other nodes up to date until shutdown.
+    pub(crate) async fn share_profiles(self: Arc<Self>, mut stopped: News) {
+        let mut calls = JoinSet::new();
+        loop {
+            while calls.try_join_next().is_some() {}
+            for delivery in self.due_deliveries(CONCURRENT_CALLS.saturating_sub(calls.len())) {
+                let directory = Arc::clone(&self);
+                calls.spawn(async move { directory.deliver(delivery).await });
+            }
+            tokio::select! {
+                biased;
+                () = stopped.changed() => break,
+                () = self.changed.notified() => {}
+                () = sleep(CHECK_INTERVAL) => {}
+            }
+        }
+        calls.shutdown().await;
+    }
+
+    /// Records that a node has sent profiles, so it is up and its release has them.
+    pub(crate) fn note_sender(&self, node: NodeId) {
+        if let Some(peer) = self.peers.lock().get_mut(&node) {
+            peer.has_profiles = Some(true);
+            peer.retry_at = None;
+        }
+    }
+
+    pub(super) fn runs_older_release(&self, node: NodeId) -> bool {
+        let peers = self.peers.lock();
+        peers
+            .get(&node)
+            .is_some_and(|it| it.has_profiles == Some(false))
+    }
+
+    /// Returns up to `limit` deliveries, and marks them as running.
+    fn due_deliveries(&self, limit: usize) -> Vec<Delivery> {
+        let profiles = self.profiles.lock().clone();
+        if profiles.is_empty() {
+            return Vec::new();
+        }
+        let (me, catalog, now) = (self.node.id(), self.node.catalog(), self.node.now());
+        let higher = catalog.nodes().filter(|node| node.id > me);
+        let ring = higher.chain(catalog.nodes().filter(|node| node.id < me));
+        let live: Vec<_> = ring.filter(|node| self.node.is_up(node.id)).collect();
+        let (mut peers, mut deliveries, mut successors) = (self.peers.lock(), Vec::new(), 0);
+        for node in live {
+            let peer = peers.entry(node.id).or_default();
+            if peer.incarnation != node.incarnation {
+                *peer = Peer {
+                    incarnation: node.incarnation,
+                    ..Peer::default()
+                };
+            }
+            let is_successor = successors < RELAY_SUCCESSORS;
+            successors += usize::from(peer.has_profiles != Some(false));
+            if peer.is_call_running || peer.retry_at > Some(now) || deliveries.len() == limit {
+                continue;
+            }
+            let profiles = match is_successor {
+                true => peer.unacknowledged(profiles.values()),
+                false => {
+                    peer.unacknowledged([me, node.id].iter().filter_map(|id| profiles.get(id)))
+                }
+            };
+            if !profiles.is_empty() {
+                peer.is_call_running = true;
+                deliveries.push(Delivery {
+                    to: node.id,
+                    incarnation: node.incarnation,
+                    profiles,
+                });
+            }
+        }
+        deliveries
+    }
+
+    async fn deliver(&self, delivery: Delivery) {
+        let sent = self.send(&delivery).await;
+        let (now, mut peers) = (self.node.now(), self.peers.lock());
+        let peer = peers.get_mut(&delivery.to);
+        let Some(peer) = peer.filter(|peer| peer.incarnation == delivery.incarnation) else {
+            return;
+        };
+        peer.is_call_running = false;
+        peer.has_profiles = sent.as_ref().ok().copied();
+        match sent {
+            Ok(true) => {
+                let versions = delivery.profiles.iter().map(|it| (it.node, it.version));
+                peer.acknowledged.extend(versions);
+                self.changed.notify_one();
+            }
+            Ok(false) => peer.retry_at = Some(now.after(UPGRADE_CHECK_INTERVAL)),
+            Err(reason) => {
+                tracing::debug!(node = %delivery.to, reason, "node profiles were not delivered");
+                peer.retry_at = Some(now.after(CHECK_INTERVAL));
+            }
+        }
+    }
+
+    /// Sends the profiles. Returns false if the node's release does not have profiles.
+    async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, String> {
+        let is_known = self.peers.lock().get(to).and_then(|it| it.has_profiles);
+        if is_known != Some(true) && !self.remote.supports_profiles(*to).await? {
+            return Ok(false);
+        }
+        let profiles = profiles.iter().map(|it| Profile::clone(it)).collect();
+        self.remote.send_profiles(*to, profiles).await?;
+        Ok(true)
+    }
+}
+
+impl Peer {
+    /// Returns the profiles that the node lacks, as many as fit in one message.
+    fn unacknowledged<'a>(
+        &self,
+        profiles: impl Iterator<Item = &'a Arc<Profile>>,
+    ) -> Vec<Arc<Profile>> {
+        let mut entries = 0;
+        let lacking = profiles.filter(|it| self.acknowledged.get(&it.node) < Some(&it.version));
+        let fitting = lacking.take_while(|profile| {
+            let has_room = entries < ENTRIES_PER_MESSAGE;
+            entries += profile.entries() + 1;
+            has_room
+        });
+        fitting.cloned().collect()
+    }
+}

@@ -1,0 +1,62 @@
+//! Sends profiles to other nodes, and changes their subscriptions.
+
+use std::time::Duration;
+
+use model::{NodeId, TopicName};
+
+use super::message::profile::Profile;
+use super::message::{Ask, Response};
+use super::version::VERSION_OF_COPY_SETTINGS;
+use super::{Remote, unexpected};
+
+/// The first version of messages with profiles.
+const VERSION_OF_PROFILES: u8 = 10;
+/// Covers a round trip and a write to `hark.db`.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Remote {
+    /// Returns whether the release of a node has profiles, or an error if the node does not answer.
+    pub(crate) async fn supports_profiles(&self, node: NodeId) -> Result<bool, String> {
+        match self.is_older(node, VERSION_OF_PROFILES).await {
+            Some(false) => Ok(true),
+            // A node that is shutting down refuses every version, so check one that all releases accept.
+            Some(true) if self.is_older(node, VERSION_OF_COPY_SETTINGS).await == Some(false) => {
+                Ok(false)
+            }
+            _ => Err(format!("node {node} does not answer")),
+        }
+    }
+
+    /// Sends profiles, and returns once the node has stored them.
+    pub(crate) async fn send_profiles(
+        &self,
+        node: NodeId,
+        profiles: Vec<Profile>,
+    ) -> Result<(), String> {
+        match self.ask(node, 0, Ask::Profiles { profiles }, TIMEOUT).await {
+            Ok(Response::Noted) => Ok(()),
+            other => Err(unexpected(node, other)),
+        }
+    }
+
+    /// Asks `to` to change the subscriptions of `node`, and returns the new profile of `to`.
+    ///
+    /// The inner error means that `to` has reached its limit of subscriptions. The outer one is temporary.
+    pub(crate) async fn change_subscriptions(
+        &self,
+        to: NodeId,
+        node: NodeId,
+        topics: &[TopicName],
+        is_on: bool,
+    ) -> Result<Result<Profile, String>, String> {
+        let ask = Ask::ChangeSubscriptions {
+            node,
+            topics: topics.to_vec(),
+            is_on,
+        };
+        match self.ask(to, 0, ask, TIMEOUT).await {
+            Ok(Response::Profile(outcome)) => Ok(outcome),
+            other => Err(unexpected(to, other)),
+        }
+    }
+}

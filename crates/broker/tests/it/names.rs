@@ -1,0 +1,128 @@
+//! Every node knows the names of all nodes, and resolves them to ids.
+
+use std::sync::Arc;
+
+use broker::NodeSyntax::{Lenient, Strict};
+use broker::{BrokerOptions, NodeSyntax};
+use model::NodeId;
+
+use crate::cluster::{ClusterNode, Hub};
+use crate::memory::MemoryStore;
+use crate::node::{eventually, options, topic};
+
+fn named(name: &str) -> BrokerOptions {
+    BrokerOptions {
+        node_name: (!name.is_empty()).then(|| name.to_owned()),
+        ..options()
+    }
+}
+
+/// Starts a node for each name, and waits until all know all names. An empty name stands for none.
+async fn cluster(names: &[&str]) -> (Arc<Hub>, Vec<ClusterNode>) {
+    let (hub, mut nodes) = (Hub::new(1), Vec::new());
+    for (id, name) in (0..).map(NodeId).zip(names) {
+        hub.register(id);
+        nodes.push(hub.start(id, named(name)).await);
+    }
+    for node in &nodes {
+        until_known(node, names).await;
+    }
+    (hub, nodes)
+}
+
+async fn until_known(node: &ClusterNode, names: &[&str]) {
+    eventually(&format!("node {} knows {names:?}", node.id), || {
+        let known = node.broker.node_names();
+        let mut expected = (0..).map(NodeId).zip(names);
+        expected.all(|(id, name)| known.of(id).unwrap_or_default() == *name)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ids_and_names_resolve_to_one_node_or_fail() {
+    let (_hub, nodes) =
+        cluster(&["A", "twin", "twin", "011", "100", "0", "42", "a", "Web", ""]).await;
+    let names = nodes[9].broker.node_names();
+    let cases: [(&str, NodeSyntax, Result<u16, &str>); 17] = [
+        ("A", Strict, Ok(0)),
+        ("a", Strict, Ok(7)),
+        ("WEB", Strict, Ok(8)),
+        ("twin", Lenient, Err("use one of their ids: 1, 2")),
+        ("011", Strict, Ok(3)),
+        ("100", Strict, Ok(4)),
+        ("0", Strict, Ok(0)),
+        ("42", Strict, Ok(6)),
+        ("0b101010", Strict, Ok(42)),
+        ("0b11", Strict, Ok(3)),
+        ("101", Strict, Ok(101)),
+        ("101", Lenient, Ok(5)),
+        ("007", Lenient, Ok(7)),
+        ("010", Strict, Err("no node has the name or id '010'")),
+        ("+3", Lenient, Err("no node has")),
+        ("65536", Lenient, Err("no node has")),
+        (
+            "B",
+            Lenient,
+            Err("the nodes are A (0), twin (1), twin (2), 011 (3)"),
+        ),
+    ];
+    for (text, syntax, expected) in cases {
+        match (names.resolve(text, syntax), expected) {
+            (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
+            (resolved, _) => assert_eq!(resolved.ok(), expected.ok().map(NodeId), "{text}"),
+        }
+    }
+    let shown = Vec::from_iter(names.unambiguous().into_values());
+    assert_eq!(shown, ["A", "011", "100", "42", "a", "Web"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn names_of_nodes_that_are_down_are_stored_and_relayed() {
+    let (hub, mut nodes) = cluster(&["A", "B", "C"]).await;
+    hub.forget(NodeId(2));
+    hub.forget(NodeId(1));
+    nodes.pop();
+    let (dir, store) = nodes.pop().unwrap().crash();
+    hub.part([NodeId(1)]);
+    let renamed = hub
+        .start_on(NodeId(1), dir, store, named("Z"))
+        .await
+        .unwrap();
+    until_known(&renamed, &["A", "Z", "C"]).await;
+
+    hub.part([]);
+    hub.register(NodeId(3));
+    let new = hub.start(NodeId(3), options()).await;
+    for node in [&nodes[0], &new] {
+        until_known(node, &["A", "Z", "C", ""]).await;
+    }
+    assert!(new.broker.resolve_node("B", Lenient).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_a_new_disk_recovers_its_subscriptions_under_its_new_name() {
+    let (hub, mut nodes) = cluster(&["A", "B"]).await;
+    let topics = [topic("news")];
+    nodes[0]
+        .broker
+        .subscribe_node(&topics, Some(NodeId(1)), true)
+        .await
+        .unwrap();
+    // Restarting the other node too resets the exchange, as a new incarnation does in a real cluster.
+    hub.forget(NodeId(1));
+    hub.forget(NodeId(0));
+    nodes.pop();
+    let (dir, store) = nodes.pop().unwrap().crash();
+    let empty = tempfile::tempdir().unwrap();
+    let replaced = hub
+        .start_on(NodeId(1), empty, MemoryStore::new(), named("C"))
+        .await
+        .unwrap();
+    let first = hub
+        .start_on(NodeId(0), dir, store, named("A"))
+        .await
+        .unwrap();
+    until_known(&first, &["A", "C"]).await;
+    assert_eq!(replaced.broker.monitor().status().subscriptions, topics);
+}

@@ -1,0 +1,77 @@
+//! Descriptions count the records from before changes of mode or partitions.
+
+use broker::{Acks, NewTopic, Publish, Totals};
+use model::Mode;
+
+use crate::cluster::Hub;
+use crate::gossip::{said, say};
+use crate::node::{record, topic};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_counts_all_records_after_each_change() {
+    let (_hub, nodes) = Hub::of(3).await;
+    let (name, admin) = (topic("news"), &nodes[0].broker);
+    let created = admin
+        .create_topic(NewTopic::named(name.clone()))
+        .await
+        .unwrap()
+        .created;
+    let changes = [
+        (Mode::Leader, Some(4)),
+        (Mode::Gossip, None),
+        (Mode::Leader, Some(2)),
+        (Mode::Leader, Some(1)),
+    ];
+    let mut before = Totals::default();
+    for (round, (mode, partitions)) in changes.into_iter().enumerate() {
+        for node in &nodes {
+            node.broker.topic_detailed(&name).await.unwrap();
+            let records = said(round, 0..10).into_iter().map(|text| record(&text));
+            let publish = Publish::new(&name, records.collect());
+            node.broker.publish(publish, Acks::All).await.unwrap();
+        }
+        let changed = admin.switch_mode(&name, mode, partitions).await.unwrap();
+        assert_eq!(changed.created, created);
+        let mut totals = before;
+        for node in &nodes {
+            let listed = node.broker.topics_detailed().await.remove(0);
+            let described = node.broker.topic_detailed(&name).await.unwrap();
+            for topic in [listed, described] {
+                totals = topic.totals();
+                assert_eq!(totals.records, before.records + 30, "{topic:?}");
+                assert!(totals.bytes > before.bytes, "{topic:?}");
+                assert_eq!(
+                    (topic.created, topic.predecessors.len()),
+                    (created, round + 1)
+                );
+            }
+        }
+        before = totals;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unreachable_predecessor_is_reported() {
+    let (hub, nodes) = Hub::of(2).await;
+    let name = topic("news");
+    let created = nodes[0]
+        .broker
+        .create_topic(NewTopic::named(name.clone()))
+        .await
+        .unwrap();
+    say(&nodes[0].broker, &name, &said(0, 0..5)).await;
+    nodes[0]
+        .broker
+        .switch_mode(&name, Mode::Gossip, None)
+        .await
+        .unwrap();
+    let leader = created.partitions[0].leader.unwrap();
+    let other = nodes.iter().find(|node| node.id != leader).unwrap();
+    hub.part([leader]);
+    let listed = other.broker.topics_detailed().await.remove(0);
+    let reasons = Vec::from_iter(listed.all_partitions().filter_map(|it| it.silence.as_ref()));
+    assert!(
+        matches!(&reasons[..], [why] if why.contains("before a change")),
+        "{listed:?}"
+    );
+}
