@@ -71,6 +71,8 @@ struct Term {
     isr: Vec<NodeId>,
     /// The ISR that was asked for last. It may hold already, so its members count too.
     asked: Vec<NodeId>,
+    /// Whether a request for `asked` got no answer, so that it may still take effect.
+    is_request_in_doubt: bool,
     /// Those that keep up and lack a little. Commits wait for them, or under load they would never have all.
     joining: Vec<NodeId>,
     followers: Followers,
@@ -107,6 +109,7 @@ impl Replica {
             replicas: Vec::new(),
             isr: Vec::new(),
             asked: Vec::new(),
+            is_request_in_doubt: false,
             joining: Vec::new(),
             followers: Followers::default(),
             steady_since: now,
@@ -114,6 +117,7 @@ impl Replica {
         if term.isr != agreed.isr {
             term.steady_since = now;
             term.asked.clear();
+            term.is_request_in_doubt = false;
             // One that was put out may come back with another disk.
             let left = |node: &NodeId| term.isr.contains(node) && !agreed.isr.contains(node);
             term.followers.forget(left);
@@ -250,7 +254,7 @@ impl Replica {
         tip.end >= start && term.followers.has(follower) && is_same
     }
 
-    /// The others in the ISR that this leader has not heard for this long.
+    /// Returns the followers that commits wait for, and that this leader has not heard for this long.
     #[must_use]
     pub fn silent(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         let Some(term) = &self.term else {
@@ -260,13 +264,50 @@ impl Replica {
             let heard = term.followers.heard(**node).unwrap_or(term.began);
             **node != self.me && now.since(heard) >= since
         };
-        term.isr.iter().filter(is_silent).copied().collect()
+        let is_counted = |node: &&NodeId| {
+            term.isr.contains(node) || term.asked.contains(node) || term.joining.contains(node)
+        };
+        let counted = term.replicas.iter().filter(is_counted);
+        counted.filter(is_silent).copied().collect()
     }
 
     /// Another ISR to ask the cluster for, if there should be one: without those that are behind for long,
     /// and with those that have caught up. From now on its members count, for one of them may lead as soon
     /// as it is agreed on, and this leader may hear that late.
-    pub fn next_isr(&mut self, now: Instant) -> Option<Vec<NodeId>> {
+    ///
+    /// A fenced node does not join (as in Kafka's KIP-841). One that shuts down fences itself while it still
+    /// follows, and commits would wait for it after it has gone.
+    pub fn next_isr(
+        &mut self,
+        now: Instant,
+        is_fenced: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
+        let wanted = self.choose_isr(now, is_fenced);
+        self.commit();
+        wanted
+    }
+
+    /// Records that the cluster has answered the last request of [`Self::next_isr`] and left the partition unchanged.
+    /// Commits stop waiting for the nodes that were to join, unless an earlier request may still take effect.
+    pub fn isr_request_rejected(&mut self) {
+        if let Some(term) = self.term.as_mut().filter(|term| !term.is_request_in_doubt) {
+            term.asked.clear();
+        }
+        self.commit();
+    }
+
+    /// Records that the last request of [`Self::next_isr`] got no answer.
+    pub fn isr_request_unanswered(&mut self) {
+        if let Some(term) = &mut self.term {
+            term.is_request_in_doubt = true;
+        }
+    }
+
+    fn choose_isr(
+        &mut self,
+        now: Instant,
+        is_fenced: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
         let committed = self.committed;
         let term = self.term.as_mut()?;
         let (mut wanted, mut joining) = (Vec::new(), Vec::new());
@@ -275,6 +316,8 @@ impl Replica {
             let is_new = is_in && now.since(term.began) < PATIENCE;
             if *node == self.me || is_new {
                 wanted.push(*node);
+            } else if !is_in && is_fenced(*node) {
+                term.followers.disqualify(*node);
             } else if term.followers.keeps_up(*node, now) {
                 let has_all = is_in || term.followers.end(*node) >= committed;
                 let list = if has_all { &mut wanted } else { &mut joining };

@@ -20,6 +20,8 @@ struct Follower {
     caught_up: Option<Instant>,
     /// When it was last heard, and where the leader's log ended then.
     heard: (Instant, Offset),
+    /// Whether it must be heard again before it counts as keeping up.
+    is_disqualified: bool,
 }
 
 impl Followers {
@@ -41,6 +43,7 @@ impl Followers {
                 end,
                 caught_up,
                 heard,
+                is_disqualified: false,
             },
         );
     }
@@ -53,6 +56,13 @@ impl Followers {
 
     pub(crate) fn forget(&mut self, is_gone: impl Fn(&NodeId) -> bool) {
         self.0.retain(|node, _| !is_gone(node));
+    }
+
+    /// Stops counting a follower as keeping up until it is heard again.
+    pub(crate) fn disqualify(&mut self, node: NodeId) {
+        if let Some(follower) = self.0.get_mut(&node) {
+            follower.is_disqualified = true;
+        }
     }
 
     pub(crate) fn has(&self, node: NodeId) -> bool {
@@ -78,7 +88,8 @@ impl Followers {
 
     /// Whether a node has lately had all that there was.
     pub(crate) fn keeps_up(&self, node: NodeId, now: Instant) -> bool {
-        let caught_up = self.caught_up(node);
+        let follower = self.0.get(&node).filter(|it| !it.is_disqualified);
+        let caught_up = follower.and_then(|it| it.caught_up);
         caught_up.is_some_and(|at| now.since(at) < PATIENCE)
     }
 

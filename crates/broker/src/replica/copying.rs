@@ -264,8 +264,22 @@ impl Replica {
     }
 
     /// Another ISR to ask the cluster for, if there should be one.
-    pub(crate) fn next_isr(&self, now: Instant) -> Option<Vec<NodeId>> {
-        self.outcomes.lock().replica.next_isr(now)
+    pub(crate) fn next_isr(
+        &self,
+        now: Instant,
+        is_fenced: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
+        self.update(|machine| machine.next_isr(now, is_fenced))
+    }
+
+    /// See [`replica::Replica::isr_request_rejected`].
+    pub(crate) fn isr_request_rejected(&self) {
+        self.update(replica::Replica::isr_request_rejected);
+    }
+
+    /// See [`replica::Replica::isr_request_unanswered`].
+    pub(crate) fn isr_request_unanswered(&self) {
+        self.update(replica::Replica::isr_request_unanswered);
     }
 
     /// Followers in sync that were not heard for so long.

@@ -217,16 +217,24 @@ impl Replica {
 
     /// A follower has all records between these offsets on its disk.
     pub(crate) fn follower_synced(&self, node: NodeId, start: Offset, end: Offset, now: Instant) {
+        self.update(|machine| {
+            machine.follower_synced(node, end, now);
+            machine.follower_begins(node, start);
+        });
+    }
+
+    /// Changes the state machine, then acknowledges and shows whatever that has committed.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut replica::Replica) -> T) -> T {
         let mut outcomes = self.outcomes.lock();
         let before = self.end();
-        outcomes.replica.follower_synced(node, end, now);
-        outcomes.replica.follower_begins(node, start);
+        let result = change(&mut outcomes.replica);
         let due = self.commit(&mut outcomes);
         drop(outcomes);
         due.tell();
         if self.end() > before {
             self.context.waiters.notify(self.id.index);
         }
+        result
     }
 
     fn lost(&self, attempt: u64, base: Offset) -> Vec<oneshot::Sender<Appended>> {

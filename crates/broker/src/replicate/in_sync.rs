@@ -31,7 +31,7 @@ struct Due {
     /// Followers that should have asked for more by now.
     silent: BTreeSet<NodeId>,
     /// Partitions with another ISR than the cluster knows.
-    in_sync: Vec<PartitionChange>,
+    in_sync: Vec<(Arc<Replica>, PartitionChange)>,
     /// Partitions that other nodes are to lead.
     leaving: Vec<(Arc<Replica>, PartitionChange)>,
     /// Whether they leave because this node can store nothing.
@@ -72,6 +72,7 @@ impl Replication {
             ..Due::default()
         };
         let mut deputies = Deputies::default();
+        let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
         for (_, replica, agreed) in self.led_copies() {
             due.partitions += 1;
             let me = Some(self.node.id());
@@ -84,9 +85,9 @@ impl Replication {
                 continue;
             }
             due.silent.extend(replica.silent_followers(now, silence));
-            if let Some(isr) = replica.next_isr(now) {
+            if let Some(isr) = replica.next_isr(now, is_fenced) {
                 let change = change(&replica, &agreed, isr, agreed.leader);
-                due.in_sync.push(change);
+                due.in_sync.push((replica, change));
             } else if let Some(next) = self.next_leader(&catalog, &mut deputies, &replica, &agreed)
             {
                 let change = change(&replica, &agreed, agreed.isr.clone(), Some(next));
@@ -96,15 +97,21 @@ impl Replication {
         due
     }
 
-    async fn tell_who_is_in_sync(&self, changes: &[PartitionChange]) {
-        for changes in changes.chunks(CHANGED_AT_ONCE) {
-            let changes = changes.to_vec();
-            // What was not taken has changed meanwhile, and is looked at again.
-            let _ = self
-                .node
-                .cluster
-                .propose(Command::ChangePartitions { changes })
-                .await;
+    async fn tell_who_is_in_sync(&self, requests: &[(Arc<Replica>, PartitionChange)]) {
+        for requests in requests.chunks(CHANGED_AT_ONCE) {
+            let changes = requests.iter().map(|(_, change)| change.clone()).collect();
+            let command = Command::ChangePartitions { changes };
+            let outcome = self.node.cluster.propose(command).await;
+            let catalog = self.node.catalog();
+            for (replica, change) in requests {
+                let epoch = catalog.partition(replica.id).map(|state| state.epoch);
+                if outcome.is_err() {
+                    replica.isr_request_unanswered();
+                } else if epoch == Some(change.expected_epoch) {
+                    // The catalog skips a change that adds a node which was fenced meanwhile.
+                    replica.isr_request_rejected();
+                }
+            }
         }
     }
 

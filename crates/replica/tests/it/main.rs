@@ -7,6 +7,7 @@
 )]
 
 mod cluster;
+mod joining;
 mod late;
 mod log;
 mod required;
