@@ -7,18 +7,20 @@
 //! ```
 //!
 //! A question that met a node which does not lead, or does not know yet that it does, is asked once
-//! more as of a fresh catalog: such a node has done nothing. A node that does not answer is not asked
-//! again by itself, except for batches that a second try cannot append twice. One that is known to be
-//! down is not asked at all.
+//! more as of a fresh catalog: such a node has done nothing. A request that was lost on a cut link is sent
+//! again if it is safe to repeat ([`retry`]). A node that is known to be down is not asked at all, and calls to a node
+//! that fails meanwhile end early ([`failover`]).
 
 pub(crate) mod answer;
 mod append;
 mod codec;
 pub(crate) mod copying;
+mod failover;
 mod fetches;
 mod gather;
 pub(crate) mod message;
 mod profiles;
+mod retry;
 mod spread;
 mod status;
 #[cfg(test)]
@@ -31,18 +33,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{NodeId, PartitionIndex, TopicId};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 pub(crate) use self::answer::Answered;
 use self::append::Lanes;
 pub(crate) use self::append::too_late;
+use self::failover::Suspects;
 pub(crate) use self::fetches::{FetchSize, Fetches};
 use self::message::{Ask, Request};
 pub(crate) use self::message::{
     Copied, Followed, Following, GroupAsk, Lane, Led, Moved, Next, Pushed, Response, Session,
 };
 use crate::node::counts::Counts;
-use crate::seams::Cluster;
+use crate::seams::{CallError, Cluster};
 
 /// How long a fresh catalog is waited for.
 const REFRESH_PATIENCE: Duration = Duration::from_secs(2);
@@ -50,6 +53,8 @@ const REFRESH_PATIENCE: Duration = Duration::from_secs(2);
 const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
 /// The same, for a node that the controller believes to be down.
 const FENCED_PATIENCE: Duration = Duration::from_secs(1);
+/// How often a request is sent again because its route was replaced.
+const REROUTED_RETRIES_MAX: usize = 2;
 
 /// What is read of these bytes, as a request and as an answer, written again. To fuzz what is read from
 /// other nodes: whatever is understood at all must come out as it went in.
@@ -67,6 +72,7 @@ pub fn reread(bytes: &Bytes) -> [Option<Bytes>; 2] {
 pub(crate) struct Remote {
     pub(crate) cluster: Arc<dyn Cluster>,
     lanes: Arc<Lanes>,
+    suspects: Arc<Suspects>,
     counts: Arc<Counts>,
 }
 
@@ -104,6 +110,7 @@ impl Remote {
         Self {
             cluster,
             lanes: Arc::default(),
+            suspects: Arc::default(),
             counts,
         }
     }
@@ -181,11 +188,29 @@ impl Remote {
         if self.cluster.is_down(to) {
             return Err(Trouble::Unavailable(format!("node {to} is down")));
         }
-        let request = Request { revision, ask }.encode();
-        self.counts.calls.sent.add(1);
-        let called = self.cluster.call(to, request, patience).await;
+        let (mut request, mut timeout) = (Request { revision, ask }, patience);
+        let mut retries = 0..REROUTED_RETRIES_MAX;
+        let called = loop {
+            let sent = Instant::now();
+            self.counts.calls.sent.add(1);
+            let called = tokio::select! {
+                biased;
+                called = self.cluster.call(to, request.encode(), timeout) => Ok(called),
+                trouble = self.until_failed_over(to, &request.ask) => Err(trouble),
+            };
+            if !matches!(called, Ok(Ok(_))) {
+                self.counts.calls.failed.add(1);
+            }
+            match called? {
+                Err(CallError::Rerouted)
+                    if request.ask.is_repeatable() && retries.next().is_some() =>
+                {
+                    timeout = timeout.saturating_sub(request.ask.shorten_wait(sent.elapsed()));
+                }
+                called => break called,
+            }
+        };
         let answer = called.map_err(|error| {
-            self.counts.calls.failed.add(1);
             let why = format!("node {to}: {error}");
             match error.may_have_arrived() {
                 true => Trouble::Unknown(why),

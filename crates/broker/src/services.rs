@@ -147,6 +147,7 @@ impl Services {
     ) -> Tasks {
         let tasks = Tasks::default();
         tasks.spawn(self, Self::expire_regularly);
+        tasks.spawn(&Arc::new(self.admin.remote.clone()), Remote::watch_suspects);
         tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
         tasks.spawn(&self.topics, Topics::save_regularly);
         tasks.spawn(&self.retention, Retention::compact_regularly);

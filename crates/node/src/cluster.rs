@@ -89,7 +89,7 @@ impl Cluster for NodeCluster {
         // A node that others reach has not ended, even if a connection from here is refused.
         let known = catalog
             .node(node)
-            .filter(|known| self.links.detours().through(known.id).is_none());
+            .filter(|known| self.links.routes().relay_for(known.id).is_none());
         let address = known.map(|node| node.addresses.peer.clone());
         let patience = PROBE_PATIENCE + self.links.round_trip(node).unwrap_or_default();
         Box::pin(async move {
@@ -103,7 +103,7 @@ impl Cluster for NodeCluster {
     }
 
     fn answers(&self, node: NodeId, patience: Duration) -> BoxFuture<'_, bool> {
-        Box::pin(self.links.detours().answers(&self.links, node, patience))
+        Box::pin(self.links.routes().answers(&self.links, node, patience))
     }
 
     fn heed_end(&self, node: NodeId) -> BoxFuture<'_, ()> {
@@ -259,6 +259,7 @@ fn call_error(error: &peer::CallError) -> CallError {
     match (error.delivery(), error) {
         (Delivery::NotSent, error) => CallError::Unreachable(error.to_string()),
         (Delivery::Unknown, peer::CallError::TimedOut { .. }) => CallError::TimedOut,
+        (Delivery::Unknown, peer::CallError::Rerouted) => CallError::Rerouted,
         (Delivery::Unknown, error) => CallError::Broken(error.to_string()),
     }
 }

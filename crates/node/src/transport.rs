@@ -16,8 +16,8 @@ use model::{Entropy as _, NodeId};
 use parking_lot::Mutex;
 use peer::membership::{Exchange, Gossip, Liveness, Membership as _};
 use peer::{
-    Admission, CallError, Delivery, Detours, Direct, Lane, PeerOptions, Peers, Rejection,
-    RejectionCode, Security, Service, Side, Target,
+    Admission, CallError, Delivery, Direct, Dispatch, Lane, PeerOptions, Peers, Rejection,
+    RejectionCode, Routes, Security, Service, Side, Target,
 };
 use system::OsEntropy;
 use terminal::text::escaped;
@@ -42,7 +42,7 @@ struct Inner {
     state: Observer,
     book: AddressBook,
     gossip: Gossip,
-    detours: Detours,
+    routes: Routes,
     /// Why a member no longer accepts this process as its node.
     final_rejection: OnceLock<String>,
     /// Logs that the cluster was recovered without this node.
@@ -65,7 +65,7 @@ impl Links {
             state,
             book: AddressBook::default(),
             gossip,
-            detours: Detours::default(),
+            routes: Routes::default(),
             final_rejection: OnceLock::new(),
             missed_recovery: Once::new(),
             obstacles: Mutex::default(),
@@ -84,8 +84,8 @@ impl Links {
         &self.0.gossip
     }
 
-    pub(crate) fn detours(&self) -> &Detours {
-        &self.0.detours
+    pub(crate) fn routes(&self) -> &Routes {
+        &self.0.routes
     }
 
     /// Calls a node, through another one if it cannot be reached directly.
@@ -96,12 +96,12 @@ impl Links {
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
-        self.0.detours.call(self, to, service, body, deadline).await
+        self.0.routes.call(self, to, service, body, deadline).await
     }
 
     /// How long a message to a node and back takes at least, as measured lately.
     pub(crate) fn round_trip(&self, to: NodeId) -> Option<Duration> {
-        match self.0.detours.through(to) {
+        match self.0.routes.relay_for(to) {
             // How far it is from there is not known here. It is about as far again.
             Some(relay) => Some(self.direct_round_trip(relay)? * 2),
             None => self.direct_round_trip(to),
@@ -125,8 +125,12 @@ impl Links {
         self.0.peers.close(CLOSE_TIMEOUT).await;
     }
 
+    fn addresses(&self, to: NodeId) -> Vec<String> {
+        self.0.book.addresses(to, &self.0.state.view())
+    }
+
     fn direct_round_trip(&self, to: NodeId) -> Option<Duration> {
-        let addresses = self.0.book.addresses(to, &self.0.state.view());
+        let addresses = self.addresses(to);
         let mut measured = addresses.iter();
         let measured = measured.find_map(|address| self.0.peers.distance(address));
         measured.or_else(|| self.0.gossip.view().get(to)?.row.round_trip)
@@ -139,9 +143,10 @@ impl Links {
         on: (Lane, Service),
         body: Bytes,
         deadline: Duration,
+        dispatch: &Dispatch,
     ) -> Result<Bytes, CallError> {
         let until = Instant::now() + deadline;
-        let addresses = self.0.book.addresses(to, &self.0.state.view());
+        let addresses = self.addresses(to);
         let mut answer = Err(nowhere(to));
         let mut untried = addresses.len();
         for address in addresses {
@@ -150,7 +155,11 @@ impl Links {
             let left = until.saturating_duration_since(Instant::now());
             let share = left / u32::try_from(untried).unwrap_or(u32::MAX);
             untried -= 1;
-            answer = self.0.peers.call_on(&target, on, body.clone(), share).await;
+            answer = self
+                .0
+                .peers
+                .call_on(&target, on, body.clone(), share, dispatch)
+                .await;
             match &answer {
                 Err(error) if error.delivery() == Delivery::NotSent => {}
                 _ => break,
@@ -208,15 +217,15 @@ impl Links {
 }
 
 impl Direct for Links {
-    fn call(
-        &self,
+    fn call<'a>(
+        &'a self,
         to: NodeId,
         on: (Lane, Service),
         body: Bytes,
         deadline: Duration,
-    ) -> BoxFuture<'static, Result<Bytes, CallError>> {
-        let links = self.clone();
-        Box::pin(async move { links.call_directly(to, on, body, deadline).await })
+        dispatch: &'a Dispatch,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>> {
+        Box::pin(self.call_directly(to, on, body, deadline, dispatch))
     }
 
     /// Those that are believed to be alive, the nearest first.
@@ -239,6 +248,17 @@ impl Direct for Links {
 
     fn round_trip(&self, to: NodeId) -> Duration {
         self.direct_round_trip(to).unwrap_or_default()
+    }
+
+    fn silence(&self, to: NodeId) -> Option<Duration> {
+        let addresses = self.addresses(to).into_iter();
+        addresses.filter_map(|it| self.0.peers.silence(&it)).min()
+    }
+
+    fn disconnect(&self, to: NodeId) {
+        for address in self.addresses(to) {
+            self.0.peers.disconnect(&address);
+        }
     }
 }
 

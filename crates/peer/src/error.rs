@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use catalog::Refusal;
 use model::{Lineage, limits};
@@ -38,6 +39,9 @@ pub enum CallError {
         /// Whether the request may have arrived.
         delivery: Delivery,
     },
+    /// The link was cut after the request was sent, and another route works. A retry takes that route.
+    #[error("the link was cut before the answer came")]
+    Rerouted,
     /// The request is larger than a frame.
     #[error(
         "a request of {0} bytes is too large; a frame has {max} at most",
@@ -61,7 +65,7 @@ impl CallError {
     pub const fn delivery(&self) -> Delivery {
         match self {
             Self::TimedOut { delivery } | Self::Lost { delivery, .. } => *delivery,
-            Self::Failed(_) => Delivery::Unknown,
+            Self::Failed(_) | Self::Rerouted => Delivery::Unknown,
             Self::Unreachable { .. }
             | Self::Refused(_)
             | Self::TooLarge(_)
@@ -78,6 +82,26 @@ pub enum Delivery {
     NotSent,
     /// Perhaps.
     Unknown,
+}
+
+/// Records whether a call in progress may have sent its request, for a caller that drops the call.
+#[derive(Debug, Default)]
+pub struct Dispatch(AtomicBool);
+
+impl Dispatch {
+    /// Returns whether the request may have arrived.
+    #[must_use]
+    pub fn delivery(&self) -> Delivery {
+        match self.0.load(Ordering::Acquire) {
+            true => Delivery::Unknown,
+            false => Delivery::NotSent,
+        }
+    }
+
+    pub(crate) fn set(&self, delivery: Delivery) {
+        self.0
+            .store(delivery == Delivery::Unknown, Ordering::Release);
+    }
 }
 
 /// One side of a handshake, or of a connection, does not want the other.

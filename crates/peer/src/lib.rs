@@ -12,7 +12,6 @@
 
 mod activity;
 pub mod datagram;
-mod detour;
 mod error;
 mod handshake;
 mod incoming;
@@ -26,6 +25,7 @@ mod peers;
 pub mod pki;
 pub mod protocol;
 mod reader;
+mod relay;
 mod release;
 mod seams;
 mod security;
@@ -35,10 +35,10 @@ mod sources;
 mod sparing;
 mod transport;
 
-pub use detour::{Detours, Direct, Passed, Relayed, answer_passed};
-pub use error::{CallError, Delivery, Rejection, RejectionCode, Side, StartError};
+pub use error::{CallError, Delivery, Dispatch, Rejection, RejectionCode, Side, StartError};
 pub use key::{ClusterKey, ClusterKeys, KeyError};
 pub use peers::{PeerOptions, PeerTimings, Peers, Target};
+pub use relay::{Direct, Passed, Relayed, Routes, answer_passed};
 pub use release::Release;
 pub use seams::{Admission, Caller, Services};
 pub use security::{Security, SecurityError};

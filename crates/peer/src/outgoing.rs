@@ -20,7 +20,7 @@ use self::link::Link;
 use crate::error::CallError;
 use crate::peers::Shared;
 use crate::protocol::FRAME_HEADER_BYTES;
-use crate::{Delivery, Lane, Service, Target};
+use crate::{Delivery, Dispatch, Lane, Service, Target};
 
 /// All outgoing connections, by address and lane.
 pub(crate) struct Outgoing {
@@ -46,12 +46,15 @@ impl Outgoing {
         (lane, service): (Lane, Service),
         body: Bytes,
         deadline: Instant,
+        dispatch: &Dispatch,
     ) -> Result<Bytes, CallError> {
         if body.len() > limits::PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES {
             return Err(CallError::TooLarge(body.len()));
         }
         let connection = self.connection(to, lane, deadline).await?;
-        let outcome = connection.call(service, body.clone(), deadline).await;
+        let outcome = connection
+            .call(service, body.clone(), deadline, dispatch)
+            .await;
         match outcome {
             // The connection had ended, and nobody had noticed yet.
             Err(CallError::Lost {
@@ -61,7 +64,7 @@ impl Outgoing {
             outcome => return outcome,
         }
         let connection = self.connection(to, lane, deadline).await?;
-        connection.call(service, body, deadline).await
+        connection.call(service, body, deadline, dispatch).await
     }
 
     pub(crate) async fn who(&self, to: &Target, deadline: Instant) -> Result<Claim, CallError> {
@@ -91,6 +94,15 @@ impl Outgoing {
         link?.open_connection()?.distance()
     }
 
+    pub(crate) fn silence(&self, address: &str) -> Option<Duration> {
+        let connections = self.links_to(address).filter_map(|it| it.open_connection());
+        connections.map(|connection| connection.silence()).min()
+    }
+
+    pub(crate) fn disconnect(&self, address: &str) {
+        self.links_to(address).for_each(|link| link.disconnect());
+    }
+
     /// Refuses new calls; those that wait for their answers still get them.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
@@ -108,6 +120,15 @@ impl Outgoing {
         connected.unwrap_or(Err(CallError::TimedOut {
             delivery: Delivery::NotSent,
         }))
+    }
+
+    fn links_to(&self, address: &str) -> impl Iterator<Item = Arc<Link>> {
+        let links = self.links.lock();
+        let of_lane = |lane| links.get(&(address.to_owned(), lane)).cloned();
+        [Lane::Control, Lane::Data]
+            .map(of_lane)
+            .into_iter()
+            .flatten()
     }
 
     fn link(&self, address: &str, lane: Lane) -> Result<Arc<Link>, CallError> {

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::error::{CallError, StartError};
+use crate::error::{CallError, Dispatch, StartError};
 use crate::handshake::Met;
 use crate::incoming::{self, Door};
 use crate::outgoing::Outgoing;
@@ -214,10 +214,11 @@ impl Peers {
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
         let on = (service.lane(), service);
-        self.call_on(to, on, body, deadline).await
+        self.call_on(to, on, body, deadline, &Dispatch::default())
+            .await
     }
 
-    /// The same on a certain lane, for a service that may be asked on both.
+    /// Calls on a chosen lane, and notes in `dispatch` whether the request may have left.
     ///
     /// # Errors
     /// As [`Self::call`].
@@ -227,9 +228,10 @@ impl Peers {
         on: (Lane, Service),
         body: Bytes,
         deadline: Duration,
+        dispatch: &Dispatch,
     ) -> Result<Bytes, CallError> {
         let deadline = Instant::now() + deadline;
-        self.0.outgoing.call(to, on, body, deadline).await
+        self.0.outgoing.call(to, on, body, deadline, dispatch).await
     }
 
     /// Who answers there.
@@ -254,6 +256,17 @@ impl Peers {
         self.0.outgoing.distance(address)
     }
 
+    /// Returns the time since the last activity on any open connection to this address.
+    #[must_use]
+    pub fn silence(&self, address: &str) -> Option<Duration> {
+        self.0.outgoing.silence(address)
+    }
+
+    /// Discards the connections to this address. Each closes when its last call ends.
+    pub fn disconnect(&self, address: &str) {
+        self.0.outgoing.disconnect(address);
+    }
+
     /// The address by which this machine reached another one last.
     #[must_use]
     pub fn own_ip(&self) -> Option<IpAddr> {
@@ -274,7 +287,8 @@ impl Peers {
         let Some(mut door) = door else { return };
         let _nobody_listens = door.closing.send(true);
         if timeout(grace, &mut door.task).await.is_err() {
-            tracing::warn!("calls of other nodes were cut off: they took longer than {grace:?}");
+            let millis = grace.as_millis();
+            tracing::warn!("calls of other nodes were cut off: they took longer than {millis} ms");
         }
     }
 }

@@ -12,7 +12,7 @@ pub use message::{
 
 use wire::codec::Format;
 
-/// The format of handshakes, detours and membership.
+/// The format of handshakes, relayed calls and membership.
 #[derive(Debug)]
 pub(crate) struct Protocol;
 

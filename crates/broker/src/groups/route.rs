@@ -47,30 +47,33 @@ enum Location {
 impl Groups {
     /// Asks the group's coordinator, which may be this node. After a failure the next one is asked, where
     /// other nodes have copies of what it knew: what is asked twice is done once.
-    pub(crate) async fn ask_group(&self, ask: GroupAsk) -> Result<GroupAnswer, GroupError> {
+    pub(crate) async fn ask_group(&self, mut ask: GroupAsk) -> Result<GroupAnswer, GroupError> {
         self.check_hindrance(&ask)?;
-        let until = Instant::now() + FAILOVER_PATIENCE;
-        let mut may_be_done = false;
+        // Set at the first failure, which may come late in a long poll.
+        let mut retry_until = None;
         loop {
+            let asked = Instant::now();
             let answer = tokio::select! {
                 biased;
                 answer = Box::pin(self.ask_group_once(&ask)) => answer,
                 // Its coordinator may never answer: what it wants to keep is not on enough disks.
                 () = self.until_stand_in(&ask) => continue,
             };
+            let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_PATIENCE);
             match answer {
                 Err(GroupError::CoordinatorUnavailable(_) | GroupError::NotDurable(_))
-                    if Instant::now() < until
+                    if asked < until
                         && (self.has_next_coordinator(ask.group())
                             || self.stand_in(&ask).is_some()) =>
                 {
-                    may_be_done = true;
+                    retry_until = Some(until);
                     let mut changes = self.node.cluster.changes();
                     changes.mark_unchanged();
                     let _ = timeout(RETRY_INTERVAL, changes.changed()).await;
+                    ask.shorten_wait(asked.elapsed());
                 }
                 Err(GroupError::NotMember(_) | GroupError::Unknown(_))
-                    if may_be_done && ask.ends_something() =>
+                    if retry_until.is_some() && ask.ends_something() =>
                 {
                     return Ok(GroupAnswer::Done);
                 }

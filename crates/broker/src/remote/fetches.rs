@@ -197,11 +197,13 @@ impl Fetch {
     }
 
     /// If the partitions have moved, asks their new leaders, which must all answer.
-    async fn run(self, leader: NodeId, revision: u64, led: Vec<Led>) -> Answer {
+    async fn run(mut self, leader: NodeId, revision: u64, led: Vec<Led>) -> Answer {
         match self.ask(leader, revision, led).await {
             Err(Trouble::Moved(_)) => self.remote.refresh().await,
             answer => return answer,
         }
+        // A leader without records must not delay those of another. The read's next fetches wait again.
+        self.wait = Duration::ZERO;
         let leaders = self.remote.leaders(self.topic, &self.partitions());
         if !leaders.nobody.is_empty() {
             return Err(nobody());

@@ -96,6 +96,9 @@ pub enum CallError {
     /// The connection broke while the answer was awaited.
     #[error("the connection broke: {0}")]
     Broken(String),
+    /// The link was cut while the answer was awaited. A retry takes another route, which works.
+    #[error("the link was cut before the answer came")]
+    Rerouted,
 }
 
 impl CallError {

@@ -68,6 +68,10 @@ struct State {
     late: BTreeSet<NodeId>,
     /// This many answers of a node are lost, after it has done what was asked.
     lost_answers: BTreeMap<NodeId, usize>,
+    /// This many answers of a node are lost on a link that is then routed around.
+    rerouted_answers: BTreeMap<NodeId, usize>,
+    /// Nodes that are paused: their answers do not arrive.
+    paused: BTreeSet<NodeId>,
     /// Nodes that no majority answers.
     minority: BTreeSet<NodeId>,
     /// Nodes whose start is not registered yet.
@@ -112,6 +116,8 @@ impl Hub {
                 mute: BTreeSet::new(),
                 late: BTreeSet::new(),
                 lost_answers: BTreeMap::new(),
+                rerouted_answers: BTreeMap::new(),
+                paused: BTreeSet::new(),
                 minority: BTreeSet::new(),
                 unregistered: BTreeSet::new(),
                 congested: BTreeSet::new(),
@@ -310,6 +316,16 @@ impl Hub {
         self.state.lock().lost_answers.insert(id, count);
     }
 
+    /// Loses the next answers of this node to clients' requests, as a link does that is cut and then routed around.
+    pub(crate) fn reroute_answers(&self, id: NodeId, count: usize) {
+        self.state.lock().rerouted_answers.insert(id, count);
+    }
+
+    /// Withholds every answer of this node from now on, also to calls in flight and to pings.
+    pub(crate) fn pause(&self, id: NodeId) {
+        self.state.lock().paused.insert(id);
+    }
+
     /// Waits until all nodes of a cluster in which nothing was done yet have taken producer ids.
     pub(crate) async fn until_ids_are_taken(&self, nodes: &[ClusterNode]) {
         let taken = |first| Ok(Outcome::ProducerIds { first, count: 1 });
@@ -424,6 +440,11 @@ impl State {
         let bytes = self.registration.iter().map(Bytes::len).sum();
         self.queued_bytes_max = self.queued_bytes_max.max(bytes);
         true
+    }
+
+    fn reroutes_answer(&mut self, of: NodeId) -> bool {
+        let left = self.rerouted_answers.entry(of).or_default();
+        std::mem::replace(left, left.saturating_sub(1)) > 0
     }
 
     fn loses_answer(&mut self, of: NodeId) -> bool {

@@ -2,6 +2,7 @@
 
 mod damaged;
 mod disks;
+mod failover;
 mod forwarding;
 mod groups;
 mod leading;

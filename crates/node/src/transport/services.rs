@@ -67,7 +67,7 @@ impl Services for Router {
                 }
                 (Service::Relay, Some(_)) => {
                     let links = &self.links;
-                    links.detours().pass_on(links, from.claim, body).await
+                    links.routes().pass_on(links, from.claim, body).await
                 }
                 (Service::Passed, Some(_)) => {
                     let gate = Gate(self.links.0.state.clone());

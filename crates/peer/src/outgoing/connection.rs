@@ -18,7 +18,7 @@ use tokio::time::{Instant, interval, timeout_at};
 use self::pending::{Ended, Pending};
 use self::round_trip::RoundTrip;
 use crate::activity::Activity;
-use crate::error::{CallError, Delivery, RejectionCode};
+use crate::error::{CallError, Delivery, Dispatch};
 use crate::handshake::Met;
 use crate::outbox::{Outbox, Ticket, Writer};
 use crate::peers::Shared;
@@ -37,6 +37,7 @@ const NOT_IN_USE: &str = "not in use";
 pub(super) struct Connection {
     met: Met,
     since: Instant,
+    activity: Arc<Activity>,
     outbox: Outbox,
     pending: Arc<Pending>,
     next_call: AtomicU64,
@@ -65,10 +66,11 @@ impl Connection {
             last_use: Instant::now(),
             calls_seen: 0,
         };
-        let frames = reader::frames(read, None, activity);
+        let frames = reader::frames(read, None, Arc::clone(&activity));
         Arc::new(Self {
             met,
             since: Instant::now(),
+            activity,
             outbox,
             pending,
             next_call: AtomicU64::new(PING + 1),
@@ -100,6 +102,10 @@ impl Connection {
         self.since.elapsed()
     }
 
+    pub(super) fn silence(&self) -> Duration {
+        self.activity.silence()
+    }
+
     /// Smoothed; none before the first ping was answered.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         self.round_trip.smoothed()
@@ -115,6 +121,7 @@ impl Connection {
         service: Service,
         body: Bytes,
         deadline: Instant,
+        dispatch: &Dispatch,
     ) -> Result<Bytes, CallError> {
         let ticket = timeout_at(deadline, self.ticket(FRAME_HEADER_BYTES + body.len()))
             .await
@@ -128,8 +135,9 @@ impl Connection {
             service: service as u8,
             body,
         };
+        dispatch.set(Delivery::Unknown);
         self.outbox.push_with(request, Arc::clone(&ticket));
-        match timeout_at(deadline, waiting.answer()).await {
+        let answer = match timeout_at(deadline, waiting.answer()).await {
             Ok(Ok(body)) => Ok(body),
             Ok(Err(Ended::NotTaken(reason))) => Err(CallError::NotTaken(reason)),
             Ok(Err(Ended::Failed(reason))) => Err(CallError::Failed(reason)),
@@ -140,7 +148,8 @@ impl Connection {
             Err(_) => Err(CallError::TimedOut {
                 delivery: ticket.give_up(),
             }),
-        }
+        };
+        answer.inspect_err(|error| dispatch.set(error.delivery()))
     }
 
     /// Waits for a place in line.
@@ -222,7 +231,7 @@ impl Driver {
             Frame::Failure { call, reason, .. } => {
                 self.pending.complete(call, Err(Ended::NotTaken(reason)));
             }
-            Frame::Goodbye { code, reason } => return self.on_goodbye(code, reason),
+            Frame::Goodbye { reason, .. } => return self.on_goodbye(&reason),
             Frame::Busy => {}
             Frame::Request { .. } | Frame::Cancel { .. } => {
                 return Err(FrameError::Unexpected.to_string());
@@ -231,8 +240,8 @@ impl Driver {
         self.when_closed_ends()
     }
 
-    fn on_goodbye(&self, code: RejectionCode, reason: String) -> Course {
-        tracing::debug!(?code, reason, "a node takes no new calls");
+    fn on_goodbye(&self, reason: &str) -> Course {
+        tracing::debug!(reason, "a node takes no new calls");
         self.pending.close();
         self.when_closed_ends()
     }

@@ -61,6 +61,10 @@ impl Link {
         connection.as_ref().filter(|it| it.is_open()).cloned()
     }
 
+    pub(super) fn disconnect(&self) {
+        self.connection.lock().take();
+    }
+
     /// A connection to whom is expected; makes one attempt at most.
     pub(super) async fn connection(
         self: &Arc<Self>,

@@ -16,6 +16,8 @@ use super::Hub;
 
 /// What nodes ask each other all the time, to compare their clocks.
 const ABOUT_TIME: [u8; 2] = [14, 30];
+/// The kinds of requests that pass on what a client asks: appends, reads and groups.
+const FOR_CLIENTS: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
 
 /// The cluster as one of its nodes sees it.
 #[derive(Debug)]
@@ -84,6 +86,7 @@ impl Cluster for Member {
             if !request.get(9).is_some_and(|ask| ABOUT_TIME.contains(ask)) {
                 self.hub.state.lock().calls += 1;
             }
+            let is_for_client = request.get(9).is_some_and(|ask| FOR_CLIENTS.contains(ask));
             let broker = self.hub.state.lock().reached(self.me, to)?;
             if self.hub.state.lock().mute.contains(&to) {
                 sleep(deadline).await;
@@ -91,6 +94,9 @@ impl Cluster for Member {
             }
             let answer = timeout(deadline, async {
                 let answer = broker.rpc().answer(self.me, request).await;
+                if self.hub.state.lock().paused.contains(&to) {
+                    pending::<()>().await;
+                }
                 self.hub.send(to, answer).await
             });
             let answer = answer.await;
@@ -100,8 +106,18 @@ impl Cluster for Member {
             if self.hub.state.lock().loses_answer(to) {
                 return Err(CallError::Broken("the answer is lost".to_owned()));
             }
+            if is_for_client && self.hub.state.lock().reroutes_answer(to) {
+                return Err(CallError::Rerouted);
+            }
             answer.map_err(|_| CallError::TimedOut)
         })
+    }
+
+    fn answers(&self, node: NodeId, _: Duration) -> BoxFuture<'_, bool> {
+        // A paused node is fenced when a test says so, not by the other nodes.
+        let is_paused = self.hub.state.lock().paused.contains(&node);
+        let answers = !(is_paused && self.is_down(node));
+        Box::pin(async move { answers })
     }
 
     fn is_down(&self, node: NodeId) -> bool {

@@ -42,7 +42,7 @@ pub struct Passed {
     pub body: Bytes,
 }
 
-/// What may be asked on a detour: what only members ask of each other. It leads through one other node, never two.
+/// Returns whether a service may be relayed: only those between members, and never through a second relay.
 fn may_be_passed(service: Service) -> bool {
     matches!(
         service,

@@ -1,0 +1,133 @@
+//! Ends calls to a failed node early.
+//!
+//! A paused or isolated node closes no connection, so a call to it would wait for its timeout. A call for a leader or
+//! coordinator ends once another node has that role. A call that only this node can answer ends once the node is
+//! suspected and ignores a ping. A leader without a successor keeps its calls, because it may only be slow.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::Catalog;
+use model::{NodeId, PartitionId, TopicId};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::message::{Ask, Led};
+use super::{Remote, Trouble};
+use crate::node::round_trip;
+use crate::revision::{News, Revision};
+use crate::topics::internal::GROUPS_ID;
+
+/// How often membership is checked, which sends no notification.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a replaced leader still has to answer. One that shuts down cleanly does.
+const GRACE: Duration = Duration::from_millis(100);
+/// How long a suspected node has to answer a ping.
+const PING_TIMEOUT: Duration = Duration::from_millis(500);
+/// The round trips that a ping may take on top: it may need a new connection.
+const ROUND_TRIPS: u32 = 4;
+
+/// The nodes that are fenced, or down according to membership. Calls watch this set and not the catalog, so that a
+/// change of topics does not wake every long poll.
+#[derive(Debug, Default)]
+pub(super) struct Suspects {
+    nodes: Mutex<BTreeSet<NodeId>>,
+    changed: Revision,
+}
+
+impl Remote {
+    /// Keeps the set of suspects up to date until it is stopped.
+    pub(crate) async fn watch_suspects(self: Arc<Self>, mut stopped: News) {
+        let mut changes = self.cluster.changes();
+        loop {
+            let catalog = Arc::clone(&changes.borrow_and_update());
+            let others = catalog.nodes().filter(|node| node.id != self.cluster.me());
+            let suspects = others.filter(|node| node.fenced || self.cluster.is_down(node.id));
+            self.suspects.replace(suspects.map(|it| it.id).collect());
+            let changed = timeout(CHECK_INTERVAL, changes.changed());
+            if let None | Some(Ok(Err(_))) = stopped.unless_changed(changed).await {
+                return;
+            }
+        }
+    }
+
+    /// Returns when an answer of `to` is no longer worth waiting for.
+    pub(super) async fn until_failed_over(&self, to: NodeId, ask: &Ask) -> Trouble {
+        // Appends and followers watch their leader themselves.
+        if !ask.is_repeatable() && !matches!(ask, Ask::Group { .. }) {
+            return pending().await;
+        }
+        loop {
+            self.suspects.wait_for(to).await;
+            // Boxed, because few calls get here and every call would carry the memory.
+            if let Some(trouble) = Box::pin(self.check_suspect(to, ask)).await {
+                return trouble;
+            }
+        }
+    }
+
+    async fn check_suspect(&self, to: NodeId, ask: &Ask) -> Option<Trouble> {
+        let round_trip = round_trip(&*self.cluster, to);
+        let Some((topic, partitions)) = self.leaderships(ask) else {
+            let ping = PING_TIMEOUT + round_trip * ROUND_TRIPS;
+            // Most calls to a live suspect end in this time, and need no ping.
+            sleep(CHECK_INTERVAL).await;
+            let is_silent = !self.cluster.answers(to, ping).await && self.suspects.contains(to);
+            return is_silent.then(|| Trouble::Unknown(format!("node {to} is down")));
+        };
+        let mut changes = self.cluster.changes();
+        let has_moved = |catalog: &Arc<Catalog>| has_moved(catalog, to, topic, &partitions);
+        let moved = timeout(CHECK_INTERVAL, changes.wait_for(has_moved));
+        let has_moved = moved.await.ok()?.is_ok();
+        sleep(GRACE + round_trip).await;
+        let why = format!("node {to} does not answer, and another node has taken over");
+        has_moved.then(|| match ask.is_repeatable() {
+            true => Trouble::Moved(why),
+            false => Trouble::Unknown(why),
+        })
+    }
+
+    /// Returns the partitions whose leader a request is meant for.
+    fn leaderships(&self, ask: &Ask) -> Option<(TopicId, Vec<Led>)> {
+        let Ask::Group { coordinator, .. } = ask else {
+            return ask.partitions();
+        };
+        // A fallback coordinator leads no partition.
+        let catalog = self.cluster.catalog();
+        let partition = catalog.topic_by_id(GROUPS_ID)?.partition(coordinator.index);
+        partition.map(|_| (GROUPS_ID, vec![*coordinator]))
+    }
+}
+
+impl Suspects {
+    fn contains(&self, node: NodeId) -> bool {
+        self.nodes.lock().contains(&node)
+    }
+
+    fn replace(&self, suspects: BTreeSet<NodeId>) {
+        let mut nodes = self.nodes.lock();
+        let has_grown = !suspects.is_subset(&nodes);
+        *nodes = suspects;
+        drop(nodes);
+        if has_grown {
+            self.changed.advance();
+        }
+    }
+
+    async fn wait_for(&self, node: NodeId) {
+        let mut news = self.changed.news();
+        while !self.contains(node) {
+            news.changed().await;
+        }
+    }
+}
+
+/// Returns whether another node than `from` leads one of these partitions now.
+fn has_moved(catalog: &Catalog, from: NodeId, topic: TopicId, partitions: &[Led]) -> bool {
+    partitions.iter().any(|&Led { index, .. }| {
+        let state = catalog.partition(PartitionId { topic, index });
+        state.is_none_or(|state| state.leader.is_some_and(|leader| leader != from))
+    })
+}

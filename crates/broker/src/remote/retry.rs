@@ -1,0 +1,62 @@
+//! Decides which requests may be sent again after their link was cut.
+
+use std::time::Duration;
+
+use super::message::{Ask, GroupAsk};
+
+impl Ask {
+    /// Returns whether the request may be repeated although it may have arrived.
+    pub(super) const fn is_repeatable(&self) -> bool {
+        match self {
+            // Reads.
+            Self::Fetch { .. }
+            | Self::Poll(_)
+            | Self::Resolve { .. }
+            | Self::Extents { .. }
+            | Self::Lags { .. }
+            | Self::Last { .. }
+            | Self::Seek { .. }
+            | Self::Batches { .. }
+            | Self::Producers { .. }
+            | Self::Pull { .. }
+            | Self::Await { .. }
+            | Self::Logs { .. }
+            | Self::Groups { .. }
+            | Self::Visits { .. }
+            | Self::Publishers { .. }
+            | Self::Understands { .. }
+            // Idempotent writes: they name an offset or a state.
+            | Self::Push { .. }
+            | Self::Tell { .. }
+            | Self::DeleteRecords { .. }
+            | Self::Subscribe { .. }
+            | Self::Ended { .. }
+            | Self::Health(_)
+            | Self::Ages { .. } => true,
+            // Everything else is repeated by its caller, if at all: an append only under a producer id, a follower's
+            // fetch in a new session, a group's request at the current coordinator.
+            _ => false,
+        }
+    }
+
+    /// Subtracts the time that a long poll has already waited. Returns how much was subtracted.
+    pub(super) fn shorten_wait(&mut self, waited: Duration) -> Duration {
+        let wait = match self {
+            Self::Fetch { wait, .. } | Self::Await { wait, .. } => wait,
+            Self::Poll(poll) => &mut poll.wait,
+            _ => return Duration::ZERO,
+        };
+        let subtracted = waited.min(*wait);
+        *wait = wait.saturating_sub(subtracted);
+        subtracted
+    }
+}
+
+impl GroupAsk {
+    /// Subtracts the time that a long poll has already waited.
+    pub(crate) fn shorten_wait(&mut self, waited: Duration) {
+        if let Self::Poll(poll) | Self::PollAfter(poll, _) = self {
+            poll.wait = poll.wait.saturating_sub(waited);
+        }
+    }
+}

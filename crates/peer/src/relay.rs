@@ -1,0 +1,341 @@
+//! Routes around cut links.
+//!
+//! Two nodes may fail to reach each other although a third node reaches both. That node then relays their calls: one
+//! hop, never two.
+//!
+//! ```text
+//! caller ── Relay ─► a node that reaches both ── Passed ─► the target
+//! ```
+//!
+//! While calls to a node are in flight, a `monitor` watches the link and chooses the route. When it replaces a route,
+//! the calls on the old one end at once: a request that was not sent takes the new route, and any other fails with
+//! [`CallError::Rerouted`], because only its caller knows whether it may be repeated.
+//!
+//! The relay vouches for the identity that the caller has proven to it. A release without these services refuses them,
+//! and is not asked again for a minute.
+
+mod message;
+mod monitor;
+mod path;
+mod probe;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use catalog::Claim;
+use futures_util::future::BoxFuture;
+use model::{NodeId, limits};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+
+pub use self::message::{Passed, Relayed};
+use self::message::{answered, failed, opened};
+use self::path::{InFlight, Path, Route};
+use crate::service::NO_SUCH_SERVICE;
+use crate::{Admission, CallError, Caller, Delivery, Dispatch, Lane, Service, Services};
+
+/// A direct call that fails sooner was refused by the target's machine, so the process has ended.
+const REFUSED_WITHIN: Duration = Duration::from_millis(100);
+/// The most routes that one call tries.
+const ATTEMPTS_MAX: usize = 3;
+
+/// The direct connections to other nodes.
+pub trait Direct: Clone + Send + Sync + 'static {
+    /// Calls a node on this lane without a relay, and notes in `dispatch` whether the request may have left.
+    fn call<'a>(
+        &'a self,
+        to: NodeId,
+        on: (Lane, Service),
+        body: Bytes,
+        timeout: Duration,
+        dispatch: &'a Dispatch,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>>;
+
+    /// Returns the nodes that could relay calls to `to`, the best first.
+    fn others(&self, to: NodeId) -> Vec<NodeId>;
+
+    /// Returns the measured round-trip time to a node, or zero.
+    fn round_trip(&self, to: NodeId) -> Duration;
+
+    /// Returns the time since a node last showed activity on any connection to it; `None` without a connection.
+    fn silence(&self, to: NodeId) -> Option<Duration>;
+
+    /// Discards the connections to a node, so that the next direct call connects again.
+    fn disconnect(&self, to: NodeId);
+}
+
+/// The routes from this node to the others. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Routes(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    paths: Mutex<BTreeMap<NodeId, Arc<Path>>>,
+    /// Limits the calls that this node relays for others.
+    relayed_calls: Semaphore,
+}
+
+/// A request for another node.
+#[derive(Debug, Clone)]
+struct Call {
+    to: NodeId,
+    service: Service,
+    body: Bytes,
+    deadline: Instant,
+}
+
+impl Default for Routes {
+    fn default() -> Self {
+        Self(Arc::new(Inner {
+            paths: Mutex::default(),
+            relayed_calls: Semaphore::new(limits::PEER_CALLS_PASSED_ON_MAX),
+        }))
+    }
+}
+
+impl Routes {
+    /// Calls a node, through a relay if the direct link is cut.
+    ///
+    /// # Errors
+    /// As [`crate::Peers::call`], and [`CallError::Rerouted`].
+    pub async fn call(
+        &self,
+        direct: &impl Direct,
+        to: NodeId,
+        service: Service,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
+        let call = Call {
+            to,
+            service,
+            body,
+            deadline: Instant::now() + timeout,
+        };
+        let mut in_flight = self.track(direct, to);
+        let mut attempts = 0;
+        loop {
+            let (relay, started) = (in_flight.path().route().relay(), Instant::now());
+            let answer = match relay {
+                Some(relay) => self.call_via(direct, relay, in_flight.path(), &call).await,
+                None => call_directly(direct, &mut in_flight, service.lane(), call.clone()).await,
+            };
+            let error = match answer {
+                Err(error) if blames_route(&error, relay) => error,
+                answer => return answer,
+            };
+            // Failover depends on learning at once that a process has ended.
+            let may_have_ended = relay.is_none()
+                && (error.delivery() == Delivery::Unknown || started.elapsed() < REFUSED_WITHIN);
+            let path = in_flight.path();
+            if let Some(probed) = path.report_failure(relay)
+                && !may_have_ended
+            {
+                let _ = timeout_at(call.deadline, probed).await;
+            }
+            attempts += 1;
+            if path.route().relay() == relay || call.time_left().is_zero() {
+                return Err(error);
+            }
+            if error.delivery() == Delivery::Unknown {
+                return Err(CallError::Rerouted);
+            }
+            if attempts == ATTEMPTS_MAX {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Returns whether a node answers a ping in time, directly or through a relay.
+    pub async fn answers(&self, direct: &impl Direct, to: NodeId, timeout: Duration) -> bool {
+        // Counts as an unanswered call, so that a silent link is probed.
+        let in_flight = self.track(direct, to);
+        let head_start = match in_flight.path().route() {
+            Route::Via(_) => Duration::ZERO,
+            Route::Direct | Route::Unreachable => timeout / 4,
+        };
+        self.first_answer(direct, to, head_start, timeout).await != Route::Unreachable
+    }
+
+    /// Returns the relay for a node that is not reached directly.
+    #[must_use]
+    pub fn relay_for(&self, to: NodeId) -> Option<NodeId> {
+        self.0.paths.lock().get(&to)?.route().relay()
+    }
+
+    /// Handles the service Relay: forwards a call of the node `from`.
+    pub async fn pass_on(&self, direct: &impl Direct, from: Claim, body: Bytes) -> Bytes {
+        let refused = |why: &str| failed(Delivery::NotSent, why);
+        let Some(relayed) = Relayed::decode(body) else {
+            return refused("a call that cannot be passed on");
+        };
+        let Relayed { to, service, .. } = relayed;
+        if self.relay_for(to).is_some() {
+            return refused("it is not reached from here either");
+        }
+        let Ok(_permit) = self.0.relayed_calls.try_acquire() else {
+            return refused("too many calls are passed on here");
+        };
+        let passed = Passed {
+            from,
+            service,
+            body: relayed.body,
+        };
+        let call = Call {
+            to,
+            service: Service::Passed,
+            body: passed.encode(),
+            deadline: Instant::now() + relayed.patience,
+        };
+        let lane = service.lane();
+        let answer = match service {
+            // A probe must start no probes: those for a dead node would keep each other going.
+            Service::Ping => call.send(direct, lane, &Dispatch::default()).await,
+            _ => call_directly(direct, &mut self.track(direct, to), lane, call).await,
+        };
+        answer.unwrap_or_else(|error| failed(error.delivery(), &error.to_string()))
+    }
+
+    /// Calls through a relay, until another relay is chosen or the link to this one fails. The return of the direct
+    /// link ends no call.
+    async fn call_via(
+        &self,
+        direct: &impl Direct,
+        relay: NodeId,
+        path: &Path,
+        call: &Call,
+    ) -> Result<Bytes, CallError> {
+        let (mut first_hop, dispatch) = (self.track(direct, relay), Dispatch::default());
+        let is_replaced = |route: Route| route.relay().is_some_and(|next| next != relay);
+        let answer = tokio::select! {
+            biased;
+            () = first_hop.path().wait_for(|route| route != Route::Direct) => Err(abandoned(&dispatch)),
+            answer = self.send_via(direct, relay, call, &dispatch) => answer,
+            () = path.wait_for(is_replaced) => Err(abandoned(&dispatch)),
+        };
+        if answer.is_ok() {
+            first_hop.mark_answered();
+        }
+        answer
+    }
+
+    async fn send_via(
+        &self,
+        direct: &impl Direct,
+        relay: NodeId,
+        call: &Call,
+        dispatch: &Dispatch,
+    ) -> Result<Bytes, CallError> {
+        let relayed = Relayed {
+            to: call.to,
+            service: call.service,
+            patience: call.time_left(),
+            body: call.body.clone(),
+        };
+        let on = (call.service.lane(), Service::Relay);
+        let sent = direct.call(relay, on, relayed.encode(), relayed.patience, dispatch);
+        let answer = sent.await;
+        match &answer {
+            Ok(_) => self.path(relay).mark_reachable(),
+            Err(CallError::NotTaken(why)) if why == NO_SUCH_SERVICE => {
+                self.path(relay).mark_unable_to_relay();
+            }
+            Err(_) => {}
+        }
+        opened(relay, call.to, answer?)
+    }
+
+    /// Counts a call to a node, and starts the monitor of its link if none runs.
+    fn track(&self, direct: &impl Direct, to: NodeId) -> InFlight {
+        let (in_flight, needs_monitor) = InFlight::new(self.path(to));
+        if needs_monitor {
+            tokio::spawn(self.clone().monitor(direct.clone(), to));
+        }
+        in_flight
+    }
+
+    fn path(&self, to: NodeId) -> Arc<Path> {
+        Arc::clone(self.0.paths.lock().entry(to).or_default())
+    }
+}
+
+impl Call {
+    fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    fn send<'a>(
+        self,
+        direct: &'a impl Direct,
+        lane: Lane,
+        dispatch: &'a Dispatch,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>> {
+        let (on, timeout) = ((lane, self.service), self.time_left());
+        direct.call(self.to, on, self.body, timeout, dispatch)
+    }
+}
+
+/// Handles the service Passed: a call that the member `by` relays for another node.
+pub async fn answer_passed(
+    services: &dyn Services,
+    admission: &dyn Admission,
+    by: Caller,
+    body: Bytes,
+) -> Bytes {
+    let Some(passed) = Passed::decode(body) else {
+        return failed(Delivery::NotSent, "a call that cannot be read");
+    };
+    if let Err(refusal) = admission.admit(&passed.from) {
+        return failed(Delivery::NotSent, &refusal.to_string());
+    }
+    if passed.service == Service::Ping {
+        return answered(&passed.body);
+    }
+    let from = Caller {
+        claim: passed.from,
+        release: None,
+        ..by
+    };
+    answered(&services.handle(from, passed.service, passed.body).await)
+}
+
+/// Calls on the direct link, until a relay is chosen in its place.
+async fn call_directly(
+    direct: &impl Direct,
+    in_flight: &mut InFlight,
+    lane: Lane,
+    call: Call,
+) -> Result<Bytes, CallError> {
+    let dispatch = Dispatch::default();
+    let answer = tokio::select! {
+        biased;
+        answer = call.send(direct, lane, &dispatch) => answer,
+        () = in_flight.path().wait_for(|route| route.relay().is_some()) => Err(abandoned(&dispatch)),
+    };
+    if answer.is_ok() {
+        in_flight.mark_answered();
+    }
+    answer
+}
+
+/// Returns whether another route might have worked. Timeouts do not count: the monitor notices silence by itself.
+fn blames_route(error: &CallError, relay: Option<NodeId>) -> bool {
+    match error {
+        CallError::Unreachable { .. } | CallError::Lost { .. } => true,
+        CallError::Refused(_) | CallError::NotTaken(_) => relay.is_some(),
+        _ => false,
+    }
+}
+
+fn abandoned(dispatch: &Dispatch) -> CallError {
+    CallError::Lost {
+        reason: "the link is cut".to_owned(),
+        delivery: dispatch.delivery(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

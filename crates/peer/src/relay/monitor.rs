@@ -1,0 +1,63 @@
+//! Decides when the link to a node is probed. One task runs for each node with unanswered calls, however many they are.
+
+use std::time::Duration;
+
+use model::NodeId;
+use tokio::time::{sleep, timeout};
+
+use super::path::Route;
+use super::{Direct, Routes};
+
+/// A link that has been silent for this long, and two round trips, is probed. A link that carries data never is.
+const SILENCE_MAX: Duration = Duration::from_millis(400);
+/// The pause between two probes of a node that answered nobody.
+const UNREACHABLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The least pause between two probes, however many calls fail.
+const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+impl Routes {
+    /// Keeps the route to a node up to date until no call needs it.
+    pub(super) async fn monitor(self, direct: impl Direct, to: NodeId) {
+        let path = self.path(to);
+        let silence_max = || SILENCE_MAX + direct.round_trip(to) * 2;
+        let mut pause = silence_max();
+        loop {
+            let is_requested = timeout(pause, path.probe_requested()).await.is_ok();
+            if !is_requested && !path.keep_monitoring() {
+                return;
+            }
+            let before = path.route();
+            let time_left = direct.silence(to);
+            let time_left = time_left.and_then(|silence| silence_max().checked_sub(silence));
+            if let Some(time_left) = time_left.filter(|_| !is_requested && before.relay().is_none())
+            {
+                path.mark_reachable();
+                pause = time_left.max(PROBE_INTERVAL_MIN);
+                continue;
+            }
+            path.start_probe();
+            let found = self.probe(&direct, to, before).await;
+            if before.relay().is_none() && found.relay().is_some() {
+                // TCP backs off on a cut link, so these connections would stay silent long after it has healed.
+                direct.disconnect(to);
+            }
+            path.finish_probe(found);
+            log_change(to, before, found);
+            sleep(PROBE_INTERVAL_MIN).await;
+            pause = match found {
+                Route::Unreachable => UNREACHABLE_INTERVAL,
+                Route::Direct | Route::Via(_) => silence_max().saturating_sub(PROBE_INTERVAL_MIN),
+            };
+        }
+    }
+}
+
+fn log_change(to: NodeId, before: Route, after: Route) {
+    match (before, after) {
+        (_, Route::Via(relay)) if after != before => {
+            tracing::warn!("node {to} is not reached directly; node {relay} relays the calls");
+        }
+        (Route::Via(_), Route::Direct) => tracing::info!("node {to} is reached directly again"),
+        _ => {}
+    }
+}

@@ -1,0 +1,165 @@
+//! The route to one node, and the state that calls share with the monitor of that route.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::NodeId;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+/// How long a node is not asked to relay after it refused the service.
+const UNABLE_TO_RELAY_FOR: Duration = Duration::from_secs(60);
+
+/// How a node is reached.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Route {
+    #[default]
+    Direct,
+    Via(NodeId),
+    /// It answers neither this node nor a relay. Calls keep waiting on the direct link, because the node may only be
+    /// slow or paused.
+    Unreachable,
+}
+
+/// The route to one node and its use.
+#[derive(Debug, Default)]
+pub(super) struct Path {
+    route: watch::Sender<Route>,
+    probes_finished: watch::Sender<u64>,
+    probe_requested: Notify,
+    usage: Mutex<Usage>,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    in_flight: usize,
+    /// Whether a call has ended without a direct answer since the monitor last checked.
+    has_unanswered: bool,
+    is_monitored: bool,
+    probes_started: u64,
+    refused_to_relay: Option<Instant>,
+}
+
+/// Counts as a call on its path until it is dropped.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    path: Arc<Path>,
+    is_answered: bool,
+}
+
+impl Route {
+    pub(super) const fn relay(self) -> Option<NodeId> {
+        match self {
+            Self::Via(relay) => Some(relay),
+            Self::Direct | Self::Unreachable => None,
+        }
+    }
+}
+
+impl Path {
+    pub(super) fn route(&self) -> Route {
+        *self.route.borrow()
+    }
+
+    /// Waits until the route meets a condition.
+    pub(super) async fn wait_for(&self, condition: impl Fn(Route) -> bool) {
+        // Cannot fail, because `self` holds the sender.
+        let _ = self.route.subscribe().wait_for(|it| condition(*it)).await;
+    }
+
+    /// Records that the node has answered directly. Only the monitor ends the use of a relay.
+    pub(super) fn mark_reachable(&self) {
+        if self.route() == Route::Unreachable {
+            self.route.send_if_modified(|route| {
+                let was_unreachable = *route == Route::Unreachable;
+                if was_unreachable {
+                    *route = Route::Direct;
+                }
+                was_unreachable
+            });
+        }
+    }
+
+    pub(super) fn mark_unable_to_relay(&self) {
+        self.usage.lock().refused_to_relay = Some(Instant::now());
+    }
+
+    /// Returns whether the node may be asked to relay calls to others.
+    pub(super) fn can_relay(&self) -> bool {
+        let refused = self.usage.lock().refused_to_relay;
+        self.route().relay().is_none()
+            && refused.is_none_or(|at| at.elapsed() >= UNABLE_TO_RELAY_FOR)
+    }
+
+    /// Requests a probe after a call through `relay`, or a direct one, has failed. The returned future ends with that
+    /// probe or with a new route. Returns `None` if the route has changed already, or no route is known to work.
+    pub(super) fn report_failure(&self, relay: Option<NodeId>) -> Option<impl Future<Output = ()>> {
+        let route = self.route();
+        if route.relay() != relay || route == Route::Unreachable {
+            return None;
+        }
+        // A probe that is running may have started before the failure.
+        let next = self.usage.lock().probes_started + 1;
+        self.probe_requested.notify_one();
+        Some(async move {
+            let mut finished = self.probes_finished.subscribe();
+            tokio::select! {
+                _ = finished.wait_for(|finished| *finished >= next) => {}
+                () = self.wait_for(|now| now != route) => {}
+            }
+        })
+    }
+
+    pub(super) async fn probe_requested(&self) {
+        self.probe_requested.notified().await;
+    }
+
+    /// Returns whether calls need the monitor. After `false` it must stop, and the next call starts another.
+    pub(super) fn keep_monitoring(&self) -> bool {
+        let mut usage = self.usage.lock();
+        usage.is_monitored = std::mem::take(&mut usage.has_unanswered) || usage.in_flight > 0;
+        usage.is_monitored
+    }
+
+    pub(super) fn start_probe(&self) {
+        self.usage.lock().probes_started += 1;
+    }
+
+    /// Publishes the result of a probe. Calls in flight are woken only if the route differs.
+    pub(super) fn finish_probe(&self, found: Route) {
+        self.route
+            .send_if_modified(|route| std::mem::replace(route, found) != found);
+        self.probes_finished.send_modify(|count| *count += 1);
+    }
+}
+
+impl InFlight {
+    /// Counts a call. Also returns whether the caller must start the monitor.
+    pub(super) fn new(path: Arc<Path>) -> (Self, bool) {
+        let mut usage = path.usage.lock();
+        usage.in_flight += 1;
+        let needs_monitor = !std::mem::replace(&mut usage.is_monitored, true);
+        drop(usage);
+        let is_answered = false;
+        (Self { path, is_answered }, needs_monitor)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Records that the node has answered on the direct link.
+    pub(super) fn mark_answered(&mut self) {
+        self.is_answered = true;
+        self.path.mark_reachable();
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let mut usage = self.path.usage.lock();
+        usage.in_flight -= 1;
+        usage.has_unanswered |= !self.is_answered;
+    }
+}

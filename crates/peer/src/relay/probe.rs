@@ -1,0 +1,165 @@
+//! Finds a route to a node, with direct and indirect pings as in SWIM (Das, Gupta and Motivala, 2002).
+//!
+//! Silence alone does not prove a cut link: the node may be paused or overloaded. The link counts as cut only if the
+//! node answers a relay, and after that still sends nothing directly.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{join, select_ok};
+use model::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::path::Route;
+use super::{Call, Direct, Routes};
+use crate::{CallError, Dispatch, Lane, Service};
+
+/// How long a direct ping runs before relays are asked too.
+const HEAD_START: Duration = Duration::from_millis(100);
+/// How long a node that has answered a relay gets to answer directly. TCP retransmits a lost packet after 200 ms.
+const GRACE: Duration = Duration::from_millis(400);
+/// The steps in which the grace period is counted.
+const GRACE_STEPS: u32 = 16;
+/// How long a node has to answer anybody.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The round trips that every timeout allows on top: a ping may need a new connection.
+const ROUND_TRIPS: u32 = 4;
+/// How many nodes are asked to relay a ping.
+const RELAYS_MAX: usize = 2;
+
+impl Routes {
+    /// Returns the route that calls should take from now on.
+    pub(super) async fn probe(&self, direct: &impl Direct, to: NodeId, current: Route) -> Route {
+        let margin = direct.round_trip(to) * ROUND_TRIPS;
+        if let Route::Via(relay) = current
+            && let Some(route) = self.check_relay(direct, to, relay, margin).await
+        {
+            return route;
+        }
+        let started = Instant::now();
+        let limit = PROBE_TIMEOUT + margin * 2;
+        let first = self.first_answer(direct, to, HEAD_START + margin / 2, limit);
+        let first = first.await;
+        if first.relay().is_none() {
+            return first;
+        }
+        // A slow answer through the relay means a busy machine or network, which delays the direct answer too.
+        let grace = GRACE + margin + started.elapsed().saturating_sub(HEAD_START) * 2;
+        let answers = counting_own_time(grace, ping(direct, to, grace + limit)).await;
+        // On a slow link the ping may be queued behind data, which then arrives instead.
+        let is_active = direct.silence(to).is_some_and(|it| it < started.elapsed());
+        match answers || is_active {
+            true => Route::Direct,
+            false => first,
+        }
+    }
+
+    /// Pings a node directly, and after `head_start` through relays. Returns the route of the first answer.
+    pub(super) async fn first_answer(
+        &self,
+        direct: &impl Direct,
+        to: NodeId,
+        head_start: Duration,
+        limit: Duration,
+    ) -> Route {
+        let deadline = Instant::now() + limit;
+        let directly = ping(direct, to, limit).map(|answers| answers.then_some(Route::Direct));
+        let indirectly = async {
+            sleep(head_start).await;
+            self.find_relay(direct, to, deadline).await.map(Route::Via)
+        };
+        tokio::select! {
+            biased;
+            Some(route) = directly => route,
+            Some(route) = indirectly => route,
+            else => Route::Unreachable,
+        }
+    }
+
+    /// Returns the direct route if it works again, else the current relay if that still works.
+    async fn check_relay(
+        &self,
+        direct: &impl Direct,
+        to: NodeId,
+        relay: NodeId,
+        margin: Duration,
+    ) -> Option<Route> {
+        // A connection attempt outlives this short ping, and serves the next one.
+        let directly = ping(direct, to, HEAD_START + margin);
+        let indirectly = async {
+            let deadline = Instant::now() + GRACE + margin + direct.round_trip(relay) * ROUND_TRIPS;
+            self.path(relay).route() == Route::Direct
+                && self.ping_via(direct, relay, to, deadline).await
+        };
+        match join(directly, indirectly).await {
+            (true, _) => Some(Route::Direct),
+            (false, true) => Some(Route::Via(relay)),
+            (false, false) => None,
+        }
+    }
+
+    /// Returns the first of the best relays that gets an answer from a node.
+    async fn find_relay(
+        &self,
+        direct: &impl Direct,
+        to: NodeId,
+        deadline: Instant,
+    ) -> Option<NodeId> {
+        let relays = direct.others(to).into_iter();
+        let relays = relays.filter(|relay| *relay != to && self.path(*relay).can_relay());
+        let pings = relays.take(RELAYS_MAX).map(|relay| {
+            let ping = self.ping_via(direct, relay, to, deadline);
+            Box::pin(ping.map(move |answers| answers.then_some(relay).ok_or(())))
+        });
+        let pings: Vec<_> = pings.collect();
+        if pings.is_empty() {
+            return None;
+        }
+        select_ok(pings).await.ok().map(|(relay, _)| relay)
+    }
+
+    async fn ping_via(
+        &self,
+        direct: &impl Direct,
+        relay: NodeId,
+        to: NodeId,
+        deadline: Instant,
+    ) -> bool {
+        let (ping, dispatch) = (Call::ping(to, deadline), Dispatch::default());
+        self.send_via(direct, relay, &ping, &dispatch).await.is_ok()
+    }
+}
+
+impl Call {
+    const fn ping(to: NodeId, deadline: Instant) -> Self {
+        Self {
+            to,
+            service: Service::Ping,
+            body: Bytes::new(),
+            deadline,
+        }
+    }
+}
+
+/// Returns whether a node answers directly. A refusal is an answer.
+async fn ping(direct: &impl Direct, to: NodeId, limit: Duration) -> bool {
+    let (ping, dispatch) = (Call::ping(to, Instant::now() + limit), Dispatch::default());
+    !matches!(
+        ping.send(direct, Lane::Control, &dispatch).await,
+        Err(CallError::Unreachable { .. } | CallError::TimedOut { .. } | CallError::Lost { .. })
+    )
+}
+
+/// Waits for a ping for `limit`. A late timer counts as one step only, so a stall of this process is not blamed on
+/// the link.
+async fn counting_own_time(limit: Duration, ping: impl Future<Output = bool>) -> bool {
+    let mut ping = pin!(ping);
+    for _ in 0..GRACE_STEPS {
+        if let Ok(answers) = timeout(limit / GRACE_STEPS, &mut ping).await {
+            return answers;
+        }
+    }
+    false
+}

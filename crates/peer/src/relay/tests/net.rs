@@ -1,0 +1,239 @@
+//! A network of a few nodes in simulated time, with cut links, slow links and paused nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use catalog::{Claim, Refusal};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::service::NO_SUCH_SERVICE;
+use crate::{
+    Admission, CallError, Caller, Delivery, Direct, Dispatch, Lane, Routes, Service, Services,
+    answer_passed,
+};
+
+/// The time that a message takes on a link that is not slowed down.
+pub(super) const DELAY: Duration = Duration::from_millis(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct Net {
+    nodes: BTreeMap<u16, Routes>,
+    state: Mutex<State>,
+}
+
+/// Links are named by the nodes at their two ends.
+#[derive(Default)]
+pub(super) struct State {
+    /// Links that carry no call from the first node to the second.
+    pub cut: BTreeSet<(u16, u16)>,
+    pub delays: BTreeMap<(u16, u16), Duration>,
+    /// Links on which other data keeps arriving.
+    pub busy: BTreeSet<(u16, u16)>,
+    pub paused: BTreeSet<u16>,
+    /// Nodes whose process has ended.
+    pub ended: BTreeSet<u16>,
+    /// Nodes of a release that cannot relay.
+    pub old: BTreeSet<u16>,
+    /// The open connections, and when each last received something.
+    connections: BTreeMap<(u16, u16), Instant>,
+    arrived: Vec<Service>,
+}
+
+/// One node's connections.
+#[derive(Clone)]
+pub(super) struct Port {
+    net: Arc<Net>,
+    me: u16,
+}
+
+/// Waits for as many milliseconds as the request says, and answers with the caller's id.
+pub(super) struct Echo;
+
+/// Admits all but node 66.
+pub(super) struct Gate;
+
+impl Net {
+    /// Returns a network of the nodes from 1 to `count`.
+    pub(super) fn of(count: u16) -> Arc<Self> {
+        let nodes = (1..=count).map(|id| (id, Routes::default())).collect();
+        let state = Mutex::default();
+        Arc::new(Self { nodes, state })
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    pub(super) fn cut(&self, a: u16, b: u16) {
+        self.state().cut.extend([(a, b), (b, a)]);
+    }
+
+    pub(super) fn port(self: &Arc<Self>, me: u16) -> Port {
+        let net = Arc::clone(self);
+        Port { net, me }
+    }
+
+    /// Returns how many calls of a service have arrived.
+    pub(super) fn count(&self, service: Service) -> usize {
+        let state = self.state();
+        state.arrived.iter().filter(|it| **it == service).count()
+    }
+}
+
+impl Port {
+    /// Makes a call that the target answers after `millis`.
+    pub(super) async fn ask(&self, to: u16, millis: u64) -> Result<Bytes, CallError> {
+        let body = Bytes::from(millis.to_string());
+        let call = (self.routes()).call(self, NodeId(to), Service::Broker, body, CALL_TIMEOUT);
+        call.await
+    }
+
+    pub(super) fn routes(&self) -> &Routes {
+        &self.net.nodes[&self.me]
+    }
+
+    pub(super) fn relay_for(&self, to: u16) -> Option<u16> {
+        self.routes().relay_for(NodeId(to)).map(|relay| relay.0)
+    }
+
+    /// Carries one message of a call to `to`, once the link lets it through.
+    async fn travel(&self, to: u16) {
+        let is_blocked = || {
+            let state = self.net.state();
+            state.cut.contains(&(self.me, to)) || state.paused.contains(&to)
+        };
+        let delay = self.net.state().delays.get(&(self.me, to)).copied();
+        sleep(delay.unwrap_or(DELAY)).await;
+        while is_blocked() {
+            sleep(DELAY * 10).await;
+        }
+    }
+
+    async fn carry(
+        &self,
+        to: u16,
+        service: Service,
+        body: Bytes,
+        dispatch: &Dispatch,
+    ) -> Result<Bytes, CallError> {
+        if self.net.state().ended.contains(&to) {
+            return Err(CallError::Unreachable {
+                address: to.to_string(),
+                reason: "refused".to_owned(),
+            });
+        }
+        let link = (self.me, to);
+        if !self.net.state().connections.contains_key(&link) {
+            self.travel(to).await;
+            self.net.state().connections.insert(link, Instant::now());
+        }
+        dispatch.set(Delivery::Unknown);
+        self.travel(to).await;
+        self.net.state().arrived.push(service);
+        let (there, by) = (self.net.port(to), caller(self.me));
+        let is_old = self.net.state().old.contains(&to);
+        let answer = match service {
+            Service::Ping => body,
+            Service::Relay | Service::Passed if is_old => {
+                return Err(CallError::NotTaken(NO_SUCH_SERVICE.to_owned()));
+            }
+            Service::Relay => there.routes().pass_on(&there, by.claim, body).await,
+            Service::Passed => answer_passed(&Echo, &Gate, by, body).await,
+            service => Echo.handle(by, service, body).await,
+        };
+        self.travel(to).await;
+        self.net.state().connections.insert(link, Instant::now());
+        Ok(answer)
+    }
+}
+
+impl Direct for Port {
+    fn call<'a>(
+        &'a self,
+        to: NodeId,
+        (_, service): (Lane, Service),
+        body: Bytes,
+        limit: Duration,
+        dispatch: &'a Dispatch,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>> {
+        let carried = timeout(limit, self.carry(to.0, service, body, dispatch));
+        let timed_out = |_| {
+            let delivery = dispatch.delivery();
+            Err(CallError::TimedOut { delivery })
+        };
+        carried.map(move |it| it.unwrap_or_else(timed_out)).boxed()
+    }
+
+    fn others(&self, _: NodeId) -> Vec<NodeId> {
+        let others = self.net.nodes.keys().filter(|id| **id != self.me);
+        others.copied().map(NodeId).collect()
+    }
+
+    fn round_trip(&self, to: NodeId) -> Duration {
+        let (state, link) = (self.net.state(), (self.me, to.0));
+        // The least round trip does not show a queue.
+        let delay = state.delays.get(&link);
+        *delay
+            .filter(|_| !state.busy.contains(&link))
+            .unwrap_or(&DELAY)
+            * 2
+    }
+
+    fn silence(&self, to: NodeId) -> Option<Duration> {
+        let (state, link) = (self.net.state(), (self.me, to.0));
+        match state.busy.contains(&link) {
+            true => Some(Duration::ZERO),
+            false => state.connections.get(&link).map(Instant::elapsed),
+        }
+    }
+
+    fn disconnect(&self, to: NodeId) {
+        self.net.state().connections.remove(&(self.me, to.0));
+    }
+}
+
+impl Services for Echo {
+    fn handle(&self, from: Caller, _: Service, body: Bytes) -> BoxFuture<'_, Bytes> {
+        let millis = String::from_utf8_lossy(&body).parse().unwrap();
+        let answer = Bytes::from(format!("to {}", from.node().unwrap().0));
+        sleep(Duration::from_millis(millis))
+            .map(|()| answer)
+            .boxed()
+    }
+}
+
+impl Admission for Gate {
+    fn claim(&self) -> Claim {
+        caller(0).claim
+    }
+
+    fn admit(&self, claim: &Claim) -> Result<(), Refusal> {
+        match claim.id {
+            Some(NodeId(66)) => Err(Refusal::Removed(NodeId(66))),
+            _ => Ok(()),
+        }
+    }
+}
+
+pub(super) fn caller(id: u16) -> Caller {
+    let claim = Claim {
+        cluster: Some(ClusterId::from_bytes([1; 16])),
+        id: Some(NodeId(id)),
+        storage: StorageId::from_bytes([2; 16]),
+        boot: BootId::from_bytes([3; 16]),
+        known_boots: Vec::new(),
+        incarnation: Incarnation(1),
+    };
+    Caller {
+        claim,
+        release: None,
+        address: ([127, 0, 0, 1], 1).into(),
+        certificate: None,
+    }
+}
