@@ -122,7 +122,7 @@ impl Broker {
             topics.save_producers().await;
             retention.save_all_ages().await;
             if let Err(error) = node.metadata.run(Metadata::close).await {
-                tracing::warn!(?error, "hark.db was not merged at the end");
+                tracing::warn!(%error, "hark.db was not merged at the end");
             }
         })
     }

@@ -16,6 +16,7 @@ pub mod api;
 mod blocking;
 mod bond;
 mod broker;
+mod change_log;
 mod client;
 mod directory;
 pub mod error;

@@ -377,11 +377,13 @@ impl Metadata {
 }
 
 /// Why a change was not written.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MetadataError {
     /// No space left.
+    #[error("the disk is full")]
     Full,
     /// Anything else.
+    #[error("{0}")]
     Failed(String),
 }
 

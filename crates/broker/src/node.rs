@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use catalog::Catalog;
+use catalog::{Catalog, Command};
 use model::{Instant, LeaderEpoch, NodeId, PartitionId, PartitionIndex, Timestamp};
 use seglog::{Health, Store, StoreError};
 use tokio::time::timeout;
@@ -222,6 +222,18 @@ impl Node {
         let nodes = self.cluster.overview().nodes;
         let farthest = nodes.iter().filter_map(|node| node.round_trip).max();
         farthest.unwrap_or_default()
+    }
+
+    /// Proposes a command. Returns why it was not agreed on within `limit`, for a caller that only logs that.
+    pub(crate) async fn propose_within(
+        &self,
+        limit: Duration,
+        command: Command,
+    ) -> Result<(), String> {
+        match timeout(limit, self.cluster.propose(command)).await {
+            Ok(outcome) => outcome.map(drop).map_err(|error| error.to_string()),
+            Err(_) => Err("the cluster did not answer in time".to_owned()),
+        }
     }
 
     /// Whether this is still the leader epoch, by what the cluster has agreed on until now.

@@ -137,7 +137,7 @@ impl Reconciler {
                 failures.remove(&agreed.id);
             }
             Err(failure) => {
-                tracing::warn!(topic = %agreed.name, ?failure, "could not create this node's part of a topic");
+                tracing::warn!(topic = %agreed.name, %failure, "could not create this node's part of a topic");
                 failures.insert(agreed.id, failure);
             }
         }
@@ -185,7 +185,7 @@ impl Reconciler {
     /// Drops what this node has of a deleted topic.
     async fn drop_topic(&self, id: TopicId, inventory: &mut Inventory) -> bool {
         if let Err(error) = self.node.metadata.run(move |db| db.delete_topic(id)).await {
-            tracing::warn!(%id, ?error, "a deleted topic still stands in hark.db; tried again later");
+            tracing::warn!(%id, %error, "a deleted topic still stands in hark.db; tried again later");
             return false;
         }
         let Some(row) = inventory.rows.remove(&id) else {

@@ -79,8 +79,10 @@ impl Replication {
         }
         let drained = partitions.iter().filter(|replica| replica.is_drained());
         if let Some(command) = command(&drained.map(|replica| replica.id).collect()) {
-            let agreed = timeout(AGREE_PATIENCE, self.node.cluster.propose(command)).await;
-            tracing::debug!(partitions = partitions.len(), ?agreed, "handed over");
+            let partitions = partitions.len();
+            if let Err(error) = self.node.propose_within(AGREE_PATIENCE, command).await {
+                tracing::debug!(partitions, %error, "could not hand over partitions");
+            }
         }
         let catalog = self.node.catalog();
         let is_mine = |replica: &&Arc<Replica>| {

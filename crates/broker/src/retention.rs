@@ -225,7 +225,7 @@ impl Retention {
             Ok(()) => *self.topics.ages.last_saved.lock() = Some(now),
             Err(error) => {
                 tracing::warn!(
-                    ?error,
+                    %error,
                     "ages of messages were not saved; a restart now keeps them for longer"
                 );
                 for id in logs {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::access::Access;
 use crate::admin::Admin;
 use crate::api::BrokerOptions;
+use crate::change_log::ChangeLog;
 use crate::directory::Directory;
 use crate::error::OpenError;
 use crate::gossip::Gossip;
@@ -148,6 +149,7 @@ impl Services {
         let tasks = Tasks::default();
         tasks.spawn(self, Self::expire_regularly);
         tasks.spawn(&Arc::new(self.admin.remote.clone()), Remote::watch_suspects);
+        tasks.spawn(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
         tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
         tasks.spawn(&self.topics, Topics::save_regularly);
         tasks.spawn(&self.retention, Retention::compact_regularly);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use catalog::Command;
 use model::{LeaderEpoch, Offset, PartitionIndex};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::gossip::Gossip;
 use crate::node::Node;
@@ -104,10 +104,10 @@ impl Switching {
             leader_epoch,
             end,
         };
-        match timeout(AGREE_PATIENCE, self.node.cluster.propose(command)).await {
-            Ok(Ok(_)) => Awaited::Nobody,
-            other => {
-                tracing::debug!(topic = %topic.name, %index, ?other, "where a partition ends is not written down yet");
+        match self.node.propose_within(AGREE_PATIENCE, command).await {
+            Ok(()) => Awaited::Nobody,
+            Err(error) => {
+                tracing::debug!(topic = %topic.name, %index, %error, "where a partition ends is not written down yet");
                 Awaited::ThisNode
             }
         }

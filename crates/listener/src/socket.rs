@@ -286,7 +286,7 @@ impl Socket {
         let stalled = ready!(self.write_timer.poll(cx));
         self.write_timer.stop();
         let (client, time) = (self.connection.client, self.limits().write_timeout);
-        tracing::info!(%client, ?time, "a client that took nothing of its answer is disconnected");
+        tracing::info!(%client, seconds = time.as_secs(), "a client that took nothing of its answer is disconnected");
         self.connection.listener.count_cut_off();
         Poll::Ready(stalled.map(|()| T::default()))
     }

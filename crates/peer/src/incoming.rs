@@ -162,7 +162,7 @@ async fn welcome(
     };
     drop(place.stranger);
     door.shared.note(&met, address.ip());
-    tracing::debug!(%address, node = ?met.they.id, "a node has connected");
+    tracing::debug!(%address, node = met.they.id.map(tracing::field::display), "a node has connected");
     let end = Connection::serve(&door, met, transport).await;
     tracing::debug!(%address, %end, "a node's connection has ended");
 }

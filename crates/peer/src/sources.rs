@@ -1,6 +1,7 @@
 //! Where connections come from, and where nodes were met.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
 use model::limits::PEER_ADDRESSES_KNOWN_MAX;
@@ -18,6 +19,15 @@ impl Source {
             IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & NETWORK).into(),
             ip @ IpAddr::V4(_) => ip,
         })
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            IpAddr::V4(address) => address.fmt(f),
+            IpAddr::V6(network) => write!(f, "{network}/64"),
+        }
     }
 }
 

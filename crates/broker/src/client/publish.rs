@@ -105,7 +105,7 @@ impl<'a> Client {
         })
     }
 
-    /// Adds the caller to the topic's recent publishers.
+    /// Logs a publish, and adds the caller to the topic's recent publishers.
     fn note(
         &self,
         services: &Services,
@@ -113,6 +113,10 @@ impl<'a> Client {
         producer: Option<ProducerId>,
         count: u64,
     ) {
+        if count > 0 {
+            let client = self.caller().address.map(tracing::field::display);
+            tracing::debug!(%topic, messages = count, client, "published");
+        }
         if let Some(address) = self.caller().address.filter(|_| count > 0) {
             let source = Source {
                 // An IPv4 client of an IPv6 socket is shown with its IPv4 address.

@@ -167,7 +167,7 @@ impl Replication {
                         pace = Pace::new(copies.len());
                     }
                     why = &mut copying => {
-                        tracing::debug!(%leader, ?lane, why, "nothing was copied");
+                        tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "nothing was copied");
                         if self.node.health() == Health::Ok {
                             self.watchdog.check_alive(leader).await;
                             sleep(RETRY_INTERVAL).await;

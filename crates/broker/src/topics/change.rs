@@ -100,20 +100,18 @@ impl Topics {
         if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
             // The caller is told that there is no topic, so there should be none.
             let taken_back = self.agree(&name, Command::DeleteTopic { id }).await;
-            tracing::warn!(topic = %name, %error, ?taken_back, "could not create topic");
+            tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
             return Err(error);
         }
         let topic = self.by_id(id);
         // Deleted again already, by somebody who saw it.
         let topic = topic.ok_or_else(|| TopicError::Unknown(name.to_string()))?;
-        tracing::info!(topic = %name, %id, partitions, "created topic");
         Ok(self.described(&topic))
     }
 
     pub(crate) async fn delete_topic(&self, name: &TopicName) -> Result<(), TopicError> {
         let id = self.find_topic(name).await?.id;
         self.agree(name, Command::DeleteTopic { id }).await?;
-        tracing::info!(topic = %name, %id, "topic deleted");
         Ok(())
     }
 
@@ -192,7 +190,7 @@ impl Topics {
         if let Err(error) = &compacted {
             // The caller is told that there is no topic, so there should be none.
             let taken_back = self.delete_topic(&name).await;
-            tracing::warn!(topic = %name, %error, ?taken_back, "could not create topic");
+            tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
         }
         compacted
     }

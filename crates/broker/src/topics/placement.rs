@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use catalog::{Catalog, Command, NodeState};
 use model::{NodeId, TopicId};
-use tokio::time::timeout;
 
 use super::Topics;
 use crate::error::TopicError;
@@ -57,9 +56,9 @@ impl Topics {
         for changes in changes.chunks(CHANGED_AT_ONCE) {
             let (changes, count) = (changes.to_vec(), changes.len());
             let command = Command::ChangePartitions { changes };
-            match timeout(PATIENCE, self.node.cluster.propose(command)).await {
-                Ok(Ok(_)) => tracing::debug!(partitions = count, "reassigned copies"),
-                other => tracing::debug!(?other, "could not reassign copies yet"),
+            match self.node.propose_within(PATIENCE, command).await {
+                Ok(()) => tracing::debug!(partitions = count, "reassigned copies"),
+                Err(error) => tracing::debug!(%error, "could not reassign copies yet"),
             }
         }
         false

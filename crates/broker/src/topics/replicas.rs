@@ -46,11 +46,13 @@ pub(crate) struct Shared {
 }
 
 /// Why this node's part of a topic is not made.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Failure {
     /// The store or `hark.db` did not take it.
+    #[error("{0}")]
     Topic(TopicError),
     /// What is in the store cannot be read.
+    #[error("{0}")]
     Unreadable(String),
 }
 

@@ -110,7 +110,7 @@ impl Topics {
             .run(move |db| db.save_producers(&saved))
             .await;
         if let Err(error) = written {
-            tracing::warn!(?error, "producers were not saved; a restart reads more");
+            tracing::warn!(%error, "producers were not saved; a restart reads more");
             // Dirty as before.
             for replica in partitions {
                 replica

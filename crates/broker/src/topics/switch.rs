@@ -64,7 +64,6 @@ impl Topics {
             at: later_than_all(topic.agreed().created, self.node.time()),
         };
         self.agree(name, command).await?;
-        tracing::info!(topic = %name, ?mode, ?partitions, "another topic goes on under this name");
         let next = self.topic(name)?;
         // From then on all nodes publish to it.
         self.until_open(&next).await;

@@ -122,7 +122,7 @@ impl Watchdog {
             let by = Duration::from_millis(set.unsigned_abs());
             let way = if set > 0 { "forward" } else { "back" };
             tracing::warn!(
-                ?by,
+                seconds = by.as_secs_f64(),
                 "the clock of this machine was set {way} while the node runs; messages are kept as long as they would have been"
             );
         }
@@ -177,11 +177,11 @@ impl Watchdog {
                 self.clocks.known.lock().told = told;
             }
             (_, 1..) => tracing::warn!(
-                ?by,
+                seconds = by.as_secs_f64(),
                 "the clock of this machine is ahead of those of the other nodes; set it, for example with NTP"
             ),
             (_, _) => tracing::warn!(
-                ?by,
+                seconds = by.as_secs_f64(),
                 "the clock of this machine is behind those of the other nodes; set it, for example with NTP"
             ),
         }

@@ -136,7 +136,7 @@ impl Watchdog {
         };
         match self.node.cluster.propose(fence).await {
             Ok(_) => {
-                tracing::info!(%node, "a node is gone; others lead what it led");
+                tracing::info!("node {node} does not answer and is fenced");
             }
             Err(error) => {
                 tracing::debug!(%node, %error, "a node that is gone is not taken out yet");

@@ -118,7 +118,7 @@ impl Crowd {
     fn dismiss(&mut self, source: Source) {
         if let Some(others) = self.crowded.line() {
             tracing::warn!(
-                ?source,
+                %source,
                 others,
                 "too many connections of which nobody knows whose they are; the oldest are closed"
             );

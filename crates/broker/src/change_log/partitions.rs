@@ -1,0 +1,157 @@
+//! Groups the changes of partitions by kind and nodes, so that thousands of them make one line.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use catalog::{Catalog, PartitionState, Topic};
+use model::{NodeId, TopicName};
+
+use super::Line;
+
+/// How many partitions a line names.
+const NAMED_MAX: usize = 5;
+
+/// The changes in one update of the catalog that concern this node.
+pub(super) struct PartitionChanges<'a> {
+    catalog: &'a Catalog,
+    me: NodeId,
+    groups: BTreeMap<Change, Affected>,
+}
+
+/// In the order of their lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    Leaderless {
+        from: NodeId,
+    },
+    /// The leader is fenced or removed.
+    Failover {
+        from: NodeId,
+        to: NodeId,
+    },
+    /// The preferred leader leads again.
+    Reclaimed {
+        from: NodeId,
+        to: NodeId,
+    },
+    HandedOver {
+        from: NodeId,
+        to: NodeId,
+    },
+    Elected {
+        to: NodeId,
+    },
+    LeftIsr(NodeId),
+    JoinedIsr(NodeId),
+}
+
+#[derive(Debug, Default)]
+struct Affected {
+    count: usize,
+    /// The first partitions by name, those of internal topics last.
+    named: BTreeSet<(bool, TopicName, usize)>,
+}
+
+impl<'a> PartitionChanges<'a> {
+    pub(super) const fn new(catalog: &'a Catalog, me: NodeId) -> Self {
+        Self {
+            catalog,
+            me,
+            groups: BTreeMap::new(),
+        }
+    }
+
+    /// Adds the differences between two versions of a topic.
+    pub(super) fn add(&mut self, before: &Topic, after: &Topic) {
+        let name = self.catalog.public_name(after);
+        let pairs = before.partitions.iter().zip(&after.partitions);
+        for (index, (old, new)) in pairs.enumerate() {
+            if old.epoch == new.epoch || !old.is_held_by(self.me) && !new.is_held_by(self.me) {
+                continue;
+            }
+            let left = old.isr.iter().filter(|node| !new.isr.contains(node));
+            let joined = new.isr.iter().filter(|node| !old.isr.contains(node));
+            let changes = (self.change_of_leader(old, new).into_iter())
+                .chain(left.copied().map(Change::LeftIsr))
+                .chain(joined.copied().map(Change::JoinedIsr));
+            for change in changes {
+                self.groups.entry(change).or_default().add(&name, index);
+            }
+        }
+    }
+
+    pub(super) fn lines(&self) -> Vec<Line> {
+        let groups = self.groups.iter();
+        groups.map(|(change, which)| change.line(which)).collect()
+    }
+
+    fn change_of_leader(&self, old: &PartitionState, new: &PartitionState) -> Option<Change> {
+        let is_gone = |id| self.catalog.node(id).is_none_or(|node| node.fenced);
+        Some(match (old.leader, new.leader) {
+            (Some(from), None) => Change::Leaderless { from },
+            (None, Some(to)) => Change::Elected { to },
+            (Some(from), Some(to)) if from == to => return None,
+            (Some(from), Some(to)) if is_gone(from) => Change::Failover { from, to },
+            (Some(from), Some(to)) if old.home() == Some(to) => Change::Reclaimed { from, to },
+            (Some(from), Some(to)) => Change::HandedOver { from, to },
+            (None, None) => return None,
+        })
+    }
+}
+
+impl Change {
+    fn line(self, affected: &Affected) -> Line {
+        let (count, names) = (count(affected.count), affected.names());
+        match self {
+            Self::Leaderless { from } => {
+                Line::Warning(format!("no node leads {count} after node {from}: {names}"))
+            }
+            Self::Failover { from, to } => Line::Info(format!(
+                "failover: node {to} takes over {count} from node {from}, which is down or stopping: {names}"
+            )),
+            Self::Reclaimed { from, to } => Line::Info(format!(
+                "node {to} reclaims {count} from node {from} as the preferred leader: {names}"
+            )),
+            Self::HandedOver { from, to } => Line::Info(format!(
+                "node {from} hands over {count} to node {to}: {names}"
+            )),
+            Self::Elected { to } => Line::Info(format!(
+                "node {to} leads {count} that had no leader: {names}"
+            )),
+            Self::LeftIsr(node) => Line::Info(format!(
+                "node {node} is no longer in sync for {count}: {names}"
+            )),
+            Self::JoinedIsr(node) => {
+                Line::Info(format!("node {node} is in sync for {count}: {names}"))
+            }
+        }
+    }
+}
+
+impl Affected {
+    fn add(&mut self, topic: &TopicName, index: usize) {
+        self.count += 1;
+        self.named
+            .insert((topic.is_internal(), topic.clone(), index));
+        if self.named.len() > NAMED_MAX {
+            self.named.pop_last();
+        }
+    }
+
+    fn names(&self) -> String {
+        let named = self.named.iter();
+        let named: Vec<_> = named
+            .map(|(_, topic, at)| format!("{topic}/{at}"))
+            .collect();
+        match self.count - named.len() {
+            0 => named.join(", "),
+            more => format!("{} and {more} more", named.join(", ")),
+        }
+    }
+}
+
+pub(super) fn count(partitions: usize) -> String {
+    match partitions {
+        1 => "1 partition".to_owned(),
+        _ => format!("{partitions} partitions"),
+    }
+}
