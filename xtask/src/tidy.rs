@@ -1,8 +1,9 @@
 //! What a compiler does not check: the law of the layers, links between docs, forgotten files,
-//! sizes, and words that must not stand in the sources.
+//! sizes, words that must not stand in the sources, and debug output in log lines.
 
 mod docs;
 mod layers;
+mod logs;
 mod modules;
 mod sources;
 
@@ -20,6 +21,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     found.extend(modules::check(root)?);
     found.extend(docs::check(root)?);
     found.extend(sources::check(root)?);
+    found.extend(logs::check(root)?);
     for line in &found {
         say(line);
     }
