@@ -145,7 +145,12 @@ impl Inner {
                 .await
                 .map_err(|_| "no quorum in time".to_owned());
         }
-        self.ask(node, request, patience).await
+        tokio::select! {
+            biased;
+            answer = self.ask(node, request, patience) => answer,
+            // A paused or isolated leader closes no connection.
+            () = until_replaced(running, node) => Err("another node leads now".to_owned()),
+        }
     }
 
     /// Asks another node.
@@ -181,6 +186,18 @@ impl Inner {
         }
         let why = format!("it is agreed on, but this node has not heard of entry {index} yet");
         Err(ProposeError::Unavailable(why))
+    }
+}
+
+/// Returns when this node learns of a new leader other than `leader`.
+async fn until_replaced(running: &Running, leader: RaftId) {
+    let mut changes = running.raft.server_metrics();
+    // If `leader` comes from a hint, this node still knows its predecessor.
+    let known = leader_of(running);
+    while leader_of(running).is_none_or(|now| now == leader || Some(now) == known) {
+        if changes.changed().await.is_err() {
+            return std::future::pending().await;
+        }
     }
 }
 

@@ -224,3 +224,20 @@ async fn a_controller_that_leaves_hands_over_to_who_answers_and_has_the_most() {
         assert!(took < Duration::from_secs(1), "{took:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_proposal_leaves_an_isolated_leader_as_soon_as_the_next_is_known() {
+    let world = World::of(3).await;
+    let isolated = world.leader().unwrap();
+    let others = [1, 2, 3].into_iter().filter(|id| *id != isolated);
+    for other in others.clone() {
+        world.cut(isolated, other, true);
+        world.cut(other, isolated, true);
+    }
+    let proposer = world.control(others.min().unwrap());
+    // Still within the lease, and the call's own timeout ends long after the election.
+    tokio::time::sleep(world.timings.election_max * 3 / 4).await;
+    let sent = tokio::time::Instant::now();
+    proposer.propose(topic(1)).await.unwrap();
+    assert!(sent.elapsed() < world.timings.call, "{:?}", sent.elapsed());
+}
