@@ -237,7 +237,8 @@ impl Inner {
         };
         let pace = Pace::of(&self.near, farthest(voters), farthest(learners));
         if self.scope.set_pace(pace) != pace {
-            tracing::debug!(?pace, "the agreement keeps another pace");
+            let heartbeat_ms = pace.stretch(self.near.heartbeat).as_millis();
+            tracing::debug!(heartbeat_ms, "the consensus adapts to the round-trip times");
         }
     }
 

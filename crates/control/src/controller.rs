@@ -168,7 +168,7 @@ async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
         let Some(running) = inner.engine.get().cloned() else {
             return false;
         };
-        tracing::info!(?action, "the controller acts");
+        tracing::info!("the controller {action}");
         let done = tokio::time::timeout(CHANGE_PATIENCE, perform(inner, &running, action)).await;
         match done {
             Ok(Ok(())) => {}

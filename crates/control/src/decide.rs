@@ -17,6 +17,7 @@ mod look;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 use catalog::{NodeState, RaftId};
@@ -160,6 +161,29 @@ pub fn decide(memory: &mut Memory, timings: &Timings, facts: &Facts, busy: bool)
         actions.push(step);
     }
     actions
+}
+
+/// Completes the sentence "the controller …".
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |ids: &BTreeSet<RaftId>| {
+            let nodes: Vec<_> = ids.iter().map(|id| id.node().to_string()).collect();
+            nodes.join(", ")
+        };
+        match self {
+            Self::Silence(true) => f.write_str("pauses its heartbeats, so that others can elect"),
+            Self::Silence(false) => f.write_str("resumes its heartbeats"),
+            Self::Fence {
+                id, fenced: true, ..
+            } => write!(f, "fences node {id}, which is down"),
+            Self::Fence { id, .. } => write!(f, "unfences node {id}, which answers again"),
+            Self::Follow(ids) => write!(f, "adds learners: {}", list(ids)),
+            Self::Forget(ids) => write!(f, "removes learners: {}", list(ids)),
+            Self::Vote(ids) => write!(f, "changes the voters to: {}", list(ids)),
+            Self::Finish => f.write_str("finishes a change of the voters"),
+            Self::Transfer(to) => write!(f, "hands its role to node {}", to.node()),
+        }
+    }
 }
 
 impl Memory {

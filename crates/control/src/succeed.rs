@@ -36,7 +36,14 @@ impl Control {
             return;
         };
         let request = TransferLeaderRequest::new(metrics.vote, heir, None);
-        let told = running.raft.handle_transfer_leader(request).await;
-        tracing::info!(%node, heir = %RaftId(heir).node(), ?told, "the controller has ended; the next one is elected");
+        let heir = RaftId(heir).node();
+        match running.raft.handle_transfer_leader(request).await {
+            Ok(Ok(())) => tracing::info!(
+                "the controller, node {node}, is gone; node {heir} stands for election"
+            ),
+            _ => tracing::info!(
+                "the controller, node {node}, is gone; the next election waits for its timeout"
+            ),
+        }
     }
 }
