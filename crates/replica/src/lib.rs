@@ -275,7 +275,7 @@ impl Replica {
     /// and with those that have caught up. From now on its members count, for one of them may lead as soon
     /// as it is agreed on, and this leader may hear that late.
     ///
-    /// A fenced node does not join (as in Kafka's KIP-841). One that shuts down fences itself while it still
+    /// A fenced node is left out (as in Kafka's KIP-841). One that shuts down fences itself while it still
     /// follows, and commits would wait for it after it has gone.
     pub fn next_isr(
         &mut self,
@@ -314,10 +314,10 @@ impl Replica {
         for node in &term.replicas {
             let is_in = term.isr.contains(node);
             let is_new = is_in && now.since(term.began) < PATIENCE;
-            if *node == self.me || is_new {
-                wanted.push(*node);
-            } else if !is_in && is_fenced(*node) {
+            if *node != self.me && is_fenced(*node) {
                 term.followers.disqualify(*node);
+            } else if *node == self.me || is_new {
+                wanted.push(*node);
             } else if term.followers.keeps_up(*node, now) {
                 let has_all = is_in || term.followers.end(*node) >= committed;
                 let list = if has_all { &mut wanted } else { &mut joining };

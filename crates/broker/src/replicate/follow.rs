@@ -170,6 +170,8 @@ impl Replication {
                         tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "nothing was copied");
                         if self.node.health() == Health::Ok {
                             self.watchdog.check_alive(leader).await;
+                            let ids = copies.iter().map(|copy| copy.replica.id);
+                            self.watchdog.replace_if_fenced(leader, ids).await;
                             sleep(RETRY_INTERVAL).await;
                         }
                         break;

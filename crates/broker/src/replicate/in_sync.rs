@@ -85,6 +85,13 @@ impl Replication {
                 continue;
             }
             due.silent.extend(replica.silent_followers(now, silence));
+            if catalog
+                .partition(replica.id)
+                .is_none_or(|it| it.epoch != agreed.epoch)
+            {
+                // The catalog would skip a change that is based on this state.
+                continue;
+            }
             if let Some(isr) = replica.next_isr(now, is_fenced) {
                 let change = change(&replica, &agreed, isr, agreed.leader);
                 due.in_sync.push((replica, change));

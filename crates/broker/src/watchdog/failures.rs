@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use catalog::Command;
 use futures_util::future::{join, join_all};
-use model::{Incarnation, NodeId};
+use model::{Incarnation, NodeId, PartitionId};
 use tokio::time::{sleep, timeout};
 
 use super::Watchdog;
@@ -50,6 +50,23 @@ impl Watchdog {
                 let told = others.map(|other| self.remote.tell_of_end(other.id, node, incarnation));
                 join(self.elect_without(node, incarnation), join_all(told)).await;
             }
+        }
+    }
+
+    /// Repeats the fence of a node that still leads one of these partitions, although another replica is in sync. That
+    /// happens when a topic is placed just before the fence and created just after it.
+    pub(crate) async fn replace_if_fenced(
+        &self,
+        leader: NodeId,
+        partitions: impl Iterator<Item = PartitionId>,
+    ) {
+        let catalog = self.node.catalog();
+        let Some(fenced) = catalog.node(leader).filter(|node| node.fenced) else {
+            return;
+        };
+        let mut states = partitions.filter_map(|id| catalog.partition(id));
+        if states.any(|state| state.is_led_by(leader) && state.isr.len() > 1) {
+            self.fence(leader, fenced.incarnation).await;
         }
     }
 

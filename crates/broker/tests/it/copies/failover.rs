@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use broker::{BrokerOptions, GroupPoll, Poll, Start};
+use catalog::{Command, TopicSettings};
 use futures_util::future::join;
-use model::{NodeId, PartitionId};
+use model::{Mode, NodeId, PartitionId, Timestamp, TopicId};
 use tokio::time::timeout;
 
 use super::{Copies, PATIENCE};
@@ -107,4 +108,28 @@ async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
     };
     let read = timeout(PATIENCE, join(member, fail_over)).await;
     assert_eq!(read.unwrap().0, ["after"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_that_was_placed_on_a_node_just_before_its_fence_fails_over() {
+    let copies = three_nodes().await;
+    copies.lose(NodeId(2), true);
+    let id = TopicId::from_bytes([7; 16]);
+    let places = [[2, 0, 1], [0, 2, 1]].map(|nodes| nodes.map(NodeId).to_vec());
+    let create = Command::PlaceTopic {
+        id,
+        name: topic("late"),
+        places: places.to_vec(),
+        copies: None,
+        mode: Mode::Leader,
+        settings: TopicSettings::default(),
+        created: Timestamp::default(),
+    };
+    copies.hub.agree(&create).unwrap();
+    eventually("the fenced node is in no ISR", || {
+        let catalog = copies.hub.catalog();
+        let mut states = catalog.topic_by_id(id).unwrap().partitions.iter();
+        states.all(|state| state.leader.is_some() && !state.isr.contains(&NodeId(2)))
+    })
+    .await;
 }
