@@ -74,6 +74,8 @@ pub(crate) struct Remote {
     lanes: Arc<Lanes>,
     suspects: Arc<Suspects>,
     counts: Arc<Counts>,
+    /// The topic whose leaders coordinate the groups.
+    groups_topic: TopicId,
 }
 
 /// Who is to be asked about some partitions.
@@ -106,12 +108,17 @@ impl Trouble {
 }
 
 impl Remote {
-    pub(crate) fn new(cluster: Arc<dyn Cluster>, counts: Arc<Counts>) -> Self {
+    pub(crate) fn new(
+        cluster: Arc<dyn Cluster>,
+        counts: Arc<Counts>,
+        groups_topic: TopicId,
+    ) -> Self {
         Self {
             cluster,
             lanes: Arc::default(),
             suspects: Arc::default(),
             counts,
+            groups_topic,
         }
     }
 

@@ -24,6 +24,7 @@ use crate::revision::{News, every};
 use crate::switching::Switching;
 use crate::tasks::Tasks;
 use crate::topics::Topics;
+use crate::topics::internal::GROUPS_ID;
 use crate::watchdog::Watchdog;
 
 /// The services that clients and other nodes call.
@@ -53,7 +54,7 @@ impl Services {
     ) -> Result<(Arc<Self>, Tasks), OpenError> {
         let restored = restore(data, &seams, &options).await?;
         let node = Node::new(seams, options, restored.metadata, restored.registration);
-        let remote = Remote::new(node.cluster.clone(), node.counts.clone());
+        let remote = Remote::new(node.cluster.clone(), node.counts.clone(), GROUPS_ID);
         let access = Access::new(node.clone(), remote.clone());
         let directory = Directory::open(node.clone(), remote.clone()).await?;
         let topics = Topics::new(

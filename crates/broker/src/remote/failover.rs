@@ -18,7 +18,6 @@ use super::message::{Ask, Led};
 use super::{Remote, Trouble};
 use crate::node::round_trip;
 use crate::revision::{News, Revision};
-use crate::topics::internal::GROUPS_ID;
 
 /// How often membership is checked, which sends no notification.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -96,8 +95,10 @@ impl Remote {
         };
         // A fallback coordinator leads no partition.
         let catalog = self.cluster.catalog();
-        let partition = catalog.topic_by_id(GROUPS_ID)?.partition(coordinator.index);
-        partition.map(|_| (GROUPS_ID, vec![*coordinator]))
+        let partition = catalog
+            .topic_by_id(self.groups_topic)?
+            .partition(coordinator.index);
+        partition.map(|_| (self.groups_topic, vec![*coordinator]))
     }
 }
 

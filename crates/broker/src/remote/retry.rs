@@ -30,6 +30,8 @@ impl Ask {
             | Self::Tell { .. }
             | Self::DeleteRecords { .. }
             | Self::Subscribe { .. }
+            | Self::ChangeSubscriptions { .. }
+            | Self::Profiles { .. }
             | Self::Ended { .. }
             | Self::Health(_)
             | Self::Ages { .. } => true,
