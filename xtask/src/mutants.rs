@@ -6,6 +6,7 @@
 mod cluster;
 mod copy;
 mod gossip;
+mod new_topics;
 mod plant;
 mod replicas;
 mod table;
@@ -52,6 +53,11 @@ enum Sample {
         /// How many seeds.
         seeds: u64,
     },
+    /// Whole brokers that create topics without a majority.
+    NewTopics {
+        /// How many seeds.
+        seeds: u64,
+    },
 }
 
 /// A run of the simulator.
@@ -88,6 +94,7 @@ pub(crate) fn run(root: &Path, names: &[String]) -> Result<()> {
         Sample::Cluster,
         Sample::Replicas { seeds: 1 },
         Sample::Gossip { seeds: 1 },
+        Sample::NewTopics { seeds: 1 },
     ];
     let without = samples.map(|sample| Check {
         sample,
@@ -110,9 +117,12 @@ fn all() -> impl Iterator<Item = Check> {
     let replicas = replicas.map(|mutant| (Sample::Replicas { seeds: SEEDS }, mutant));
     let gossip = gossip::MUTANTS.iter();
     let gossip = gossip.map(|mutant| (Sample::Gossip { seeds: SEEDS }, mutant));
+    let new_topics = new_topics::MUTANTS.iter();
+    let new_topics = new_topics.map(|mutant| (Sample::NewTopics { seeds: SEEDS }, mutant));
     below
         .chain(replicas)
         .chain(gossip)
+        .chain(new_topics)
         .zip(1..)
         .map(|((sample, mutant), number)| Check {
             sample,
@@ -156,6 +166,7 @@ impl Sample {
             Self::Cluster => "quick-cluster".to_owned(),
             Self::Replicas { seeds } => format!("replicas --seed 1 --seeds {seeds}"),
             Self::Gossip { seeds } => format!("gossip --seed 1 --seeds {seeds}"),
+            Self::NewTopics { seeds } => format!("new-topics --seed 1 --seeds {seeds}"),
         }
     }
 }

@@ -10,6 +10,7 @@
 
 mod access;
 mod admin;
+mod adoption;
 mod ages;
 mod alone;
 pub mod api;

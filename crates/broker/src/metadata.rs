@@ -8,6 +8,7 @@
 //! | `held` | each partition that the store was told to make |
 //! | `profiles` | each node with a name or subscriptions |
 //! | `awaited` | each subscription that waits for its topic or its node |
+//! | `provisional` | each gossiped topic that was created without a majority |
 //! | `producers` | each partition that an idempotent producer has written to: a [snapshot](SavedProducers) |
 //! | `lifetime` | the node: [how long it has run](crate::ages) |
 //! | `ages` | each partition of users with records: [since when it reaches how far](SavedAges) |
@@ -17,6 +18,7 @@
 //! the async workers, through [`Metadata::run`].
 
 mod profiles;
+mod provisional;
 pub(crate) mod rows;
 mod schema;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 pub(crate) mod budget;
 pub(crate) mod counts;
+pub(crate) mod provisional;
 pub(crate) mod registration;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use tokio::time::timeout;
 
 use self::budget::Budget;
 use self::counts::Counts;
+use self::provisional::Provisional;
 use self::registration::Registration;
 use crate::api::{BrokerOptions, Counters};
 use crate::blocking::unblock;
@@ -35,6 +37,7 @@ pub(crate) struct Node {
     pub(crate) metadata: Metadata,
     pub(crate) options: BrokerOptions,
     pub(crate) registration: Registration,
+    pub(crate) provisional: Provisional,
     pub(crate) budget: Budget,
     pub(crate) counts: Arc<Counts>,
     state: State,
@@ -69,6 +72,7 @@ impl Node {
             clock: seams.clock,
             entropy: seams.entropy,
             budget: Budget::new(&options.memory),
+            provisional: Provisional::default(),
             counts: Arc::default(),
             state: State::default(),
             metadata,
@@ -81,9 +85,14 @@ impl Node {
         self.cluster.me()
     }
 
-    /// The newest catalog that this node has.
+    /// Returns the newest catalog that this node has, with its provisional topics.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
-        self.cluster.catalog()
+        self.provisional.view(self.cluster.catalog())
+    }
+
+    /// Returns true if this start is registered and a majority answers, as far as this node knows.
+    pub(crate) fn can_propose(&self) -> bool {
+        self.registration.check().is_ok() && self.cluster.has_majority()
     }
 
     /// The monotonic time, for deadlines.

@@ -22,8 +22,8 @@ use crate::error::OpenError;
 use crate::groups::old_log;
 use crate::metadata::rows::SavedAges;
 use crate::metadata::{Metadata, Owner, TopicRow};
-use crate::node::Seams;
 use crate::node::registration::Registration;
+use crate::node::{Seams, provisional};
 use crate::seams::Cluster;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::defaults_of;
@@ -34,6 +34,7 @@ pub(crate) struct Restored {
     pub(crate) registration: Registration,
     pub(crate) inventory: Inventory,
     pub(crate) ages: SavedAges,
+    pub(crate) provisional: Vec<provisional::Entry>,
 }
 
 pub(crate) async fn restore(
@@ -76,6 +77,9 @@ impl Opening {
             .saved_producers()
             .map_err(read("reading producers"))?;
         let ages = metadata.ages().map_err(read("reading ages"))?;
+        let provisional = metadata
+            .unresolved_provisional()
+            .map_err(read("reading provisional topics"))?;
         self.check_partitions(&rows)?;
         self.apply_settings(&rows, &metadata)?;
         let saved = saved.into_iter().map(|saved| (saved.partition, saved));
@@ -83,6 +87,7 @@ impl Opening {
             metadata,
             registration: Registration::new(Arc::clone(&self.cluster), owner.storage, boot),
             ages,
+            provisional,
             inventory: Inventory {
                 rows,
                 saved_producers: saved.collect(),

@@ -10,6 +10,7 @@ pub(crate) mod check;
 mod forward;
 mod gossiped;
 pub(crate) mod producer_ids;
+mod republish;
 pub(crate) mod sources;
 mod stuck;
 mod successor;
@@ -17,7 +18,7 @@ mod successor;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{PartitionIndex, TopicId, TopicName};
+use model::{PartitionId, PartitionIndex, TopicId, TopicName};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::Batch;
@@ -148,6 +149,10 @@ impl Publishing {
     ) -> Result<Option<Receipt>, PublishError> {
         check_flags(&batch)?;
         let topic = match id {
+            Some(id) if self.topics.any_by_id(id).is_none() && self.topics.is_merged(id).await => {
+                let meant = PartitionId { topic: id, index };
+                return Box::pin(self.append_to_merged(name, meant, batch, acks)).await;
+            }
             Some(id) => self.topic_meant(name, id).await?,
             None => self.topics.topic_to_publish(name).await?,
         };

@@ -38,6 +38,7 @@ use crate::topics::replicas::{Failure, Prefill};
 
 /// How long after a failure it is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const DRAIN_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Applies the catalog to this node, and tells gossip and groups what has changed.
 #[derive(Debug)]
@@ -53,11 +54,12 @@ impl Reconciler {
     /// Follows the catalog until it is stopped.
     pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: News) {
         let mut changes = self.node.cluster.changes();
+        let mut provisional = self.node.provisional.changes();
         let mut has_told = false;
         loop {
             let catalog = Arc::clone(&changes.borrow_and_update());
             self.access.follow(&catalog);
-            let is_reconciled = self.reconcile(&catalog).await;
+            let is_reconciled = self.reconcile(catalog).await;
             // The last changes before a crash are in the catalog once this start is.
             if !has_told && self.node.registration.check().is_ok() {
                 has_told = true;
@@ -68,6 +70,7 @@ impl Reconciler {
                 biased;
                 () = stopped.changed() => return,
                 changed = changes.changed() => if changed.is_err() { return },
+                () = provisional.changed() => {}
                 () = sleep(RETRY_INTERVAL), if !is_done => {}
             }
         }
@@ -75,8 +78,9 @@ impl Reconciler {
 
     /// Makes this node what the catalog says. False when something could not be done and is to be
     /// tried again.
-    pub(crate) async fn reconcile(&self, catalog: &Catalog) -> bool {
+    pub(crate) async fn reconcile(&self, agreed: Arc<Catalog>) -> bool {
         let mut inventory = self.topics.applied.inventory.lock().await;
+        let catalog = &*self.node.provisional.view(agreed);
         if self.node.is_closed() {
             return true;
         }
@@ -116,6 +120,7 @@ impl Reconciler {
         };
         due.extend(self.topics.applied.failures.lock().keys());
         due.extend(&inventory.undropped);
+        due.extend(self.node.provisional.ids());
         due
     }
 
@@ -153,11 +158,16 @@ impl Reconciler {
         let is_gone = |id: &&TopicId| catalog.topic_by_id(**id).is_none();
         for topic in due.iter().filter(is_gone) {
             if let Some(topic) = self.topics.any_by_id(*topic) {
+                if self.node.provisional.contains(topic.id) {
+                    drain(&topic).await;
+                }
                 self.close_topic(&topic, catalog.is_deleted(topic.id));
             }
         }
         for id in due.iter().filter(|id| catalog.is_deleted(**id)) {
-            let is_done = !inventory.rows.contains_key(id) || self.drop_topic(*id, inventory).await;
+            // The logs of a provisional topic stay until `adoption` has merged them.
+            let is_done = !inventory.rows.contains_key(id)
+                || !self.node.provisional.contains(*id) && self.drop_topic(*id, inventory).await;
             if is_done {
                 inventory.undropped.remove(id);
             } else {
@@ -359,13 +369,21 @@ impl Reconciler {
     /// Serves what the catalog says, as far as this node knows it. What cannot be made now is made
     /// later; what is there and cannot be read stops the start.
     pub(crate) async fn open_topics(&self) -> Result<(), OpenError> {
-        let catalog = self.node.catalog();
+        let catalog = self.node.cluster.catalog();
         let dropped = self.drop_strays(&catalog).await;
         dropped.map_err(|error| OpenError::Corrupt(error.to_string()))?;
-        self.reconcile(&catalog).await;
+        self.reconcile(catalog).await;
         // What was made before this node belonged to the cluster is in the catalog only now.
-        self.reconcile(&self.node.catalog()).await;
+        self.reconcile(self.node.cluster.catalog()).await;
         self.topics.applied.check()
+    }
+}
+
+/// Refuses further batches, and waits until the accepted ones are on disk or lost.
+async fn drain(topic: &Topic) {
+    topic.state.former.store(true, Ordering::SeqCst);
+    while !topic.replicas().all(|log| log.is_written()) {
+        sleep(DRAIN_INTERVAL).await;
     }
 }
 

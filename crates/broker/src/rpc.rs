@@ -258,6 +258,12 @@ impl Services {
                     Err(error) => Response::Refused(error.to_string()).into(),
                 }
             }
+            Ask::Provisional { topic, name } => {
+                match Box::pin(self.adoption.on_announcement(topic, &name)).await {
+                    Ok(stage) => Response::Stage(stage).into(),
+                    Err(error) => Response::Refused(error.to_string()).into(),
+                }
+            }
             Ask::Logs { topic } => {
                 let topic = self.topics.gossiped_by_id(topic);
                 let logs = topic.map(|topic| self.gossip.local_logs(&topic));

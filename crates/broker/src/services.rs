@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::access::Access;
 use crate::admin::Admin;
+use crate::adoption::Adoption;
 use crate::api::BrokerOptions;
 use crate::change_log::ChangeLog;
 use crate::directory::Directory;
@@ -39,6 +40,7 @@ pub(crate) struct Services {
     pub(crate) replication: Arc<Replication>,
     pub(crate) gossip: Arc<Gossip>,
     pub(crate) publish: Arc<Publishing>,
+    pub(crate) adoption: Arc<Adoption>,
     pub(crate) read: Arc<Reading>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) admin: Arc<Admin>,
@@ -54,6 +56,9 @@ impl Services {
     ) -> Result<(Arc<Self>, Tasks), OpenError> {
         let restored = restore(data, &seams, &options).await?;
         let node = Node::new(seams, options, restored.metadata, restored.registration);
+        for entry in restored.provisional {
+            node.provisional.put(entry);
+        }
         let remote = Remote::new(node.cluster.clone(), node.counts.clone(), GROUPS_ID);
         let access = Access::new(node.clone(), remote.clone());
         let directory = Directory::open(node.clone(), remote.clone()).await?;
@@ -88,6 +93,12 @@ impl Services {
             node: node.clone(),
             topics: topics.clone(),
             gossip: gossip.clone(),
+            publish: publish.clone(),
+        });
+        let adoption = Arc::new(Adoption {
+            node: node.clone(),
+            remote: remote.clone(),
+            topics: topics.clone(),
             publish: publish.clone(),
         });
         let read = Arc::new(Reading {
@@ -134,6 +145,7 @@ impl Services {
             replication,
             gossip,
             publish,
+            adoption,
             read,
             groups,
             admin,
@@ -162,6 +174,8 @@ impl Services {
         tasks.spawn(&self.watchdog, Watchdog::watch_disk);
         tasks.spawn(&self.gossip, Gossip::spread_logs);
         tasks.spawn(switching, Switching::close_former_topics);
+        tasks.spawn(&self.adoption, Adoption::announce_topics);
+        tasks.spawn(&self.adoption, Adoption::resolve_topics);
         tasks.spawn(&self.gossip, Gossip::exchange_subscriptions);
         tasks.spawn(&self.directory, Directory::share_profiles);
         tasks.spawn(&self.gossip, Gossip::announce_key);

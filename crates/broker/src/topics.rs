@@ -5,6 +5,7 @@ pub(crate) mod change;
 mod expected;
 pub(crate) mod internal;
 pub(crate) mod placement;
+mod provisional;
 pub(crate) mod replicas;
 mod snapshots;
 mod switch;

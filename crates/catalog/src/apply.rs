@@ -115,6 +115,7 @@ impl Catalog {
             } => self.close_partition(*partition, *leader_epoch, *end),
             Command::RaiseVersion { version } => Ok(self.raise_version(*version)),
             Command::DeleteTopic { id } => self.delete(*id),
+            Command::DiscardTopic { id } => Ok(self.discard(*id)),
             Command::ConfigureTopic { id, changes } => self.configure(*id, changes),
             Command::ConfigureCopies { id, changes } => self.configure_copies(*id, changes),
             Command::Compact { id, is_on } => self.compact(*id, *is_on),

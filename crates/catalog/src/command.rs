@@ -84,6 +84,12 @@ pub enum Command {
         /// Which: another of the same name is left alone.
         id: TopicId,
     },
+    /// Marks the id of a provisional topic as deleted, so that the topic is never adopted. Has no effect if it was adopted
+    /// first.
+    DiscardTopic {
+        /// The id of the provisional topic.
+        id: TopicId,
+    },
     /// Changes settings.
     ConfigureTopic {
         /// Which.

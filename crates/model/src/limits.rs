@@ -58,6 +58,9 @@ pub const SEGMENT_BYTES_DEFAULT: u64 = 256 << 20;
 /// Most subscriptions of nodes that one node remembers for topics which do not exist yet.
 pub const TOPICS_AWAITED_MAX: usize = 1_000;
 
+/// Most gossiped topics that a node holds provisionally, because no majority has agreed on them yet.
+pub const PROVISIONAL_TOPICS_MAX: usize = 1_000;
+
 // -- the journal --------------------------------------------------------------
 
 /// Most segment files that a node has open at once; fewer if the system allows the process fewer files.

@@ -116,7 +116,8 @@ impl Gossip {
     pub(crate) fn keepers(&self, topic: &GossipedTopic) -> BTreeSet<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
-        if topic.name.is_internal() {
+        // The homes of a provisional topic may all be out of reach.
+        if topic.name.is_internal() || self.topics.is_provisional(topic.id) {
             return nodes().map(|node| node.id).collect();
         }
         let mut keepers: BTreeSet<NodeId> = self.topics.homes(topic).into_iter().collect();

@@ -128,11 +128,11 @@ impl Publishing {
         }
     }
 
-    /// A fresh idempotent producer for gossiped topics. A node that the cluster has not registered yet draws a
+    /// A fresh idempotent producer for gossiped topics. A node that is not registered or has no majority draws a
     /// random id from a range so large that two nodes never draw the same one.
     pub(crate) async fn new_gossip_producer(&self) -> Result<ProducerGrant, PublishError> {
         self.node.registration.check_alone()?;
-        if self.node.registration.check().is_ok() {
+        if self.node.can_propose() {
             return self.producer_ids.grant().await;
         }
         let mut drawn = [0; 8];

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{PartitionIndex, ProducerId, TopicId, TopicName};
+use model::{PartitionId, PartitionIndex, ProducerId, TopicId, TopicName};
 use wire::Batch;
 use wire::batch::Producer;
 
@@ -63,10 +63,10 @@ impl Publishing {
         acks: Acks,
     ) -> Result<Option<Receipt>, PublishError> {
         let (first, header) = (Arc::clone(&topic), batch.header());
-        let batch = as_another_producer(&first, from, batch);
+        let batch = as_another_producer(first.partition_id(from), batch);
         loop {
             topic = self.topics.successor_of(&topic).await?;
-            let index = index_in(&topic, &first, from, &batch);
+            let index = index_in(&topic, first.places_keys().then_some(from), &batch);
             match Box::pin(self.append_in(&topic, index, batch.clone(), acks)).await {
                 Err(PublishError::Succeeded) => {}
                 appended => {
@@ -81,9 +81,23 @@ impl Publishing {
         }
     }
 
+    /// Appends a batch that was meant for a provisional topic to the topic that it was merged into.
+    pub(super) async fn append_to_merged(
+        &self,
+        name: &TopicName,
+        meant: PartitionId,
+        batch: Batch,
+        acks: Acks,
+    ) -> Result<Option<Receipt>, PublishError> {
+        let topic = self.topics.topic_to_publish(name).await?;
+        let batch = as_another_producer(meant, batch);
+        let index = index_in(&topic, None, &batch);
+        self.append(name, Some(topic.id), index, batch, acks).await
+    }
+
     /// Appends a batch that is published again to the topic that came after the one it was in. Does not wait until that one is
     /// complete, which may depend on this batch.
-    pub(crate) async fn append_again(
+    pub(super) async fn append_again(
         &self,
         topic: &Arc<Topic>,
         index: PartitionIndex,
@@ -114,11 +128,11 @@ impl Publishing {
 }
 
 /// A producer counts its batches for each partition. Where several partitions go on in one log, each needs an identity of its own.
-fn as_another_producer(topic: &Topic, index: PartitionIndex, batch: Batch) -> Batch {
+fn as_another_producer(from: PartitionId, batch: Batch) -> Batch {
     let Some(producer) = batch.header().producer else {
         return batch;
     };
-    let id = overlay::draw(topic.partition_id(index), producer.id.0);
+    let id = overlay::draw(from, producer.id.0);
     batch.produced_by(Producer {
         id: ProducerId::drawn(id),
         ..producer
@@ -127,15 +141,12 @@ fn as_another_producer(topic: &Topic, index: PartitionIndex, batch: Batch) -> Ba
 
 /// Where the batches of one publisher go on. With the same number of partitions, each key keeps its own; to publishers a gossiped topic
 /// has one.
-fn index_in(next: &Topic, before: &Topic, index: PartitionIndex, batch: &Batch) -> PartitionIndex {
+fn index_in(next: &Topic, keyed: Option<PartitionIndex>, batch: &Batch) -> PartitionIndex {
     if !next.places_keys() {
         return PartitionIndex(0);
     }
     let producer = batch.header().producer.map_or(0, |producer| producer.id.0);
-    let number = match before.places_keys() {
-        true => index.0.into(),
-        false => producer,
-    };
+    let number = keyed.map_or(producer, |index| index.0.into());
     let count = u64::from(next.partition_count().max(1));
     // Below the count, which is a u32.
     PartitionIndex((number % count) as u32)

@@ -102,22 +102,17 @@ impl Reading {
         if let Some(topic) = self.topics.by_name(name) {
             return Ok(Some(topic));
         }
+        if let Start::Cursor(cursor) = start {
+            // Without a majority the cursor's topic may exist elsewhere, and the reader must keep its position.
+            Box::pin(self.topics.look_for(cursor.topic())).await?;
+        }
         if let Some(topic) = Box::pin(self.topics.find_expected(name)).await? {
             return Ok(Some(topic));
         }
         *start = Start::Earliest;
-        let expecting = self
-            .topics
-            .expected
-            .expect(name, || self.topics.shared.waiters());
-        let created = async {
-            while self.topics.by_name(name).is_none() && !self.node.is_closed() {
-                expecting.waiter.notified().await;
-            }
-        };
         tokio::select! {
             biased;
-            () = created => {}
+            () = self.topics.until_created(name) => {}
             () = interrupt => {}
             () = sleep_until(until) => {}
         }

@@ -43,6 +43,7 @@ use crate::api::{
     Publisher, Start,
 };
 use crate::error::{FetchError, GroupError, PublishError};
+use crate::node::provisional::Stage;
 
 /// The first byte of every message.
 const VERSION: u8 = 1;
@@ -186,6 +187,8 @@ pub(crate) enum Ask {
     Ages { logs: Vec<PartitionId> },
     /// 32: who has published to a topic through this node.
     Publishers { topic: TopicId },
+    /// 45: announces a provisional topic, and asks for its stage.
+    Provisional { topic: TopicId, name: TopicName },
     /// 33: how the store and the disk of the caller are; answered with the same.
     Health(NodeHealth),
     /// 40: store these profiles, unless newer ones are known.
@@ -275,6 +278,8 @@ pub(crate) enum Response {
     Ages(Vec<Vec<(Offset, Duration)>>),
     /// 32
     Publishers(Vec<Publisher>),
+    /// 45: the stage of a provisional topic; `None` if this node never had it.
+    Stage(Option<Stage>),
     /// 33: how the store and the disk of this node are.
     Health(NodeHealth),
     /// 41: the profile of this node after the change, or the limit that prevented it.
@@ -337,6 +342,7 @@ impl Ask {
             | Self::Subscribe { .. }
             | Self::Logs { .. }
             | Self::Take { .. }
+            | Self::Provisional { .. }
             | Self::Health(_)
             | Self::Profiles { .. }
             | Self::ChangeSubscriptions { .. }
@@ -396,6 +402,7 @@ wire::coded! { Rpc:
     struct Request { revision, ask }
     struct Led { index, epoch }
     struct Lag { node, records, time }
+    enum Stage { 0 => Open, 1 => Adopted, 2 => Merged }
     enum Ask {
         1 => Append { topic, partition, batches },
         2 => Fetch { topic, positions, max_bytes, max_records, wait },
@@ -421,6 +428,7 @@ wire::coded! { Rpc:
         23 => Producers { topic, partition },
         24 => Visits { group },
         25 => Take { topic, batch, acks },
+        45 => Provisional { topic, name },
         30 => Time,
         31 => Ages { logs },
         32 => Publishers { topic },
@@ -456,6 +464,7 @@ wire::coded! { Rpc:
         23 => Producers { table, up_to },
         24 => Visits(visits),
         25 => TakenFor { taken, copies },
+        45 => Stage(stage),
         30 => Time(time),
         31 => Ages(ages),
         32 => Publishers(publishers),

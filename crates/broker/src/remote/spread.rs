@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use catalog::ProvisionalTopic;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use tokio::time::Instant;
 use wire::Batch;
@@ -12,6 +13,7 @@ use super::message::{Ask, Pushed, Response};
 use super::{Remote, Trouble, unexpected, unfitting};
 use crate::api::{Acks, FetchedPartition, Receipt};
 use crate::error::PublishError;
+use crate::node::provisional::Stage;
 
 /// How long records may take to another node's disk.
 const PUSH_PATIENCE: Duration = Duration::from_secs(10);
@@ -99,6 +101,23 @@ impl Remote {
             Ok(_) => Err(PublishError::OutcomeUnknown(unfitting(node).into_text())),
             Err(Trouble::Unknown(why)) => Err(PublishError::OutcomeUnknown(why)),
             Err(trouble) => Err(PublishError::LeaderUnavailable(trouble.into_text())),
+        }
+    }
+
+    /// Announces a provisional topic to a node, and returns its stage there.
+    pub(crate) async fn announce(
+        &self,
+        node: NodeId,
+        revision: u64,
+        topic: &ProvisionalTopic,
+    ) -> Result<Option<Stage>, String> {
+        let ask = Ask::Provisional {
+            topic: topic.id,
+            name: topic.name.clone(),
+        };
+        match self.ask(node, revision, ask, ANSWER_PATIENCE).await {
+            Ok(Response::Stage(stage)) => Ok(stage),
+            other => Err(unexpected(node, other)),
         }
     }
 

@@ -29,6 +29,8 @@ pub(crate) const VERSION_OF_REPARTITIONING: u8 = 7;
 pub(crate) const VERSION_OF_DRAINING: u8 = 8;
 /// The first with users and rules. An older node would let everybody in.
 pub(crate) const VERSION_OF_USERS: u8 = 9;
+/// The first in which provisional topics are announced and discarded.
+pub(crate) const VERSION_OF_PROVISIONAL_TOPICS: u8 = 10;
 
 /// Nodes understand the question for the time from this version of messages on.
 pub(crate) const VERSION_OF_CLOCKS: u8 = 8;

@@ -5,23 +5,15 @@
 //! partition goes back, the node publishes them to the topic that has the name now, and takes them out of the old log. Each
 //! batch has an identity that follows from the log: after a crash the same ones come again, and are taken once.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
+use model::Offset;
 use overlay::spread::Input;
-use wire::batch::Producer;
-use wire::{Batch, BatchBuilder};
 
 use super::Switching;
 use crate::error::PublishError;
 use crate::replica::Replica;
-use crate::topic::{GossipedTopic, Topic};
-
-/// How much is read at once.
-const READ_BYTES: usize = 1 << 20;
-/// About how many bytes a batch has that is published again, unless a message is larger.
-const BATCH_BYTES: usize = 256 << 10;
+use crate::topic::GossipedTopic;
 
 /// What a log has from after the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,58 +50,14 @@ impl Switching {
         };
         // Deleted with everything, if there is none.
         if let Some(next) = self.topics.by_name(&topic.name) {
-            let own = match next.gossiped() {
-                Some(next) => Some(self.gossip.begin_own_log(&next).await?),
-                None => None,
-            };
-            let mut again = Again {
-                next,
-                own,
-                id: ProducerId::drawn(overlay::draw(log.id, late.first.get())),
-                partitions: BTreeMap::new(),
-            };
-            let count = self.publish_again(log, late.first, &mut again).await?;
+            let (offsets, seed) = (late.first..log.synced_end(), late.first.get());
+            let count = self.publish.republish(log.id, offsets, seed, &next).await?;
             tracing::info!(
                 topic = %topic.name, messages = count,
                 "messages that came after the change of the topic's mode are published again"
             );
         }
         self.take_back(topic, log, late.end).await
-    }
-
-    async fn publish_again(
-        &self,
-        log: &Arc<Replica>,
-        mut from: Offset,
-        again: &mut Again,
-    ) -> Result<u64, PublishError> {
-        let (id, end, mut count) = (log.id, log.synced_end(), 0);
-        let failed = |why: String| PublishError::Stopped(why);
-        while from < end {
-            let read = self
-                .node
-                .try_on_disk(move |store| store.read(id, from, READ_BYTES));
-            let batches = read.await.map_err(failed)?;
-            let Some(last) = batches.last().map(|batch| batch.header().last_offset) else {
-                break;
-            };
-            for batch in batches.iter().filter(|batch| !batch.header().is_control) {
-                let records = compress::records(batch);
-                let records = records.map_err(|error| failed(error.to_string()))?;
-                for item in records {
-                    let (offset, record) = item.map_err(|error| failed(error.to_string()))?;
-                    count += 1;
-                    if let Some((index, batch)) = again.push(offset, &record)? {
-                        self.publish.append_again(&again.next, index, batch).await?;
-                    }
-                }
-            }
-            from = last.saturating_add(1);
-        }
-        for (index, batch) in again.rest() {
-            self.publish.append_again(&again.next, index, batch).await?;
-        }
-        Ok(count)
     }
 
     /// Drops the copies of what other nodes have taken too late, once these have published it again.
@@ -149,63 +97,6 @@ impl Switching {
         self.gossip.enter_topic(topic);
         Ok(())
     }
-}
-
-/// Messages on their way to the topic that came next.
-struct Again {
-    next: Arc<Topic>,
-    /// This node's log, if that one is gossiped.
-    own: Option<PartitionIndex>,
-    id: ProducerId,
-    /// The batches that are being filled, and the number that comes next.
-    partitions: BTreeMap<PartitionIndex, (Sequence, BatchBuilder)>,
-}
-
-impl Again {
-    /// Adds a message; gives the batch of its partition if that is full.
-    fn push(
-        &mut self,
-        offset: Offset,
-        record: &Record,
-    ) -> Result<Option<(PartitionIndex, Batch)>, PublishError> {
-        let count = self.next.partition_count().max(1);
-        let index = match (self.own, &record.key) {
-            (Some(own), _) => own,
-            (None, Some(key)) => wire::partition_for_key(key, count),
-            // Below the count, which is a u32.
-            (None, None) => PartitionIndex((offset.get() % u64::from(count)) as u32),
-        };
-        let (id, new) = (self.id, || BatchBuilder::new(Timestamp::default()));
-        let (next, builder) = self
-            .partitions
-            .entry(index)
-            .or_insert_with(|| (Sequence::ZERO, new()));
-        let is_full = builder.record_count() > 0 && builder.size() + record.size() > BATCH_BYTES;
-        let full = is_full.then(|| std::mem::replace(builder, new()));
-        let full = full.and_then(|full| finish(id, next, full));
-        builder.push(record)?;
-        Ok(full.map(|batch| (index, batch)))
-    }
-
-    fn rest(&mut self) -> Vec<(PartitionIndex, Batch)> {
-        let (id, partitions) = (self.id, std::mem::take(&mut self.partitions));
-        let rest = partitions.into_iter().filter_map(|(index, filled)| {
-            let (mut next, builder) = filled;
-            Some((index, finish(id, &mut next, builder)?))
-        });
-        rest.collect()
-    }
-}
-
-fn finish(id: ProducerId, next: &mut Sequence, builder: BatchBuilder) -> Option<Batch> {
-    let batch = builder.build()?;
-    let producer = Producer {
-        id,
-        epoch: ProducerEpoch(0),
-        base_sequence: *next,
-    };
-    *next = next.wrapping_add(batch.header().record_count);
-    Some(batch.produced_by(producer))
 }
 
 #[cfg(test)]

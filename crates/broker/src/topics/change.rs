@@ -42,20 +42,15 @@ impl Topics {
 
     /// Of several publishers that meet here, on whatever nodes, one makes the topic and all use it.
     async fn find_or_create(&self, name: &TopicName) -> Result<(Arc<Topic>, bool), TopicError> {
+        if self.would_create_gossiped(name) {
+            return self.find_or_create_gossiped(name).await;
+        }
         self.node.registration.check()?;
-        match self.find_topic(name).await {
-            Err(TopicError::Unknown(_)) if self.node.options.auto_create_topics => {}
-            found => return Ok((found?, false)),
+        if !self.would_create(name) {
+            return Ok((self.find_topic(name).await?, false));
         }
-        let topic = NewTopic {
-            mode: self.node.options.default_mode,
-            ..NewTopic::named(name.clone())
-        };
-        match self.create_topic(topic).await {
-            Ok(_) => Ok((self.find_topic(name).await?, true)),
-            Err(TopicError::Exists(_)) => Ok((self.find_topic(name).await?, false)),
-            Err(error) => Err(error),
-        }
+        self.find_or_agree_on(self.new_topic_id(), name, Mode::Leader)
+            .await
     }
 
     pub(crate) async fn create_topic(&self, new: NewTopic) -> Result<TopicDescription, TopicError> {

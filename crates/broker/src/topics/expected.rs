@@ -77,13 +77,26 @@ impl Topics {
         cursor.awaits_topic() || is_gone(cursor.topic())
     }
 
+    /// Waits until this node has a topic of this name, or is closed.
+    pub(crate) async fn until_created(&self, name: &TopicName) {
+        let expecting = self.expected.expect(name, || self.shared.waiters());
+        while self.by_name(name).is_none() && !self.node.is_closed() {
+            expecting.waiter.notified().await;
+        }
+    }
+
     /// A topic to read from; `None` if there is none and a publish would create it.
     pub(crate) async fn find_expected(
         &self,
         name: &TopicName,
     ) -> Result<Option<Arc<Topic>>, FetchError> {
+        let needs_no_majority = self.would_create_gossiped(name);
+        if needs_no_majority && !self.node.cluster.has_majority() {
+            return Ok(self.by_name(name));
+        }
         match self.find_topic(name).await {
             Ok(topic) => Ok(Some(topic)),
+            Err(TopicError::Unavailable(_)) if needs_no_majority => Ok(self.by_name(name)),
             Err(TopicError::Unknown(_)) if self.would_create(name) => Ok(None),
             Err(error) => Err(error.into()),
         }

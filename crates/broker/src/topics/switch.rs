@@ -107,7 +107,8 @@ impl Topics {
         Some(OriginEpoch::after(Offset::ZERO, after.since).first_offset())
     }
 
-    /// Waits until the topic that had this name before takes nothing more on any node. So what is published now comes after
+    /// Waits until the topic that had this name before takes nothing more on any node, and this node has merged its provisional
+    /// topic of that name. So what is published now comes after
     /// everything that was acknowledged before, also for readers.
     pub(crate) async fn until_open(&self, topic: &Topic) {
         let until = Instant::now() + OPEN_PATIENCE;
@@ -115,7 +116,9 @@ impl Topics {
             let catalog = self.node.catalog();
             let before = catalog.before(topic.id).last().copied();
             let after = before.and_then(|before| catalog.succession(before));
-            if after.is_none_or(|after| after.is_complete()) || Instant::now() >= until {
+            let is_ready = after.is_none_or(|after| after.is_complete())
+                && !self.node.provisional.has_to_merge(&topic.name, topic.id);
+            if is_ready || Instant::now() >= until {
                 topic.open();
                 return;
             }
@@ -129,6 +132,9 @@ impl Topics {
     pub(crate) async fn successor_of(&self, topic: &Topic) -> Result<Arc<Topic>, PublishError> {
         let until = Instant::now() + LEARN_PATIENCE;
         loop {
+            if self.is_merged(topic.id).await {
+                return Ok(self.topic_to_publish(&topic.name).await?);
+            }
             let next = self.succession(topic).map(|after| after.next);
             if let Some(next) = next.and_then(|next| self.by_id(next)) {
                 return Ok(next);

@@ -29,6 +29,7 @@ mod memory;
 mod names;
 mod node;
 mod poll;
+mod provisional;
 mod publish;
 mod publish_remote;
 mod reconcile;

@@ -130,6 +130,16 @@ impl Catalog {
         Ok(Outcome::Done)
     }
 
+    pub(super) fn discard(&mut self, id: TopicId) -> Outcome {
+        if !self.is_id_used(id) {
+            choose(&mut self.signed, id, false);
+            self.deleted.insert_mut(id);
+            let revision = self.changed();
+            self.touched.note(revision, id);
+        }
+        Outcome::Done
+    }
+
     fn forget_topic(&mut self, id: TopicId) {
         let Some(topic) = self.topic_by_id(id).cloned() else {
             return;
@@ -335,7 +345,7 @@ impl Catalog {
         Ok(())
     }
 
-    pub(super) fn put_topic(&mut self, topic: Topic) -> Arc<Topic> {
+    pub(crate) fn put_topic(&mut self, topic: Topic) -> Arc<Topic> {
         let topic = Arc::new(topic);
         let name = topic.name.as_str().into();
         self.topics.insert_mut(name, Arc::clone(&topic));

@@ -43,6 +43,7 @@ coded! { Compact:
         24 => AddKey { id, key },
         25 => SwapUser { user, before },
         26 => RemoveUser { name, may_be_last },
+        28 => DiscardTopic { id },
     }
     struct Succession { next, since, partitions, ends }
     struct PartitionChange { partition, expected_epoch, replicas, isr, leader }

@@ -206,6 +206,7 @@ fn of_topics() -> impl Strategy<Value = Command> {
             }
         }),
         topic().prop_map(|id| Command::DeleteTopic { id }),
+        topic().prop_map(|id| Command::DiscardTopic { id }),
         (topic(), changes()).prop_map(|(id, changes)| Command::ConfigureTopic { id, changes }),
         (partition(), 0..3u64, of(node()), vec(node(), 0..3)).prop_map(
             |(partition, expected_epoch, leader, isr)| Command::AlterPartition {

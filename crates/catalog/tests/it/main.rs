@@ -11,6 +11,7 @@ mod copies;
 mod identity;
 mod loss;
 mod nodes;
+mod provisional;
 mod recovery;
 mod replay;
 mod sharing;

@@ -10,6 +10,7 @@ mod identity;
 mod lines;
 mod pages;
 mod partition;
+mod provisional;
 mod recover;
 mod rolling;
 mod sharded;

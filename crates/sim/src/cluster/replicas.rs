@@ -15,6 +15,7 @@ mod history;
 mod life;
 mod machine;
 mod member;
+pub mod new_topics;
 mod operator;
 mod origins;
 mod publishers;
@@ -58,6 +59,8 @@ pub struct Report {
     pub deletions: u64,
     /// Commits that were acknowledged.
     pub commits: u64,
+    /// Provisional topics that were merged into another topic.
+    pub merged: u64,
     /// The longest time that nodes took to have the same of a gossiped topic, once nobody published any more.
     pub convergence: Duration,
 }
@@ -67,6 +70,7 @@ pub struct Report {
 enum Scenario {
     Replicated,
     Gossiped,
+    NewTopics,
 }
 
 /// One seed from beginning to end.

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod gossip;
+mod new_topics;
 mod replicas;
 
 use std::process::Command;

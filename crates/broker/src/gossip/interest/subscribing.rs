@@ -245,8 +245,10 @@ impl Gossip {
         })
     }
 
+    /// Returns the id of a topic unless it is provisional: a subscription must outlive a merge, which deletes that id.
     fn id_of(&self, topic: &TopicName) -> Option<TopicId> {
-        self.topics.by_name(topic).map(|topic| topic.id)
+        let id = self.topics.by_name(topic)?.id;
+        self.node.cluster.catalog().is_id_used(id).then_some(id)
     }
 
     pub(super) fn is_deleted(&self, topic: Option<TopicId>) -> bool {

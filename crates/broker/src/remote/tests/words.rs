@@ -16,6 +16,7 @@ use wire::{Batch, BatchBuilder};
 
 use super::errors::{fetch_error, group_error, publish_error};
 use crate::api::{Condition, NodeHealth, *};
+use crate::node::provisional::Stage;
 use crate::remote::message::groups::Visit;
 use crate::remote::message::profile::Profile;
 use crate::remote::message::receipt::PeerReceipt;
@@ -51,6 +52,12 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
             .prop_map(|(groups, more)| Response::Groups { groups, more }),
         vec(of(offset()), 0..4).prop_map(Response::Taken),
         heads().prop_map(Response::Ahead),
+        of(prop_oneof![
+            Just(Stage::Open),
+            Just(Stage::Adopted),
+            Just(Stage::Merged)
+        ])
+        .prop_map(Response::Stage),
         (bytes(), offset()).prop_map(|(table, up_to)| Response::Producers { table, up_to }),
         (either((index(), place()), publish_error()), any::<u16>())
             .prop_map(|(taken, copies)| Response::TakenFor { taken, copies }),
@@ -157,6 +164,7 @@ fn ask() -> impl Strategy<Value = Ask> {
 fn ask_of_gossip() -> impl Strategy<Value = Ask> {
     prop_oneof![
         vec(pushed(), 0..3).prop_map(|parts| Ask::Push { parts }),
+        (topic(), topic_name()).prop_map(|(topic, name)| Ask::Provisional { topic, name }),
         (topic(), heads(), any::<bool>()).prop_map(|(topic, heads, is_all)| Ask::Tell {
             topic,
             heads,

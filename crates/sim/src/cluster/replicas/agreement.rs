@@ -137,6 +137,7 @@ impl State {
         match &outcome {
             Ok(_) if catalog.revision() > before.revision() => {
                 self.note(format_args!("agreed {} {command:?}", catalog.revision()));
+                self.report.merged += u64::from(matches!(command, Command::DiscardTopic { .. }));
             }
             _ => self.detail(format_args!("{command:?}: {outcome:?}")),
         }

@@ -18,6 +18,8 @@
 //! | G5 | a node that runs takes batches, even if no other answers | `gossip::clients` |
 //! | G6 | after the faults all nodes have the same | `gossip::converge` |
 //! | G7 | a reader gets everything once, and each log in its order, from whatever nodes | `origins`, `gossip` |
+//! | G8 | a node that runs accepts the first message of a new gossiped topic, even if no other answers | `new_topics` |
+//! | G9 | after the faults a name means one topic, which has every acknowledged message once | `new_topics` |
 
 pub(super) const L1: &str = "L1";
 pub(super) const L2: &str = "L2";
@@ -33,6 +35,8 @@ pub(super) const G4: &str = "G4";
 pub(super) const G5: &str = "G5";
 pub(super) const G6: &str = "G6";
 pub(super) const G7: &str = "G7";
+pub(super) const G8: &str = "G8";
+pub(super) const G9: &str = "G9";
 pub(super) const V4: &str = "V4";
 pub(super) const V5: &str = "V5";
 /// Of the storage's invariants: a start finds everything that was acknowledged.

@@ -109,8 +109,9 @@ impl World {
         let claim_id = claim.id;
         let registered = self.clone().register(machine, process.clone(), claim);
         let is_known = claim_id.is_some_and(|id| process.view.catalog().node(id).is_some());
-        let may_wait = match self.lock().scenario {
-            Scenario::Gossiped if is_known => UNREGISTERED_AFTER,
+        let scenario = self.lock().scenario;
+        let may_wait = match scenario {
+            Scenario::Gossiped | Scenario::NewTopics if is_known => UNREGISTERED_AFTER,
             _ => Duration::MAX,
         };
         // It goes on when the node serves already.
@@ -123,7 +124,7 @@ impl World {
             &files,
             process.store,
             Arc::new(member),
-            options(),
+            options(scenario),
             Arc::new(SimClock(self.clone())),
             Arc::new(Seeded(Mutex::new(Rng::new(seed)))),
         );
@@ -228,13 +229,13 @@ impl State {
     }
 }
 
-fn options() -> BrokerOptions {
+fn options(scenario: Scenario) -> BrokerOptions {
     BrokerOptions {
         node_name: None,
-        auto_create_topics: false,
+        auto_create_topics: scenario == Scenario::NewTopics,
         default_partitions: 1,
         default_copies: 3,
-        default_mode: model::Mode::Leader,
+        default_mode: model::Mode::Gossip,
         home_patience: Duration::from_secs(2),
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(10),

@@ -1,0 +1,84 @@
+//! Announces provisional topics to the nodes that are in reach, so that they replicate and serve them too.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use catalog::ProvisionalTopic;
+use futures_util::future::join_all;
+use model::{NodeId, TopicId, TopicName};
+use tokio::time::sleep;
+
+use super::{Adoption, RETRY_INTERVAL};
+use crate::error::TopicError;
+use crate::node::provisional::Stage;
+use crate::remote::version::VERSION_OF_PROVISIONAL_TOPICS;
+use crate::revision::News;
+
+/// The nodes that have answered the announcement of a topic.
+type Announced = BTreeSet<(NodeId, TopicId)>;
+
+impl Adoption {
+    /// Announces each provisional topic once to each node, until it is stopped.
+    pub(crate) async fn announce_topics(self: Arc<Self>, mut stopped: News) {
+        let mut changes = self.node.provisional.changes();
+        let mut announced = Announced::new();
+        let work = async {
+            loop {
+                self.until_provisional(&mut changes).await;
+                self.announce_round(&mut announced).await;
+                changes.unless_changed(sleep(RETRY_INTERVAL)).await;
+            }
+        };
+        stopped.unless_changed(work).await;
+    }
+
+    /// Opens an announced topic unless its name is taken, and returns its stage on this node.
+    pub(crate) async fn on_announcement(
+        &self,
+        id: TopicId,
+        name: &TopicName,
+    ) -> Result<Option<Stage>, TopicError> {
+        if self.topics.open_provisional(id, name).await? {
+            self.topics.until_opened(name).await?;
+        }
+        let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
+        Ok(stage.await?)
+    }
+
+    async fn announce_round(&self, announced: &mut Announced) {
+        let entries = self.node.provisional.entries().into_iter();
+        let mut topics: Vec<_> = entries.map(|entry| entry.topic).collect();
+        topics.retain(|topic| self.topics.is_provisional(topic.id));
+        announced.retain(|(_, id)| self.node.provisional.contains(*id));
+        let catalog = self.node.catalog();
+        // An older release gets the topic from the catalog later.
+        let current = catalog
+            .nodes()
+            .filter(|node| node.announced_version() >= Some(VERSION_OF_PROVISIONAL_TOPICS));
+        let up = current
+            .map(|node| node.id)
+            .filter(|id| *id != self.node.id() && self.node.is_up(*id));
+        let answered = join_all(up.map(|node| self.announce_to(node, &topics, announced))).await;
+        announced.extend(answered.into_iter().flatten());
+    }
+
+    /// Stops at the first topic that the node does not answer.
+    async fn announce_to(
+        &self,
+        node: NodeId,
+        topics: &[ProvisionalTopic],
+        announced: &Announced,
+    ) -> Announced {
+        let mut answered = Announced::new();
+        for topic in topics
+            .iter()
+            .filter(|it| !announced.contains(&(node, it.id)))
+        {
+            if self.remote.announce(node, 0, topic).await.is_err() {
+                break;
+            }
+            answered.insert((node, topic.id));
+        }
+        answered
+    }
+}

@@ -1,0 +1,263 @@
+//! Topics that get their first message while no majority answers.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker::{Acks, Broker, BrokerOptions, GroupPoll, NewTopic, Publish, Start, TopicSettings};
+use catalog::Command;
+use model::{Mode, NodeId, PartitionIndex, Sequence, TopicId, TopicName};
+use seglog::Store as _;
+use wire::BatchBuilder;
+use wire::batch::Producer;
+use wire::cursor::Cursor;
+
+use crate::cluster::{ClusterNode, Hub};
+use crate::groups::group_poll;
+use crate::node::{eventually, options, poll, record, texts, time, topic};
+
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// Five nodes, of which 3 and 4 are cut off together.
+struct Split {
+    hub: Arc<Hub>,
+    nodes: Vec<ClusterNode>,
+    name: TopicName,
+}
+
+fn gossiping() -> BrokerOptions {
+    BrokerOptions {
+        default_mode: Mode::Gossip,
+        ..options()
+    }
+}
+
+fn fence_minority(hub: &Hub, fenced: bool) {
+    for node in hub.catalog().nodes().filter(|node| node.id >= NodeId(3)) {
+        let (id, incarnation) = (node.id, node.incarnation);
+        let fence = Command::Fence {
+            id,
+            incarnation,
+            fenced,
+        };
+        hub.agree(&fence).unwrap();
+    }
+}
+
+impl Split {
+    async fn new() -> Self {
+        let hub = Hub::new(1);
+        (0..5).for_each(|id| hub.register(NodeId(id)));
+        let version = catalog::NEWEST_VERSION;
+        hub.agree(&Command::RaiseVersion { version }).unwrap();
+        let mut nodes = Vec::new();
+        for id in 0..5 {
+            nodes.push(hub.start(NodeId(id), gossiping()).await);
+        }
+        hub.part([NodeId(3), NodeId(4)]);
+        (3..5).for_each(|id| hub.leave_to_minority(NodeId(id)));
+        fence_minority(&hub, true);
+        let name = topic("news");
+        Self { hub, nodes, name }
+    }
+
+    fn broker(&self, node: usize) -> &Broker {
+        &self.nodes[node].broker
+    }
+
+    fn heal(&self) {
+        self.hub.part([]);
+        fence_minority(&self.hub, false);
+        for id in (3..5).map(NodeId) {
+            self.hub.return_to_majority(id);
+            self.hub.wait_for_majority(id, false);
+            self.hub.cut(id, false);
+        }
+    }
+
+    async fn say(&self, node: usize, text: &str) {
+        let publish = Publish::new(&self.name, vec![record(text)]);
+        let published = self.broker(node).publish(publish, Acks::Usual);
+        published.await.unwrap();
+    }
+
+    async fn create(&self, mode: Mode, settings: TopicSettings) {
+        let new = NewTopic {
+            mode,
+            settings,
+            ..NewTopic::named(self.name.clone())
+        };
+        self.broker(0).create_topic(new).await.unwrap();
+    }
+
+    /// Reads until `count` messages have come.
+    async fn read(&self, node: usize, mut start: Start, count: usize) -> (Vec<String>, Cursor) {
+        let (began, mut read) = (Instant::now(), Vec::new());
+        loop {
+            let polled = self.broker(node).poll(poll(&self.name, start)).await;
+            let polled = polled.unwrap();
+            read.extend(texts(&polled.records));
+            if read.len() >= count {
+                return (read, polled.cursor);
+            }
+            assert!(began.elapsed() < DEADLINE, "node {node} has {read:?}");
+            start = Start::Cursor(polled.cursor);
+        }
+    }
+
+    /// Waits until no node has a log of this topic.
+    async fn until_dropped(&self, id: TopicId) {
+        let has_log = |it: &ClusterNode| it.store.partitions().iter().any(|log| log.topic == id);
+        eventually("the logs are dropped", || !self.nodes.iter().any(has_log)).await;
+    }
+
+    async fn assert_everywhere(&self, expected: &[&str]) {
+        for node in 0..self.nodes.len() {
+            let (mut read, _) = self.read(node, Start::Earliest, expected.len()).await;
+            read.sort();
+            assert_eq!(read, expected, "node {node}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn both_sides_create_one_topic_and_cursors_stay_valid() {
+    let split = Split::new().await;
+    let early = split.read(4, Start::Latest, 1);
+    let ((read, cursor), ()) = tokio::join!(biased; early, split.say(3, "a"));
+    assert_eq!(read, ["a"]);
+    split.say(0, "b").await;
+    split.heal();
+    assert_eq!(split.read(4, Start::Cursor(cursor), 1).await.0, ["b"]);
+    split.assert_everywhere(&["a", "b"]).await;
+}
+
+#[tokio::test]
+async fn a_provisional_topic_survives_a_crash_and_is_adopted() {
+    let mut split = Split::new().await;
+    split.hub.cut(NodeId(4), true);
+    split.say(4, "a").await;
+    split.hub.forget(NodeId(4));
+    let (dir, store) = split.nodes.remove(4).crash();
+    split.hub.wait_for_majority(NodeId(4), true);
+    let restarted = split.hub.start_on(NodeId(4), dir, store, gossiping());
+    split.nodes.push(restarted.await.unwrap());
+    split.say(4, "b").await;
+    assert_eq!(split.read(4, Start::Earliest, 2).await.0, ["a", "b"]);
+    split.heal();
+    split.assert_everywhere(&["a", "b"]).await;
+}
+
+#[tokio::test]
+async fn messages_are_merged_into_the_topic_that_took_the_name() {
+    for mode in [Mode::Leader, Mode::Gossip] {
+        let split = Split::new().await;
+        split.say(3, "a").await;
+        split.say(4, "b").await;
+        let names = std::slice::from_ref(&split.name);
+        let subscribed = split.broker(3).subscribe_node(names, None, true);
+        subscribed.await.unwrap();
+        let (_, cursor) = split.read(3, Start::Earliest, 2).await;
+        split.create(mode, TopicSettings::default()).await;
+        split.say(0, "c").await;
+        split.heal();
+        split.until_dropped(cursor.topic()).await;
+        split.assert_everywhere(&["a", "b", "c"]).await;
+        let listed = split.broker(3).subscribers();
+        assert!(listed[0].nodes.contains(&NodeId(3)), "{listed:?}");
+        // A reader of the provisional topic starts over.
+        assert_eq!(split.read(0, Start::Cursor(cursor), 3).await.0.len(), 3);
+        assert_eq!(split.hub.catalog().topic(&split.name).unwrap().mode, mode);
+    }
+}
+
+#[tokio::test]
+async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
+    let split = Split::new().await;
+    let producer = split.broker(3).new_producer_for(&split.name).await.unwrap();
+    let send = async |number: u32| {
+        let mut batch = BatchBuilder::new(time(1)).producer(Producer {
+            id: producer.grant.id,
+            epoch: producer.grant.epoch,
+            base_sequence: Sequence::ZERO.wrapping_add(number),
+        });
+        batch.push(&record(&number.to_string())).unwrap();
+        let (id, batch) = (Some(producer.topic.id), batch.build().unwrap());
+        let broker = split.broker(3);
+        let appended = broker.append(&split.name, id, PartitionIndex(0), batch, Acks::Usual);
+        appended.await.unwrap();
+    };
+    let mut done = None;
+    let mut consume_until = async |last: &str| {
+        let (began, mut read) = (Instant::now(), Vec::<String>::new());
+        while read.last().is_none_or(|text| text != last) {
+            assert!(began.elapsed() < DEADLINE, "{read:?}");
+            let poll = GroupPoll {
+                done: done.take(),
+                wait: Duration::from_millis(200),
+                ..group_poll(&split.name, "c")
+            };
+            let polled = split.broker(3).group_poll(poll, None).await.unwrap().polled;
+            read.extend(texts(&polled.records));
+            done = Some(polled.cursor);
+        }
+        read
+    };
+    send(0).await;
+    assert_eq!(consume_until("0").await, ["0"]);
+    split.create(Mode::Leader, TopicSettings::default()).await;
+    split.heal();
+    for number in 1..50 {
+        send(number).await;
+    }
+    split.until_dropped(producer.topic.id).await;
+    send(50).await;
+    let expected: Vec<_> = (0..=50).map(|number| number.to_string()).collect();
+    assert_eq!(split.read(1, Start::Earliest, 51).await.0, expected);
+    assert_eq!(consume_until("50").await, expected);
+}
+
+#[tokio::test]
+async fn a_deletion_on_the_other_side_loses_no_message() {
+    let split = Split::new().await;
+    split.say(3, "a").await;
+    let (_, cursor) = split.read(4, Start::Earliest, 1).await;
+    split.say(0, "deleted").await;
+    split.broker(0).delete_topic(&split.name).await.unwrap();
+    split.heal();
+    split.until_dropped(cursor.topic()).await;
+    split.assert_everywhere(&["a"]).await;
+}
+
+#[tokio::test]
+async fn a_replica_is_merged_when_its_origin_was_removed() {
+    let mut split = Split::new().await;
+    split.say(4, "a").await;
+    let (_, cursor) = split.read(3, Start::Earliest, 1).await;
+    split.hub.forget(NodeId(4));
+    drop(split.nodes.remove(4).crash());
+    split.create(Mode::Gossip, TopicSettings::default()).await;
+    let remove = Command::RemoveNode {
+        id: NodeId(4),
+        lose_partitions: true,
+    };
+    split.hub.agree(&remove).unwrap();
+    split.heal();
+    split.until_dropped(cursor.topic()).await;
+    split.assert_everywhere(&["a"]).await;
+}
+
+#[tokio::test]
+async fn merged_batches_fit_the_size_limit_of_the_target() {
+    let split = Split::new().await;
+    let expected: Vec<_> = (0..100).map(|number| format!("{number:0100}")).collect();
+    for text in &expected {
+        split.say(3, text).await;
+    }
+    let settings = TopicSettings {
+        max_message_bytes: Some(1024),
+        ..TopicSettings::default()
+    };
+    split.create(Mode::Leader, settings).await;
+    split.heal();
+    assert_eq!(split.read(0, Start::Earliest, 100).await.0, expected);
+}

@@ -1,0 +1,74 @@
+//! Provisional topics: gossiped topics that a node created while no majority answered.
+//!
+//! Once a majority answers, such a topic is either *adopted* ([`Command::PlaceTopic`]), or, if another topic has taken its
+//! name, *discarded* ([`Command::DiscardTopic`]) and merged into that topic by the nodes that hold its records.
+
+use alloc::vec::Vec;
+
+use model::{Mode, Timestamp, TopicId, TopicName};
+
+use crate::{Catalog, Command, Topic, TopicSettings};
+
+/// A gossiped topic that the cluster has not agreed on yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProvisionalTopic {
+    /// The id, which all nodes derive from the name.
+    pub id: TopicId,
+    /// The name.
+    pub name: TopicName,
+    /// The time of its creation.
+    pub created: Timestamp,
+}
+
+impl ProvisionalTopic {
+    /// Returns the command that adds this topic to the catalog.
+    #[must_use]
+    pub fn adoption(&self) -> Command {
+        Command::PlaceTopic {
+            id: self.id,
+            name: self.name.clone(),
+            places: Vec::new(),
+            copies: None,
+            mode: Mode::Gossip,
+            settings: TopicSettings::default(),
+            created: self.created,
+        }
+    }
+}
+
+impl Catalog {
+    /// Returns true if a topic has this id or had it once.
+    #[must_use]
+    pub fn is_id_used(&self, id: TopicId) -> bool {
+        self.topic_by_id(id).is_some() || self.is_deleted(id)
+    }
+
+    /// Anticipates the fate of a provisional topic: adds it if its name is free, and marks it deleted otherwise. The
+    /// revision stays, so the result is one node's view and must not be stored or sent.
+    pub fn anticipate(&mut self, topic: &ProvisionalTopic) {
+        if self.is_id_used(topic.id) {
+            return;
+        }
+        if self.topic(&topic.name).is_some() {
+            self.anticipate_discard(topic.id);
+            return;
+        }
+        self.put_topic(Topic {
+            id: topic.id,
+            name: topic.name.clone(),
+            mode: Mode::Gossip,
+            created: topic.created,
+            settings: TopicSettings::default(),
+            // Other nodes need no particular revision to serve it.
+            changed: 0,
+            partitions: Vec::new(),
+        });
+    }
+
+    /// Marks a provisional topic deleted without changing the revision, unless it was adopted.
+    pub fn anticipate_discard(&mut self, id: TopicId) {
+        if !self.is_id_used(id) {
+            self.deleted.insert_mut(id);
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Topics that are created by their first message, on whole brokers with the default mode `gossip`.
+//!
+//! All nodes start to publish to the same new name at about the same time, through all faults. An operator creates some of
+//! these names in either mode. After the faults every node must serve every acknowledged message once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{Acks, Broker, NewTopic, Poll, Publish, Start};
+use model::{Instant, Mode, Record, TopicName};
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::super::links::Machine;
+use super::check::{G8, G9, HARNESS};
+use super::world::World;
+use super::{Report, Scenario, simulate, told};
+use crate::Violation;
+use crate::check::ensure;
+
+const STORM: Duration = Duration::from_secs(24);
+/// The time after which publishers move to the next name.
+const NAME_PERIOD: Duration = Duration::from_secs(3);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The numbers of the acknowledged messages of each topic.
+type Acknowledged = BTreeMap<TopicName, BTreeSet<u64>>;
+
+/// Runs one seed from beginning to end.
+pub fn run(seed: u64) -> Result<Report, Violation> {
+    simulate(seed, false, Scenario::NewTopics, live).0
+}
+
+/// Returns the events of one seed, one in each line.
+#[must_use]
+pub fn trace(seed: u64) -> String {
+    told(simulate(seed, true, Scenario::NewTopics, live))
+}
+
+async fn live(world: &World) -> Result<(), Violation> {
+    drop(tokio::spawn(world.clone().run_controller()));
+    let machines = world.lock().machines.len();
+    (0..machines).for_each(|machine| world.start(machine));
+    world.pass(Duration::from_secs(3)).await?;
+    let acknowledged = Arc::<Mutex<Acknowledged>>::default();
+    let publishers = (0..machines).map(|machine| {
+        let acknowledged = Arc::clone(&acknowledged);
+        tokio::spawn(world.clone().publish_to_new_topics(machine, acknowledged))
+    });
+    let mut clients: Vec<_> = publishers.collect();
+    clients.push(tokio::spawn(world.clone().create_rivals()));
+    world.storm(STORM).await?;
+    world.heal();
+    world.pass(Duration::from_secs(1)).await?;
+    clients.iter().for_each(JoinHandle::abort);
+    let acknowledged = acknowledged.lock().clone();
+    let until = world.now().after(CONVERGENCE_TIMEOUT);
+    loop {
+        world.pass(Duration::from_secs(2)).await?;
+        match world.g9_missing(&acknowledged).await? {
+            None => return Ok(()),
+            Some(missing) => ensure(world.now() < until, G9, || missing)?,
+        }
+    }
+}
+
+impl World {
+    fn current_name(&self) -> Option<TopicName> {
+        let period = self.now().since(Instant::ZERO).as_secs() / NAME_PERIOD.as_secs();
+        let name = format!("t{period}").parse();
+        self.judge(name.map_err(|error| Violation::new(HARNESS, error)))
+    }
+
+    /// Publishes each message once through one node.
+    async fn publish_to_new_topics(self, machine: Machine, acknowledged: Arc<Mutex<Acknowledged>>) {
+        while let Some(name) = self.current_name() {
+            let process = self.lock().machines[machine].process.clone();
+            if let Some((life, broker)) = process.and_then(|it| Some((it.life, it.broker?))) {
+                let number = self.lock().history.next_batch();
+                let record = Record {
+                    value: Some(number.to_be_bytes().to_vec().into()),
+                    ..Record::default()
+                };
+                let published = broker.publish(Publish::new(&name, vec![record]), Acks::Usual);
+                let answer = timeout(PUBLISH_TIMEOUT, life.lives_through(published)).await;
+                self.lock().detail(format_args!(
+                    "publish {number} to {name} through {machine}: {answer:?}"
+                ));
+                match answer {
+                    Ok(Some(Ok(_))) => {
+                        self.lock().history.acknowledged += 1;
+                        acknowledged.lock().entry(name).or_default().insert(number);
+                    }
+                    Ok(Some(Err(error))) => {
+                        let refusal =
+                            || format!("node {machine} refuses a message for {name}: {error}");
+                        self.judge(ensure(self.is_led(&name), G8, refusal));
+                    }
+                    // The node was killed or paused.
+                    _ => {}
+                }
+            }
+            self.think(200).await;
+        }
+    }
+
+    fn is_led(&self, name: &TopicName) -> bool {
+        let state = self.lock();
+        let topic = state.agreement.newest.topic(name);
+        topic.is_some_and(|topic| topic.mode == Mode::Leader)
+    }
+
+    /// Tries to create each name before the publishers do, with an id of its own.
+    async fn create_rivals(self) {
+        let mut last = None;
+        while let Some(name) = self.current_name() {
+            if last.replace(name.clone()).as_ref() != Some(&name)
+                && let Some((_, life, broker)) = self.any_broker()
+            {
+                let (mode, partitions) = match self.lock().rng.below(4) {
+                    0 => continue,
+                    1 => (Mode::Gossip, None),
+                    count => (Mode::Leader, Some(count as u32)),
+                };
+                let new = NewTopic {
+                    mode,
+                    partitions,
+                    ..NewTopic::named(name)
+                };
+                let _ = timeout(NAME_PERIOD, life.lives_through(broker.create_topic(new))).await;
+            }
+            self.think(5).await;
+        }
+    }
+
+    /// Returns a description of the first acknowledged message that a node does not serve yet.
+    async fn g9_missing(&self, acknowledged: &Acknowledged) -> Result<Option<String>, Violation> {
+        let machines = self.lock().machines.len();
+        for machine in 0..machines {
+            let process = self.lock().machines[machine].process.clone();
+            let Some(broker) = process.and_then(|process| process.broker) else {
+                return Ok(Some(format!("node {machine} does not serve")));
+            };
+            for (name, numbers) in acknowledged {
+                let read = read_once_each(&broker, name).await?;
+                if let Some(number) = numbers.difference(&read).next() {
+                    return Ok(Some(format!("node {machine} lacks {number} of {name}")));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Reads a topic from its beginning, until its end or the first error.
+async fn read_once_each(broker: &Broker, name: &TopicName) -> Result<BTreeSet<u64>, Violation> {
+    let (mut start, mut read) = (Start::Earliest, BTreeSet::new());
+    let mut topic = None;
+    loop {
+        let poll = Poll {
+            topic: name.clone(),
+            partitions: None,
+            start,
+            max_records: 1_000,
+            wait: Duration::from_millis(100),
+        };
+        let polled = broker.poll(poll).await.ok();
+        let Some(polled) = polled.filter(|polled| !polled.records.is_empty()) else {
+            return Ok(read);
+        };
+        // A reader starts over when its provisional topic is merged.
+        if topic.replace(polled.cursor.topic()) != Some(polled.cursor.topic()) {
+            read.clear();
+        }
+        for delivered in &polled.records {
+            let value = delivered.record.value.as_deref().unwrap_or_default();
+            let number = u64::from_be_bytes(value.first_chunk().copied().unwrap_or_default());
+            ensure(read.insert(number), G9, || {
+                format!("{name} has message {number} twice")
+            })?;
+        }
+        start = Start::Cursor(polled.cursor);
+    }
+}
