@@ -29,7 +29,8 @@ pub(crate) struct OpenArgs {
     /// Open sealed messages with the secret keys in this file (see `hark key new`); can be repeated.
     #[arg(long, env = "HARK_OPEN", value_name = "KEY", hide_env_values = true)]
     open: Vec<PathBuf>,
-    /// What to do with a message that is not sealed, sealed for other keys, or changed [default: fail].
+    /// What to do with a message that is not sealed, sealed for other keys, or changed [default: fail;
+    /// with --failed-topic it goes there].
     #[arg(long, env = "HARK_UNOPENED", value_name = "ACTION", requires = "open")]
     unopened: Option<Unopened>,
 }
@@ -43,6 +44,9 @@ enum Unopened {
     Skip,
     /// Pass it on as it is
     Show,
+    /// The default with `--failed-topic`.
+    #[value(skip)]
+    SetAside,
 }
 
 /// With what a reader opens.
@@ -61,6 +65,8 @@ pub(crate) enum Opened {
     Message(Vec<u8>),
     AsItIs,
     Nothing,
+    /// The message belongs in the failed topic.
+    Unopenable(OpenError),
 }
 
 impl Sealing {
@@ -106,6 +112,13 @@ impl Sealing {
     }
 }
 
+impl OpenArgs {
+    /// Sends messages that cannot be opened to the failed topic, unless `--unopened` is given.
+    pub(crate) fn set_aside_by_default(&mut self) {
+        self.unopened.get_or_insert(Unopened::SetAside);
+    }
+}
+
 impl Opening {
     /// `None` without `--open`.
     pub(crate) fn new(args: &OpenArgs) -> Outcome<Option<Self>> {
@@ -134,6 +147,7 @@ impl Opening {
         match (opened, self.unopened) {
             (Ok(message), _) => Ok(Opened::Message(message)),
             (Err(_), Unopened::Show) => Ok(Opened::AsItIs),
+            (Err(why), Unopened::SetAside) => Ok(Opened::Unopenable(why)),
             (Err(why), Unopened::Skip) => {
                 note(&format!("hark: left out {}: {why}", place()));
                 Ok(Opened::Nothing)

@@ -6,16 +6,19 @@
 
 mod args;
 mod batches;
+mod denied;
 mod ending;
 mod ends;
 mod exec;
 mod follow;
+mod handover;
 mod heartbeat;
 mod idle;
 mod leave;
 mod member;
 mod membership;
 mod missing_topic;
+mod os;
 mod outlet;
 mod pattern;
 mod pipe_reader;
@@ -23,6 +26,7 @@ mod progress;
 mod quota;
 mod reading;
 mod retry;
+mod revocations;
 mod several;
 mod show;
 
@@ -32,8 +36,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Request};
-use http_api::TopicsAnswer;
+use client::{Backoff, Client};
 use model::{Timestamp, TopicName};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, Outcome};
@@ -46,6 +49,7 @@ use tokio::time::timeout;
 
 pub use self::args::SubscribeArgs;
 use self::args::{Order, Until, is_ago, place};
+use self::denied::Bookmark;
 use self::ending::{End, Ending};
 pub(crate) use self::ends::Ends;
 use self::exec::Turns;
@@ -61,6 +65,8 @@ use crate::unavailable::Unavailable;
 
 /// How long a server has to say what time it is.
 const TIME_PATIENCE: Duration = Duration::from_secs(2);
+/// How long commands and workers may continue after a signal. Most init systems kill a service after 30 seconds.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long all last words may take.
 const GOODBYE_MAX: Duration = Duration::from_secs(10);
 /// Large answers in memory at once.
@@ -86,6 +92,9 @@ pub fn run(args: SubscribeArgs, context: Context) -> Outcome {
 }
 
 async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
+    if args.failed_topic.is_some() {
+        args.open.set_aside_by_default();
+    }
     let opening = Opening::new(&args.open)?;
     if let Some(from) = &args.from {
         let now = match is_ago(from) {
@@ -133,10 +142,12 @@ impl Following {
 
     /// From here on signals end the command in order.
     fn ending(&self) -> Outcome<Ending> {
-        end_in_any_case(match &self.args.exec {
-            Some(_) => exec::PATIENCE + GOODBYE_MAX,
-            None => GOODBYE_MAX,
-        })?;
+        end_in_any_case(
+            match self.args.exec.is_some() || self.args.group.is_some() {
+                true => DRAIN_TIMEOUT + GOODBYE_MAX,
+                false => GOODBYE_MAX,
+            },
+        )?;
         Ending::new(self.args.timeout)
     }
 
@@ -165,6 +176,7 @@ impl Following {
                 Origin::New => Some("earliest".to_owned()),
                 _ => args.from.clone(),
             },
+            bookmark: Bookmark::default(),
             partitions: args.partition.clone(),
             prefer: args.prefer_replica.clone(),
             is_by_time: args.order == Some(Order::Hlc),
@@ -204,12 +216,8 @@ async fn time_of_cluster(client: &Client) -> Timestamp {
 }
 
 async fn ask_topic(context: &Context) -> Outcome<TopicName> {
-    let answer: TopicsAnswer = context
-        .client
-        .call(&Request::get(&["admin", "topics"]))
-        .await?;
-    let names = answer.topics.iter().map(|topic| topic.name.parse());
-    let names: Vec<TopicName> = names.filter_map(Result::ok).collect();
+    let names = several::names(&context.client, Backoff::brief()).await?;
+    let names: Vec<TopicName> = names.iter().filter_map(|it| it.parse().ok()).collect();
     match names.is_empty() {
         true => prompt_topic(),
         false => answered(inquire::Select::new("Topic:", names).prompt()),

@@ -194,3 +194,61 @@ fn a_signal_lets_the_command_finish_and_begins_no_other() {
     );
     assert_eq!(committed(&node), Some(1));
 }
+
+#[test]
+fn a_command_can_tell_a_deletion_from_an_empty_message() {
+    let (directory, node) = node();
+    let records = [Some(""), None].map(|it| serde_json::json!({"key": "k", "message": it}));
+    node.publish_records("jobs", &records);
+    let args = ["sub", "jobs", "-f", "earliest", "-n", "2", "--exec"];
+    let mut sub = node.hark(&args);
+    sub.arg("echo ${HARK_DELETED-unset}")
+        .env("HARK_DELETED", "inherited");
+    let answer = run(sub.current_dir(directory.path())).exits(0);
+    assert_eq!(answer.stdout, "unset\n1\n");
+}
+
+/// `script` of util-linux provides the terminal.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_command_that_uses_the_terminal_fails_with_a_reason() {
+    let (_directory, node) = node();
+    publish(&node, &[], "1\n");
+    for job in ["read -r word </dev/tty", "stty -echo </dev/tty; true"] {
+        let sub = "\"$HARK\" sub jobs -f earliest -n 1 -t 20 --retries 0 --exec \"$JOB\"";
+        let mut terminal = std::process::Command::new("script");
+        terminal.args(["-qec", sub, "/dev/null"]).envs([
+            ("SHELL", "/bin/sh"),
+            ("HARK", env!("CARGO_BIN_EXE_hark")),
+            ("HARK_SERVER", &node.url),
+            ("JOB", job),
+        ]);
+        let answer = run(&mut terminal).exits(1);
+        answer.prints("tried to use the terminal");
+    }
+}
+
+#[test]
+fn a_reader_without_a_group_runs_the_messages_from_before_and_after_a_change_in_order() {
+    let (_directory, node) = node();
+    publish(&node, &["--key", "k"], "1\n2\n3\n4\n");
+    node.ok(&["topic", "config", "jobs", "--partitions", "3"]);
+    publish(&node, &["--key", "k"], "5\n6\n");
+    let args = ["sub", "jobs", "-f", "earliest", "--until", "end", "-j", "3"];
+    let said = node.ok(&[&args[..], &["--exec", "sleep 0.1; cat"]].concat());
+    assert_eq!(said, "123456");
+}
+
+#[test]
+fn messages_that_were_overtaken_run_before_the_member_leaves() {
+    let (directory, node) = node();
+    publish(&node, &["--key-separator", ":"], "a:1\na:2\nb:3\na:4\n");
+    // The first message ends only after the third has stopped `hark sub`.
+    let command = "read -r n; echo $n; case $n in \
+                   1) until [ -e stopped ]; do sleep 0.02; done; sleep 0.5;; \
+                   3) kill $PPID; touch stopped;; esac";
+    let answer = exec(&node, directory.path(), command, &["--jobs", "2"]).exits(0);
+    let mut ran = Vec::from_iter(answer.stdout.lines());
+    ran.sort_unstable();
+    assert_eq!((ran, committed(&node)), (vec!["1", "2", "3"], Some(3)));
+}

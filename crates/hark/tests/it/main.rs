@@ -14,6 +14,7 @@ mod configuration;
 mod early;
 mod ending;
 mod exec;
+mod failed_topic;
 mod forming;
 mod guards;
 mod harmless;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufReader, read_to_string};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use test_support::eventually;
@@ -171,6 +171,52 @@ fn a_topic_that_matches_and_may_not_be_read_is_left_out() {
     assert_eq!(read.stdout, "yes\n");
     read.warns("'t.closed' is left out");
     run(&mut sub(&node, "t.* --group forbidden", &[])).exits(77);
+}
+
+#[test]
+fn a_topic_is_resumed_when_its_right_comes_back() {
+    let (directory, node) = node();
+    let token = directory.path().join("data/admin.token");
+    let admin = |words: &str| {
+        let mut command = node.hark(&Vec::from_iter(words.split(' ')));
+        run(command.env("HARK_TOKEN_FILE", &token)).exits(0);
+    };
+    admin("acl allow anonymous read t.* --group *");
+    admin("user add root --admin --no-password");
+    admin("pub t.open hello");
+    admin("pub t.closed before");
+    let readers = WAYS.map(|way| {
+        let mut command = sub(&node, "t.* -f earliest", way);
+        Running::start(command.stderr(Stdio::piped()))
+    });
+    let until_printed = |line| readers.iter().for_each(|it| it.until_printed(line));
+    until_printed("t.closed:before");
+    for group in ["piped", "run"] {
+        eventually("it is committed", PATIENCE, || {
+            let mut describe = node.hark(&["--output", "json", "group", "describe", group]);
+            let group = run(describe.env("HARK_TOKEN_FILE", &token)).stdout;
+            serde_json::from_str::<Value>(&group).is_ok_and(|group| group["lag"] == 0)
+        });
+    }
+    admin("acl deny anonymous read t.closed");
+    admin("pub t.closed meanwhile");
+    let readers = readers.map(|mut reader| {
+        let mut said = BufReader::new(reader.process.0.stderr.take().unwrap());
+        let line = next_line(&mut said);
+        assert!(line.contains("'t.closed' is left out"), "{line}");
+        (reader, said)
+    });
+    admin("acl remove anonymous read t.closed");
+    admin("pub t.closed after");
+    for ((mut reader, _said), way) in readers.into_iter().zip(WAYS) {
+        reader.until_printed("t.closed:after");
+        signal(&reader.process.0, "TERM");
+        assert_eq!(reader.process.0.wait().unwrap().code(), Some(0), "{way:?}");
+        let mut lines = reader.lines();
+        lines.retain(|line| line != "t.open:hello");
+        let expected = ["t.closed:before", "t.closed:meanwhile", "t.closed:after"];
+        assert_eq!(lines, expected, "{way:?}");
+    }
 }
 
 #[test]

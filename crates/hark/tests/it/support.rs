@@ -219,6 +219,16 @@ impl Node {
         piped(&mut self.hark(args))
     }
 
+    /// Publishes over HTTP, which takes records that `hark pub` cannot express.
+    pub(crate) fn publish_records(&self, topic: &str, records: &[Value]) {
+        let lines: String = records.iter().map(|it| format!("{it}\n")).collect();
+        let mut curl = Command::new("curl");
+        curl.args(["-fsS", "--data-binary", "@-"]);
+        curl.args(["-H", "content-type: application/x-ndjson"]);
+        curl.arg(format!("{}/topics/{topic}/records", self.url));
+        run_with_input(&mut curl, &lines).exits(0);
+    }
+
     /// Its JSON output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         serde_json::from_str(&self.ok(&[&["--output", "json"], args].concat())).unwrap()

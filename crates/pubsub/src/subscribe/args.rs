@@ -54,7 +54,8 @@ pub struct SubscribeArgs {
     pub(super) consumer: Option<String>,
     /// Run this shell command for each message, which it gets on its standard input. The message is
     /// done when the command ends with 0. HARK_TOPIC, HARK_PARTITION, HARK_OFFSET, HARK_KEY,
-    /// HARK_TIMESTAMP, HARK_HEADERS (JSON) and HARK_ATTEMPT (from 1) describe it.
+    /// HARK_TIMESTAMP, HARK_HEADERS (JSON) and HARK_ATTEMPT (from 1) describe it; HARK_DELETED is 1
+    /// for the deletion of a key.
     #[arg(
         long,
         env = "HARK_SUB_EXEC",

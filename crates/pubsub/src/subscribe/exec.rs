@@ -1,9 +1,12 @@
 //! `--exec`: a command runs for each message, and its exit code says whether the message is done.
 //!
-//! In a group the member reads ahead, and commits everything before the first message that is not done. A poll is always on
-//! its way, so the group knows that the member lives, however long a command takes.
+//! In a group the member reads ahead, and commits everything before the first message that is not done. A poll is always in
+//! flight, which keeps the session and the hold on revoked partitions however long a command takes.
 
 mod command;
+mod failed_topic;
+mod polling;
+mod process;
 mod queue;
 mod turns;
 
@@ -11,69 +14,66 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{CallError, Request};
-use http_api::{GroupAnswer, PollAnswer, RecordAnswer};
-use terminal::exit::{Outcome, While as _};
+use http_api::{GroupAnswer, PollAnswer};
+use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::note;
 use terminal::stop::HURRY;
 use terminal::text::counted;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use wire::cursor::Cursor;
 
-use self::command::Work;
-use self::queue::Queue;
+use self::command::{Phase, Work};
+use self::failed_topic::FailedTopic;
+use self::polling::Committing;
+use self::queue::{Job, JobEnd, Queue};
 pub(super) use self::turns::Turns;
 use super::idle::Idle;
-use super::membership::{Membership, cursor, go_on, is_out};
-use super::{End, Ending, Reading, SubscribeArgs};
+use super::membership::Membership;
+use super::revocations::Revocations;
+use super::{DRAIN_TIMEOUT, End, Ending, Reading, SubscribeArgs};
 use crate::group_request;
 use crate::sealing::Opened;
 
-/// How long commands may run on when `hark sub` is stopped. Most systems kill it after 30 seconds.
-pub(super) const PATIENCE: Duration = Duration::from_secs(25);
 const RETRIES_DEFAULT: u32 = 3;
-/// How long a poll waits.
-const POLL_WAIT: Duration = Duration::from_secs(20);
-/// The same of the first one, whose answer tells where "latest" is, and before the end that was asked for.
-const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
-/// Messages in an answer.
-const RECORDS_MAX: usize = 100;
-/// Between two signs of life, while there is enough to do.
-const PULSE_MAX: Duration = Duration::from_secs(1);
 
 /// Reads a topic and runs the command.
 #[derive(Debug)]
 struct Runner {
     reading: Reading,
-    /// If it reads for a group.
+    /// `None` without a group.
     member: Option<Arc<Membership>>,
     work: Arc<Work>,
-    stop: watch::Sender<bool>,
+    phase: watch::Sender<Phase>,
     jobs: usize,
     queue: Queue,
-    /// Behind everything that was fetched.
+    /// The cursor of the last answer.
     fetched: Option<Cursor>,
-    /// The server is of a release that always reads on at the group's commits.
+    /// The `after` of the poll in flight.
+    after: Option<Cursor>,
+    revocations: Revocations,
+    /// The server is of a release that always reads from the group's commits.
     reads_at_commits: bool,
     idle: Idle,
     tasks: JoinSet<Event>,
     running: usize,
     is_polling: bool,
-    is_committing: bool,
+    committing: Committing,
     /// Whether something has happened since the last commit began.
     may_commit: bool,
-    /// The last answer brought nothing new, although it was full.
+    /// The pause before the next poll.
     pause: Duration,
+    /// The refusal that ends a reading without a group, once its fetched messages are done.
+    denied: Option<Failure>,
 }
 
-/// What ends a task.
+/// The result of a task.
 #[derive(Debug)]
 enum Event {
     Polled(Box<Result<PollAnswer<'static>, CallError>>),
     Committed(Cursor, Result<(), CallError>),
-    /// Whether the message is done.
-    Ran(Box<RecordAnswer<'static>>, Outcome<bool>),
+    Ran(Box<Job>, Outcome<JobEnd>),
 }
 
 /// Runs the command for each message until the end; then commits what is done, and leaves the group.
@@ -86,11 +86,12 @@ pub(super) async fn run(
 ) -> Outcome {
     let mut runner = Runner::new(reading, args, command, Arc::clone(turns));
     let end = ending.of(runner.follow()).await;
+    let is_orderly = end.as_ref().is_ok_and(|end| *end != End::ReaderGone);
     let is_over = tokio::select! {
-        () = runner.say_goodbye() => true,
+        () = runner.shut_down(is_orderly) => true,
         () = ending.stop.again() => false,
     };
-    // Ends the commands that still run.
+    // Terminates the commands that still run.
     runner.tasks.shutdown().await;
     if !is_over && let Some(member) = &runner.member {
         let _ = timeout(HURRY, member.leave(&runner.reading.context.client)).await;
@@ -100,16 +101,21 @@ pub(super) async fn run(
 
 impl Runner {
     fn new(reading: Reading, args: &SubscribeArgs, command: &str, turns: Arc<Turns>) -> Self {
-        let (stop, stopping) = watch::channel(false);
+        let phase = watch::Sender::new(Phase::Running);
+        let failed_topic = args.failed_topic.clone().map(|name| FailedTopic {
+            name,
+            source: reading.topic.clone(),
+            group: args.group.clone(),
+            client: reading.context.client.clone(),
+            phase: phase.subscribe(),
+        });
         let work = Work {
             command: command.to_owned(),
             topic: reading.topic.clone(),
-            group: args.group.clone(),
             retries: args.retries.unwrap_or(RETRIES_DEFAULT),
-            failed_topic: args.failed_topic.clone(),
-            client: reading.context.client.clone(),
+            failed_topic,
             turns,
-            stopping,
+            phase: phase.subscribe(),
         };
         Self {
             member: args
@@ -117,30 +123,33 @@ impl Runner {
                 .as_deref()
                 .map(|group| Arc::new(Membership::of(&reading, group, args))),
             work: Arc::new(work),
-            stop,
+            phase,
             jobs: args.jobs.map_or(1, usize::from),
             queue: Queue::default(),
-            fetched: None,
+            fetched: reading.bookmark.get().and_then(|it| it.parse().ok()),
+            after: None,
+            revocations: Revocations::default(),
             reads_at_commits: false,
             idle: Idle::of(reading.origin),
             tasks: JoinSet::new(),
             running: 0,
             is_polling: false,
-            is_committing: false,
+            committing: Committing::Idle,
             may_commit: false,
             pause: Duration::ZERO,
+            denied: None,
             reading,
         }
     }
 
     async fn follow(&mut self) -> Outcome<End> {
         loop {
-            self.begin_work()?;
-            // Commands that were begun before a message that cannot be opened still run.
+            self.start_jobs()?;
+            // Commands that were started before a message that cannot be opened still run.
             if self.reading.printer.is_done() && self.reading.printer.refusal().is_ok() {
                 self.work.turns.close();
             }
-            self.begin_commit();
+            self.start_commit();
             if self.has_come_to_end().await? {
                 return Ok(End::Complete);
             }
@@ -150,201 +159,83 @@ impl Runner {
                     .tell(client, &member.group, &self.reading.topic)
                     .await;
             }
-            self.begin_poll();
+            self.start_poll();
             let quota = self.reading.printer.quota();
             let event = match quota.is_used_up() {
                 true => self.tasks.join_next().await,
                 false => quota.unless_used_up(self.tasks.join_next()).await.flatten(),
             };
             if let Some(event) = event {
-                self.hear(event.while_doing("run a command")?).await?;
+                self.handle(event.while_doing("run a command")?).await?;
             }
         }
     }
 
+    fn is_stopping(&self) -> bool {
+        *self.phase.borrow() != Phase::Running
+    }
+
     /// Starts as many commands as may run at once.
-    fn begin_work(&mut self) -> Outcome {
+    fn start_jobs(&mut self) -> Outcome {
         while self.running < self.jobs
             && !self.reading.printer.is_done()
-            && let Some(message) = self.queue.begin()
+            && let Some(job) = self.next_job()
         {
-            let opened = match self.reading.printer.open(&message)? {
-                Some(Opened::Message(opened)) => Some(opened),
-                Some(Opened::AsItIs) => None,
-                left_out @ (Some(Opened::Nothing) | None) => {
-                    self.queue.end(&message, left_out.is_some());
+            let opened = match self.reading.printer.open(&job.message)? {
+                Some(Opened::Nothing) => {
+                    self.queue.end(job, JobEnd::Done);
                     self.may_commit = true;
                     continue;
                 }
+                None => {
+                    self.queue.end(job, JobEnd::Unfinished);
+                    continue;
+                }
+                Some(opened) => opened,
             };
             self.running += 1;
-            let work = Arc::clone(&self.work);
+            let (work, started_in) = (Arc::clone(&self.work), *self.phase.borrow());
             self.tasks.spawn(async move {
-                let outcome = work.handle(&message, opened).await;
-                Event::Ran(Box::new(message), outcome)
+                let outcome = work.handle(&job.message, opened, started_in).await;
+                Event::Ran(Box::new(job), outcome)
             });
         }
         Ok(())
     }
 
-    fn begin_commit(&mut self) {
-        let (Some(member), Some(news)) = (&self.member, self.queue.news()) else {
-            return;
-        };
-        if self.is_committing || !std::mem::take(&mut self.may_commit) {
-            return;
+    fn next_job(&mut self) -> Option<Job> {
+        if self.is_stopping() {
+            return self.queue.start_overtaken();
         }
-        self.is_committing = true;
-        let (client, member) = (self.reading.context.client.clone(), Arc::clone(member));
-        self.tasks.spawn(async move {
-            let committed = member.commit(&client, &news).await;
-            Event::Committed(news, committed)
-        });
+        // With `--count`, a message beyond the count must not overtake: it would be done, but not committed.
+        let wanted = self.reading.printer.quota().left().unwrap_or(u64::MAX);
+        let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
+        self.queue.start(wanted.saturating_sub(self.running))
     }
 
-    fn begin_poll(&mut self) {
-        if self.is_polling {
-            return;
-        }
-        let is_full = *self.stop.borrow() || self.queue.waiting() >= RECORDS_MAX.max(self.jobs);
-        if is_full && self.member.is_none() {
-            return;
-        }
-        let wait = match self.reading.retry.has_reached() {
-            false => POLL_WAIT_BRIEF,
-            true if self.reading.until.is_some() => POLL_WAIT_BRIEF,
-            true => self.idle.due_in().unwrap_or(POLL_WAIT),
-        };
-        // One that only says that the member lives asks for almost nothing.
-        let (pause, most, wait) = match (is_full, &self.member) {
-            (true, Some(member)) => (PULSE_MAX.min(member.session() / 4), 1, Duration::ZERO),
-            _ => (self.pause, RECORDS_MAX, wait),
-        };
-        let (client, request) = (self.reading.context.client.clone(), self.poll(most, wait));
-        self.is_polling = true;
-        self.tasks.spawn(async move {
-            sleep(pause).await;
-            Event::Polled(Box::new(client.ask(&request).await))
-        });
-    }
-
-    fn poll(&self, most: usize, wait: Duration) -> Request {
-        let request = Request::get(&["poll"])
-            .or_post(&["poll"])
-            .query("topic", &self.reading.topic)
-            .query("max", most)
-            .query("timeout_ms", wait.as_millis())
-            .waits(wait);
-        let fetched = self.fetched.as_ref();
-        match &self.member {
-            Some(member) => {
-                let after =
-                    fetched.filter(|it| !self.reads_at_commits && !it.positions().is_empty());
-                member.introduce(request).query_opt("after", after)
-            }
-            None => {
-                let request = request
-                    .query_opt("partition", self.reading.partition_list())
-                    .query_opt("prefer", self.reading.prefer.as_ref())
-                    .query_opt("order", self.reading.is_by_time.then_some("hlc"));
-                match fetched {
-                    Some(fetched) => request.query("cursor", fetched),
-                    None => request.query_opt("from", self.reading.from.as_ref()),
-                }
-            }
-        }
-    }
-
-    async fn hear(&mut self, event: Event) -> Outcome {
+    async fn handle(&mut self, event: Event) -> Outcome {
         match event {
-            Event::Polled(answer) => {
-                self.is_polling = false;
-                match *answer {
-                    Ok(answer) => self.take(answer).await,
-                    Err(error) => self.recover(error).await,
-                }
-            }
-            Event::Committed(place, committed) => {
-                self.is_committing = false;
-                match committed {
-                    Ok(()) => {
-                        self.queue.committed(&place);
-                        self.may_commit = true;
-                    }
-                    Err(error) if is_out(&error) => self.forget(),
-                    // It is tried again once something goes well.
-                    Err(_) => {}
-                }
-                Ok(())
-            }
-            Event::Ran(message, outcome) => {
+            Event::Polled(answer) => return self.on_polled(*answer).await,
+            Event::Committed(place, result) => self.on_committed(&place, result),
+            Event::Ran(job, outcome) => {
                 self.running -= 1;
-                let is_done = *outcome.as_ref().unwrap_or(&false);
-                self.queue.end(&message, is_done);
-                if is_done {
+                let end = *outcome.as_ref().unwrap_or(&JobEnd::Unfinished);
+                self.queue.end(*job, end);
+                if end == JobEnd::Done {
                     self.may_commit = true;
                     self.reading.printer.quota().count_one();
                 }
-                outcome.map(drop)
+                if outcome.is_err() && !self.is_stopping() {
+                    // Ends the other topics too: a refusal by the failed topic is not a reason to leave this one out.
+                    self.reading.printer.quota().give_up();
+                }
+                outcome?;
             }
         }
-    }
-
-    async fn take(&mut self, mut answer: PollAnswer<'static>) -> Outcome {
-        self.reading.reached().await;
-        self.reading.retry.succeeded();
-        self.may_commit = true;
-        if answer.generation == Some(0) || *self.stop.borrow() {
-            // The group still waits for others, or nothing more is begun.
-            return Ok(());
-        }
-        let mut up_to = cursor(&answer.cursor)?;
-        self.reading.enter(&answer.cursor);
-        self.reading.hear_of_topic(&answer.cursor);
-        self.idle
-            .hear(&answer, self.reading.missing_topic.is_awaited());
-        self.reading.unavailable.hear(answer.unavailable);
-        answer
-            .gaps
-            .iter()
-            .for_each(|gap| self.reading.printer.gap(gap));
-        if self.member.is_none() {
-            let reading = &self.reading;
-            let is_asked = |it: &RecordAnswer<'_>| !reading.is_beyond_end(it.partition, it.offset);
-            answer.records.retain(is_asked);
-        }
-        let came = answer.records.len();
-        let new = self.queue.fetch(answer.records, &up_to);
-        self.pause = match came > new {
-            // A server of an earlier release has begun at the commits.
-            true => POLL_WAIT_BRIEF,
-            false => Duration::ZERO,
-        };
-        go_on(&mut up_to, self.fetched.as_ref());
-        self.fetched = Some(up_to);
         Ok(())
     }
 
-    async fn recover(&mut self, error: CallError) -> Outcome {
-        if is_out(&error) && self.fetched.is_some() {
-            self.forget();
-            return Ok(());
-        }
-        if self.member.is_some() && self.fetched.is_some() && error.code() == Some("invalid_query")
-        {
-            self.reads_at_commits = true;
-            return Ok(());
-        }
-        self.reading.retry.pause(error).await
-    }
-
-    /// The group goes on from its commits.
-    fn forget(&mut self) {
-        self.queue.forget();
-        self.fetched = None;
-    }
-
-    /// Whether everything that was asked for is done.
+    /// Returns whether everything that was asked for is done.
     async fn has_come_to_end(&mut self) -> Outcome<bool> {
         if self.running > 0 {
             return Ok(false);
@@ -352,16 +243,18 @@ impl Runner {
         if self.reading.printer.is_done() || self.reading.is_gone() {
             return Ok(true);
         }
-        let (Some(ends), Some(fetched)) = (&mut self.reading.until, &self.fetched) else {
-            return Ok(false);
-        };
         if self.queue.waiting() > 0 {
             return Ok(false);
         }
+        self.denied.take().map_or(Ok(()), Err)?;
+        let (Some(ends), Some(fetched)) = (&mut self.reading.until, &self.fetched) else {
+            return Ok(false);
+        };
         let Some(member) = &self.member else {
             return Ok(ends.is_reached(fetched));
         };
-        if !ends.is_share_reached(fetched) || self.queue.news().is_some() || self.is_polling {
+        if !ends.is_share_reached(fetched) || self.queue.uncommitted().is_some() || self.is_polling
+        {
             return Ok(false);
         }
         let request = group_request(&member.group, Request::get, &[])?;
@@ -370,35 +263,27 @@ impl Runner {
         Ok(ends.is_some_and(|ends| ends.is_finished(&self.reading.topic, &group)))
     }
 
-    /// Lets the commands that run finish, commits what is done, and leaves the group.
-    async fn say_goodbye(&mut self) {
-        self.stop.send_replace(true);
-        let until = Instant::now() + PATIENCE;
-        while self.running > 0 {
-            self.begin_commit();
-            self.begin_poll();
-            match timeout_at(until, self.tasks.join_next()).await {
-                Ok(Some(Ok(Event::Polled(_)))) => self.is_polling = false,
-                // What goes wrong now, the next reader finds out.
-                Ok(Some(Ok(event))) => drop(self.hear(event).await),
-                Ok(Some(Err(_)) | None) => break,
-                Err(_) => {
-                    let commands = counted(self.running as u64, "command");
-                    note(&format!(
-                        "hark: {commands} did not finish in time, and will run again for the same messages"
-                    ));
-                    break;
-                }
-            }
+    /// Lets the running commands finish, commits what is done, and leaves the group. An orderly end also runs the messages
+    /// that were overtaken, so that the commit covers every finished one.
+    async fn shut_down(&mut self, is_orderly: bool) {
+        self.phase.send_replace(Phase::Draining);
+        if !self.drain(is_orderly, DRAIN_TIMEOUT).await && self.running > 0 {
+            let commands = counted(self.running as u64, "command");
+            note(&format!(
+                "hark: {commands} did not finish in time, and will run again for the same messages"
+            ));
+            // The next owner must not start a message while its command still runs here.
+            self.phase.send_replace(Phase::Terminating);
+            self.drain(false, process::KILL_AFTER + HURRY).await;
         }
-        // A commit or a poll that arrives after the farewell would join again.
+        // A poll that arrives after the leave would join again.
         self.tasks.shutdown().await;
         let (Some(member), true) = (&self.member, self.reading.retry.has_reached()) else {
             return;
         };
-        let client = &self.reading.context.client;
-        if let Some(news) = self.queue.news()
-            && let Err(error) = member.commit(client, &news).await
+        let (client, topic) = (&self.reading.context.client, &self.reading.topic);
+        if let Some(place) = self.queue.uncommitted()
+            && let Err(error) = member.commit_last(client, topic, &place).await
         {
             note(&format!(
                 "hark: the last messages were not committed, and will be delivered again: {error}"
@@ -406,6 +291,26 @@ impl Runner {
         }
         if let Err(error) = member.leave(client).await {
             note(&format!("hark: the group was not left: {error}"));
+        }
+    }
+
+    /// Waits until no command runs and no commit request is in flight. Returns false after `time`.
+    async fn drain(&mut self, mut runs_overtaken: bool, time: Duration) -> bool {
+        let deadline = Instant::now() + time;
+        loop {
+            runs_overtaken = runs_overtaken && self.start_jobs().is_ok();
+            // An abandoned commit could arrive after the last one, and move the group back.
+            if self.running == 0 && self.committing != Committing::ByRequest {
+                return true;
+            }
+            self.start_commit();
+            self.start_poll();
+            match timeout_at(deadline, self.tasks.join_next()).await {
+                // A message that fails now is delivered again, and its next reader reports the error.
+                Ok(Some(Ok(event))) => drop(self.handle(event).await),
+                Ok(Some(Err(_)) | None) => return true,
+                Err(_) => return false,
+            }
         }
     }
 }

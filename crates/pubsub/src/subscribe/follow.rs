@@ -27,9 +27,13 @@ pub(super) enum Position {
 /// Shows messages until the end.
 pub(super) async fn run(mut reading: Reading, mut ending: Ending) -> Outcome {
     let from = reading.from.clone().unwrap_or_else(|| "latest".to_owned());
-    let mut position = Position::From(from);
-    let end = ending.of(follow(&mut reading, &mut position)).await?;
-    reading.finish(end, &mut ending).await
+    let resumed = reading.bookmark.get();
+    let mut position = resumed.map_or(Position::From(from), Position::After);
+    let end = ending.of(follow(&mut reading, &mut position)).await;
+    if let Position::After(cursor) = position {
+        reading.bookmark.set(Some(cursor));
+    }
+    reading.finish(end?, &mut ending).await
 }
 
 /// Reads to the end, over as many connections as it takes.

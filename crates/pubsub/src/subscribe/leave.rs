@@ -8,14 +8,14 @@ use terminal::output::note;
 use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::End;
 use super::member::Member;
 use super::membership::is_of_deleted_topic;
 use super::outlet::Reader;
 use super::pipe_reader::Doing;
 use super::reading::LAST_LINES_MAX;
+use super::{DRAIN_TIMEOUT, End};
 
-/// How long a reader may take for what it has when the command is stopped, or when nobody can see what it does.
+/// How long a reader may take for what it has when it is not seen working.
 pub(super) const READER_PATIENCE: Duration = Duration::from_secs(5);
 /// How often it is looked whether it has finished.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
@@ -23,14 +23,18 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 impl Member {
     /// Commits and leaves. Without an `end` the reading has failed, and the group is only left.
     pub(super) async fn say_goodbye(&mut self, end: Option<&End>, reader: &Reader) {
+        if !self.reading.context.out.kept().is_empty() {
+            self.progress.withdraw();
+        }
         if let Some(end) = end {
             if self.has_reader_finished(*end, reader).await {
                 self.progress.finish();
             }
-            if let Err(error) = self.commit().await
+            let (client, topic) = (&self.reading.context.client, &self.reading.topic);
+            if let Some(place) = self.progress.news()
+                && let Err(error) = self.membership.commit_last(client, topic, place).await
                 && !is_of_deleted_topic(&error)
             {
-                let topic = &self.reading.topic;
                 note(&format!(
                     "hark: the last messages of '{topic}' were not committed, and will be delivered again: {error}"
                 ));
@@ -65,8 +69,10 @@ impl Member {
             LAST_LINES_MAX
         };
         let (begun, mut until) = (Instant::now(), Instant::now() + patience);
-        let mut has_taken = false;
+        let (mut has_taken, mut is_announced) = (false, false);
         loop {
+            // A worker that leaves offered lines in the pipe is busy with those before.
+            let mut is_working = self.progress.in_hand_since().is_some();
             if self.reading.outlet.is_taken() {
                 self.note_taken();
                 if self.progress.in_hand_since().is_none() {
@@ -78,10 +84,22 @@ impl Member {
                     Doing::Works if end == End::Complete => {
                         until = Instant::now() + READER_PATIENCE;
                     }
-                    _ if !has_taken => until = begun + READER_PATIENCE,
-                    _ => {}
+                    Doing::Works => {}
+                    Doing::Unknown => is_working = false,
                 }
-                has_taken = true;
+                if !std::mem::replace(&mut has_taken, true) {
+                    until = until.max(begun + READER_PATIENCE);
+                }
+            }
+            if is_working {
+                // Leaving now would give its message to another worker at the same time.
+                until = until.max((Instant::now() + READER_PATIENCE).min(begun + DRAIN_TIMEOUT));
+                if is_stopped
+                    && begun.elapsed() > READER_PATIENCE
+                    && !std::mem::replace(&mut is_announced, true)
+                {
+                    note("hark: waiting for the worker to finish; a second signal ends the wait");
+                }
             }
             if Instant::now() >= until || self.reading.outlet.failure().is_err() {
                 if has_taken {

@@ -1,6 +1,6 @@
 //! Following as a member of a group, by long polls.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,12 +14,14 @@ use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 use wire::cursor::Cursor;
 
+use super::handover::HandoverDeadline;
 use super::heartbeat::{Beat, Heartbeat};
 use super::idle::Idle;
 use super::leave::READER_PATIENCE;
-use super::membership::{Membership, cursor, is_of_deleted_topic, is_out};
+use super::membership::{Membership, is_of_deleted_topic, is_out, keep_alive};
 use super::pipe_reader::Doing;
-use super::progress::{Progress, pass};
+use super::progress::Progress;
+use super::revocations::Revocations;
 use super::{End, Ending, Reading, SubscribeArgs};
 use crate::group_request;
 
@@ -27,7 +29,7 @@ use crate::group_request;
 const POLL_WAIT: Duration = Duration::from_secs(20);
 /// The same of the first one: its answer tells that there is a server, which is waited for from then on.
 const POLL_WAIT_FIRST: Duration = Duration::from_millis(300);
-/// The same while the group has not come to the end that was asked for.
+/// The same before the end that was asked for, and while a revoked partition is not released.
 const POLL_WAIT_AT_END: Duration = Duration::from_millis(200);
 const ZERO: Duration = Duration::ZERO;
 
@@ -43,8 +45,10 @@ pub(super) struct Member {
     pub(super) progress: Progress,
     pub(super) heartbeat: Heartbeat,
     idle: Idle,
-    /// The topic has become another one, and what was published before must be finished first.
-    is_former: bool,
+    revocations: Revocations,
+    pub(super) handover: Option<HandoverDeadline>,
+    /// The `cursor` and the `after` of the heartbeat in flight.
+    heartbeat_cursors: (Option<Cursor>, Option<Cursor>),
     /// The server is of a release that always reads on at the commits.
     reads_at_commits: bool,
 }
@@ -64,7 +68,9 @@ pub(super) async fn run(
         ahead: VecDeque::new(),
         progress: Progress::new(),
         heartbeat: Heartbeat::new(membership.session()),
-        is_former: false,
+        revocations: Revocations::default(),
+        handover: None,
+        heartbeat_cursors: (None, None),
         membership,
         reads_at_commits: false,
     };
@@ -91,13 +97,14 @@ impl Member {
             if let Some(answer) = self.heartbeat.answer().await {
                 self.hear(answer);
             }
-            if self.reads_at_commits || self.holds_up_others().await {
+            if self.reads_at_commits {
                 self.progress.finish();
             }
+            self.end_overdue_handover().await;
             let client = &self.reading.context.client;
             let (group, topic) = (&self.membership.group, &self.reading.topic);
             self.idle.tell(client, group, topic).await;
-            let after = self.after().cloned();
+            let after = self.after();
             let news = self.progress.news().cloned();
             let request = self.poll();
             self.has_asked = true;
@@ -107,9 +114,7 @@ impl Member {
             };
             match answer {
                 Ok(answer) => {
-                    if self.progress.news() == news.as_ref() {
-                        self.progress.committed(news);
-                    }
+                    self.progress.committed(news);
                     self.reading.reached().await;
                     self.show(answer, after.as_ref()).await?;
                 }
@@ -135,24 +140,14 @@ impl Member {
         answer.await
     }
 
-    /// Whether nothing more comes to anybody until the reader has finished what it holds, and nobody can see whether it has.
-    async fn holds_up_others(&self) -> bool {
-        let since = self.progress.in_hand_since().filter(|_| self.is_former);
-        if since.is_none_or(|since| since.elapsed() < READER_PATIENCE) {
-            return false;
-        }
-        self.reading.outlet.doing().await != Doing::Works
-    }
-
-    /// Where to read on, while the reader has not finished everything before.
-    fn after(&self) -> Option<&Cursor> {
-        self.progress.ahead().filter(|_| !self.reads_at_commits)
+    fn after(&self) -> Option<Cursor> {
+        self.progress.after().filter(|_| !self.reads_at_commits)
     }
 
     fn poll(&self) -> Request {
         let wait = match self.reading.retry.has_reached() {
             false => POLL_WAIT_FIRST,
-            true if self.reading.until.is_some() => POLL_WAIT_AT_END,
+            true if self.reading.until.is_some() || self.progress.has_revoked() => POLL_WAIT_AT_END,
             true => self.idle.due_in().unwrap_or(POLL_WAIT),
         };
         // As many as a quick reader takes, so that it does not wait for a commit after every few.
@@ -167,6 +162,7 @@ impl Member {
 
     /// A poll that commits what is finished.
     pub(super) fn request(&self, most: u64, wait: Duration) -> Request {
+        let (news, after) = (self.progress.news().cloned(), self.after());
         let request = Request::get(&["poll"])
             .or_post(&["poll"])
             .query("topic", &self.reading.topic);
@@ -174,8 +170,8 @@ impl Member {
             .introduce(request)
             .query("max", most)
             .query("timeout_ms", wait.as_millis())
-            .query_opt("cursor", self.progress.news())
-            .query_opt("after", self.after())
+            .query_opt("cursor", news.or_else(|| after.as_ref().map(keep_alive)))
+            .query_opt("after", after)
             .waits(wait)
     }
 
@@ -192,11 +188,10 @@ impl Member {
         self.reading.hear_of_topic(&answer.cursor);
         self.idle
             .hear(&answer, self.reading.missing_topic.is_awaited());
-        self.progress.keep(&self.held(&answer));
-        let fetched = cursor(&answer.cursor)?;
-        let is_named = |held: &BTreeMap<_, _>| held.contains_key(self.reading.topic.as_str());
-        self.is_former =
-            !fetched.positions().is_empty() && !answer.assignment.as_ref().is_some_and(is_named);
+        let fetched = self
+            .revocations
+            .owned(&self.reading.topic, &answer, after)?;
+        self.progress.keep(&self.owned(&fetched));
         // Places in a topic that was deleted say nothing of a new one with its name.
         let after = after.filter(|after| after.topic() == fetched.topic());
         self.progress.fetch(fetched, after);
@@ -237,17 +232,23 @@ impl Member {
             };
             printer.record(out, record)?;
             if printer.refusal().is_ok() {
-                pass(&mut up_to, record.partition, record.offset);
+                self.progress
+                    .pass(&mut up_to, record.partition, record.offset);
                 self.ahead.pop_front();
             }
         }
-        if let Some(fetched) = &self.progress.fetched
-            && self.ahead.is_empty()
-        {
-            up_to.clone_from(fetched);
+        if self.ahead.is_empty() {
+            up_to = self.progress.with_fetched(up_to);
         }
-        self.reading.pass_on().await?;
         self.progress.offer(up_to, Instant::now());
+        loop {
+            tokio::select! {
+                biased;
+                // Waits while the lines of other topics fill the pipe.
+                passed = self.reading.pass_on() => break passed?,
+                beat = self.heartbeat.next() => self.beat(beat),
+            }
+        }
         self.until_taken().await
     }
 
@@ -271,6 +272,7 @@ impl Member {
         match beat {
             Beat::Due => {
                 let request = self.request(1, ZERO);
+                self.heartbeat_cursors = (self.progress.news().cloned(), self.after());
                 self.heartbeat.send(&self.reading.context.client, request);
             }
             Beat::Answered(answer) => self.hear(answer),
@@ -286,12 +288,19 @@ impl Member {
 
     /// What a node says to a sign of life.
     fn hear(&mut self, answer: Result<PollAnswer<'static>, CallError>) {
+        let (commit, after) = std::mem::take(&mut self.heartbeat_cursors);
+        let topic = &self.reading.topic;
         match answer {
-            Ok(answer) if answer.generation != Some(0) => {
-                let held = self.held(&answer);
-                self.ahead
-                    .retain(|record| held.contains(&PartitionIndex(record.partition)));
-                self.progress.keep(&held);
+            Ok(answer) => {
+                self.progress.committed(commit);
+                if answer.generation != Some(0)
+                    && let Ok(places) = self.revocations.owned(topic, &answer, after.as_ref())
+                {
+                    let owned = self.owned(&places);
+                    self.ahead
+                        .retain(|record| owned.contains(&PartitionIndex(record.partition)));
+                    self.progress.keep(&owned);
+                }
             }
             Err(error) if is_out(&error) => self.forget(),
             // The next poll tells what is wrong, if it still is.
@@ -299,22 +308,16 @@ impl Member {
         }
     }
 
-    /// The partitions that this member has now. Those of a topic that changes its mode have no name, only places.
-    fn held(&self, answer: &PollAnswer<'_>) -> BTreeSet<PartitionIndex> {
-        let assignment = answer.assignment.as_ref();
-        let named = assignment.and_then(|held| held.get(self.reading.topic.as_str()));
-        let named = named.into_iter().flatten().copied().map(PartitionIndex);
-        let places = answer.cursor.parse::<Cursor>().ok();
-        let topic = self.progress.fetched.as_ref().map(Cursor::topic);
-        let places = places.filter(|places| Some(places.topic()) == topic);
-        let places = places.iter().flat_map(|places| places.positions());
-        named.chain(places.map(|(index, _)| *index)).collect()
+    /// Returns the partitions of the topic being read that a cursor names.
+    fn owned(&self, places: &Cursor) -> BTreeSet<PartitionIndex> {
+        let is_same = self.progress.fetched.as_ref().map(Cursor::topic) == Some(places.topic());
+        let positions = places.positions().iter().filter(|_| is_same);
+        positions.map(|(index, _)| *index).collect()
     }
 
     /// After a rebalance what was fetched may belong to another member, who will show it.
     async fn recover(&mut self, error: CallError, was_ahead: bool) -> Outcome {
-        let is_deleted = self.reading.origin.is_matched() && is_of_deleted_topic(&error);
-        if (is_out(&error) || is_deleted) && self.progress.fetched.is_some() {
+        if (is_out(&error) || is_of_deleted_topic(&error)) && self.progress.fetched.is_some() {
             self.forget();
             return Ok(());
         }
@@ -346,7 +349,10 @@ impl Member {
             }
         }
         if let Err(error) = self.commit().await {
-            self.recover(error, false).await?;
+            // The next poll commits what it can, or reports the lost membership.
+            if !is_out(&error) {
+                self.recover(error, false).await?;
+            }
             return Ok(false);
         }
         let request = group_request(&self.membership.group, Request::get, &[])?;

@@ -94,6 +94,28 @@ impl Membership {
         say(client, request).await
     }
 
+    /// Commits before the member leaves. If the request is refused because it names a revoked partition, a poll commits the
+    /// others.
+    pub(super) async fn commit_last(
+        &self,
+        client: &Client,
+        topic: &TopicName,
+        place: &Cursor,
+    ) -> Result<(), CallError> {
+        match self.commit(client, place).await {
+            Err(error) if is_out(&error) => {}
+            result => return result,
+        }
+        let poll = Request::get(&["poll"])
+            .or_post(&["poll"])
+            .query("topic", topic)
+            .query("max", 1)
+            .query("timeout_ms", 0)
+            .query("cursor", place);
+        let poll = self.introduce(poll).answers_within(LAST_WORD_MAX);
+        client.ask_bytes(&poll).await.map(drop)
+    }
+
     /// Leaving spares the others the session timeout; without it they wait, and nothing is lost.
     pub(super) async fn leave(&self, client: &Client) -> Result<(), CallError> {
         if self.is_shared {
@@ -123,6 +145,12 @@ pub(super) fn is_out(error: &CallError) -> bool {
 /// Whether a commit was refused because its topic does not exist any more.
 pub(super) fn is_of_deleted_topic(error: &CallError) -> bool {
     error.code() == Some("foreign_cursor")
+}
+
+/// Returns a cursor that commits nothing. The coordinator counts it as a sign that the member still works on the messages
+/// before `after`, and so lets the new owners of its revoked partitions wait for any length of time.
+pub(super) fn keep_alive(after: &Cursor) -> Cursor {
+    Cursor::new(after.topic(), [])
 }
 
 pub(super) fn cursor(text: &str) -> Outcome<Cursor> {

@@ -13,18 +13,18 @@ use std::time::Duration;
 
 use memchr::{memchr, memrchr};
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::io::{Errno, ioctl_fionread};
-use rustix::pipe::fcntl_getpipe_size;
+use rustix::io::Errno;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::Out;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
+use super::os::{pipe_capacity, unread_bytes};
 use super::pipe_reader::{Doing, look};
 
 /// A pipe takes this much whole or not at all (`PIPE_BUF`), so no line is cut off when the command ends.
-const WHOLE_BYTES: usize = 4096;
+const WHOLE_BYTES: usize = rustix::pipe::PIPE_BUF;
 /// First and longest pause between two looks at what the reader has taken.
 const LOOK_FIRST: Duration = Duration::from_millis(1);
 const LOOK_MAX: Duration = Duration::from_millis(50);
@@ -43,6 +43,8 @@ pub(super) struct Outlet {
     all_sent: Rc<Cell<u64>>,
     /// Where the last lines of this one end among those.
     sent: u64,
+    /// `all_sent` when those lines were first seen taken. Later bytes cannot have been part of the same read.
+    next_read: Cell<Option<u64>>,
     pipe: Option<Arc<File>>,
 }
 
@@ -69,6 +71,7 @@ impl Outlet {
             written,
             all_sent: Rc::default(),
             sent: 0,
+            next_read: Cell::new(None),
             pipe: pipe.map(Arc::new),
         })
     }
@@ -89,6 +92,7 @@ impl Outlet {
         let chunk = std::mem::take(out.kept());
         self.sent = self.all_sent.get() + chunk.len() as u64;
         self.all_sent.set(self.sent);
+        self.next_read.set(None);
         room.send(chunk);
         Ok(())
     }
@@ -114,9 +118,17 @@ impl Outlet {
 
     /// Whether the reader has taken everything by now.
     pub(super) fn is_taken(&self) -> bool {
+        let is_taken = self.taken_bytes() >= self.sent;
+        if is_taken && self.next_read.get().is_none() {
+            self.next_read.set(Some(self.all_sent.get()));
+        }
+        is_taken
+    }
+
+    fn taken_bytes(&self) -> u64 {
         // In this order, lines that are being written can only make it look as if less were taken.
         let written = self.written.borrow().bytes;
-        written.saturating_sub(self.unread()) >= self.sent
+        written.saturating_sub(self.unread())
     }
 
     /// What the reader of a pipe does that has taken everything.
@@ -124,6 +136,14 @@ impl Outlet {
         let Some(pipe) = self.pipe.clone().filter(|_| self.is_taken()) else {
             return Doing::Unknown;
         };
+        if self
+            .next_read
+            .get()
+            .is_some_and(|at| self.taken_bytes() > at)
+        {
+            // It has come back for the lines of another topic.
+            return Doing::Asks;
+        }
         let looked = spawn_blocking(move || look(&pipe)).await;
         looked.ok().and_then(Result::ok).unwrap_or(Doing::Unknown)
     }
@@ -141,7 +161,7 @@ impl Outlet {
     }
 
     fn unread(&self) -> u64 {
-        let unread = self.pipe.as_ref().map(ioctl_fionread);
+        let unread = self.pipe.as_deref().map(unread_bytes);
         // A system that cannot say so has taken it, as far as anybody knows.
         unread.and_then(Result::ok).unwrap_or(0)
     }
@@ -220,11 +240,11 @@ fn write(
 
 /// Writes whole lines at a time, as many as the pipe takes at once. A longer one goes alone.
 fn write_lines(pipe: &mut File, mut lines: &[u8]) -> io::Result<()> {
-    let size = fcntl_getpipe_size(&*pipe).unwrap_or(WHOLE_BYTES);
+    let size = pipe_capacity(pipe).unwrap_or(WHOLE_BYTES);
     while !lines.is_empty() {
         // Asked again after a signal, or if the reader has gone: the write then says so.
         let _ = poll(&mut [PollFd::new(&*pipe, PollFlags::OUT)], None);
-        let room = match ioctl_fionread(&*pipe).map(usize::try_from) {
+        let room = match unread_bytes(pipe).map(usize::try_from) {
             Ok(Ok(0)) => size,
             // It stores pages, and those may be only half full.
             Ok(Ok(unread)) => size.saturating_sub(2 * (unread + WHOLE_BYTES)),
@@ -268,7 +288,7 @@ mod tests {
             ("x".repeat(9000), 9000),
         ];
         for (text, expected) in cases {
-            assert_eq!(whole_lines(text.as_bytes(), WHOLE_BYTES), expected);
+            assert_eq!(whole_lines(text.as_bytes(), 4096), expected);
         }
     }
 

@@ -1,7 +1,7 @@
 //! What the program that reads a pipe does: whether it waits for more, and so has finished what it took.
 //!
 //! A pipe tells its writer only how much was taken. But `/proc` says which processes can read it, and in which function of
-//! the system each of their threads sleeps.
+//! the system each of their threads sleeps. Without `/proc`, as on macOS, the answer is always "unknown".
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -33,10 +33,8 @@ pub(super) fn look(pipe: &File) -> io::Result<Doing> {
             continue;
         };
         // Processes end at any time, and those of others cannot be looked into.
-        if let Ok(ends) = ends(&process.path(), pipe)
-            && !ends.of_pipe.is_empty()
-        {
-            match threads(&process.path(), &ends).unwrap_or(Doing::Unknown) {
+        if ends(&process.path(), pipe).is_ok_and(|ends| !ends.of_pipe.is_empty()) {
+            match threads(&process.path(), pipe).unwrap_or(Doing::Unknown) {
                 Doing::Asks => return Ok(Doing::Asks),
                 Doing::Collects if id != parent => seen.push(Doing::Unknown),
                 doing => seen.push(doing),
@@ -86,35 +84,62 @@ fn ends(process: &Path, pipe: (u64, u64)) -> io::Result<Ends> {
     Ok(ends)
 }
 
-/// What the threads of a reader do.
-fn threads(process: &Path, ends: &Ends) -> io::Result<Doing> {
+/// Returns the activity of a reader's threads.
+fn threads(process: &Path, pipe: (u64, u64)) -> io::Result<Doing> {
     let mut doing = Doing::Works;
     for thread in fs::read_dir(process.join("task"))?.flatten() {
-        let read = |name| fs::read_to_string(thread.path().join(name));
-        let sleeps_in = read("wchan").unwrap_or_default();
-        match sleeps_in.as_str() {
-            name if name.contains("pipe_read") || name.contains("pipe_wait") => {
-                if !ends.has_others {
-                    return Ok(Doing::Asks);
-                }
-                match read("syscall").ok().and_then(|call| first_argument(&call)) {
-                    Some(file) if ends.of_pipe.contains(&file) => return Ok(Doing::Asks),
-                    None if doing == Doing::Works => doing = Doing::Collects,
-                    _ => {}
-                }
-            }
-            // It may wait for this pipe or for something else.
-            name if doing == Doing::Works && (name.contains("poll") || name.contains("select")) => {
-                doing = Doing::Collects;
-            }
-            // A thread that runs, or a system that does not say where it sleeps.
-            "" | "0" if !read("stat").is_ok_and(|stat| is_running(&stat)) => {
-                doing = Doing::Unknown;
-            }
-            _ => {}
+        match self::thread(&thread.path(), || ends(process, pipe))? {
+            Doing::Asks => return Ok(Doing::Asks),
+            Doing::Unknown => doing = Doing::Unknown,
+            Doing::Collects if doing == Doing::Works => doing = Doing::Collects,
+            Doing::Collects | Doing::Works => {}
         }
     }
     Ok(doing)
+}
+
+/// Returns the activity of one thread.
+///
+/// The files of `/proc` are not a snapshot: between two reads a shell may open another pipe or enter another system call. So
+/// they count only if the thread slept throughout, which its number of context switches shows.
+fn thread(path: &Path, ends: impl FnOnce() -> io::Result<Ends>) -> io::Result<Doing> {
+    let read = |name| fs::read_to_string(path.join(name)).unwrap_or_default();
+    let switches = || context_switches(&read("status"));
+    let (before, sleeps_in) = (switches(), read("wchan"));
+    let doing = match sleeps_in.as_str() {
+        name if name.contains("pipe_read") || name.contains("pipe_wait") => {
+            let ends = ends()?;
+            match first_argument(&read("syscall")) {
+                Some(file) if ends.of_pipe.contains(&file) => Doing::Asks,
+                Some(_) => Doing::Works,
+                // Before Linux 5.6, writers sleep in `pipe_wait` too.
+                None if ends.has_others || name == "pipe_wait" => Doing::Collects,
+                None if ends.of_pipe.is_empty() => Doing::Works,
+                None => Doing::Asks,
+            }
+        }
+        // It may wait for this pipe or for something else.
+        name if name.contains("poll") || name.contains("select") => Doing::Collects,
+        // The system does not say where it sleeps.
+        "" | "0" if !is_running(&read("stat")) => Doing::Unknown,
+        _ => return Ok(Doing::Works),
+    };
+    Ok(match (read("wchan") == sleeps_in, switches()) {
+        (true, Some(after)) if before == Some(after) => doing,
+        (_, Some(_)) if doing == Doing::Asks => Doing::Works,
+        // An event loop that has woken up, or a thread that has ended.
+        _ => Doing::Unknown,
+    })
+}
+
+/// Returns how often a thread has left the processor, from its `status`.
+fn context_switches(status: &str) -> Option<u64> {
+    let counts = status.lines().filter_map(|line| {
+        let (name, count) = line.split_once(':')?;
+        let count = count.trim().parse::<u64>().ok();
+        count.filter(|_| name.ends_with("voluntary_ctxt_switches"))
+    });
+    counts.reduce(u64::wrapping_add)
 }
 
 /// The first argument of the call in which a thread sleeps: for a read, the number of the file.
@@ -131,10 +156,6 @@ fn is_running(stat: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read as _, Write as _};
-    use std::process::{Command, Stdio};
-    use std::time::{Duration, Instant};
-
     use super::*;
 
     #[test]
@@ -148,7 +169,42 @@ mod tests {
     }
 
     #[test]
+    fn a_thread_that_ran_during_the_look_is_not_asking() {
+        let status =
+            |count| format!("voluntary_ctxt_switches:\t{count}\nnonvoluntary_ctxt_switches:\t2\n");
+        // The file that changes while the descriptors are listed, its new content, and the result.
+        let cases = [
+            ("status", status(1), Doing::Asks),
+            ("status", status(2), Doing::Works),
+            ("status", String::new(), Doing::Unknown),
+            ("wchan", "0".to_owned(), Doing::Works),
+            ("syscall", "0 0x3 0x1".to_owned(), Doing::Works),
+        ];
+        for (file, content, expected) in cases {
+            let directory = tempfile::tempdir().unwrap();
+            let write = |name, content: &str| fs::write(directory.path().join(name), content);
+            write("status", &status(1)).unwrap();
+            write("wchan", "pipe_read").unwrap();
+            write("syscall", "0 0x0 0x1").unwrap();
+            let ends = || {
+                write(file, &content)?;
+                Ok(Ends {
+                    of_pipe: vec![0],
+                    has_others: false,
+                })
+            };
+            let doing = thread(directory.path(), ends).unwrap();
+            assert_eq!(doing, expected, "{file}: {content}");
+        }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
     fn a_worker_is_seen_to_work_and_to_ask() {
+        use std::io::{Read as _, Write as _};
+        use std::process::{Command, Stdio};
+        use std::time::{Duration, Instant};
+
         // It says when it begins to work, and then waits for a word on another pipe.
         let script = "while read -r job; do echo \"$job\"; read -r go <&3; done";
         let (go, mut say_go) = io::pipe().unwrap();

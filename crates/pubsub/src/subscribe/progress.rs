@@ -5,7 +5,10 @@
 //! Bursts grow as long as the reader comes back quickly. The last burst is [in hand](Progress::in_hand) until the reader
 //! comes back for more.
 
-use std::collections::BTreeSet;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::{Offset, PartitionIndex};
@@ -32,6 +35,8 @@ pub(super) struct Progress {
     finished: Option<Cursor>,
     /// Behind what the group knows to be finished.
     committed: Option<Cursor>,
+    /// Behind the last offered message of each partition, until that is committed. A revoked partition is kept until then.
+    pending: BTreeMap<PartitionIndex, Offset>,
     burst: usize,
     /// When the reader took something last.
     last_taken: Option<Instant>,
@@ -46,6 +51,7 @@ impl Progress {
             in_hand: None,
             finished: None,
             committed: None,
+            pending: BTreeMap::new(),
             burst: 1,
             last_taken: None,
         }
@@ -73,25 +79,47 @@ impl Progress {
 
     /// Everything before this place was fetched, by a poll that went on `after` another one.
     pub(super) fn fetch(&mut self, mut up_to: Cursor, after: Option<&Cursor>) {
+        if self.fetched.as_ref().map(Cursor::topic) != Some(up_to.topic()) {
+            // The previous topic is fully committed, or deleted.
+            self.pending.clear();
+        }
         go_on(&mut up_to, after);
         self.fetched = Some(up_to);
     }
 
-    /// There was nothing for the reader on the way.
+    /// Moves past fetched positions that had no message for the reader.
     pub(super) fn pass_over(&mut self) {
-        match &mut self.in_hand {
-            Some((taken, _)) => {
-                if let Some(fetched) = &self.fetched {
-                    taken.clone_from(fetched);
-                }
-            }
-            None => self.finished.clone_from(&self.fetched),
+        let up_to = self.last_offered().map(|it| self.with_fetched(it));
+        match (&mut self.in_hand, up_to) {
+            (Some((taken, _)), Some(up_to)) => *taken = up_to,
+            (_, up_to) => self.finished = up_to,
+        }
+    }
+
+    /// Returns `place` with the fetched position of every partition that the member still owns.
+    pub(super) fn with_fetched(&self, mut place: Cursor) -> Cursor {
+        for (index, next) in self.fetched.iter().flat_map(Cursor::positions) {
+            place.set(*index, *next);
+        }
+        place
+    }
+
+    /// Moves `place` past a message that is about to be offered.
+    pub(super) fn pass(&mut self, place: &mut Cursor, partition: u32, offset: u64) {
+        if let Some(next) = Offset::new(offset.saturating_add(1)) {
+            place.set(PartitionIndex(partition), next);
+            self.pending.insert(PartitionIndex(partition), next);
         }
     }
 
     /// The reader is given everything before this place.
     pub(super) fn offer(&mut self, up_to: Cursor, now: Instant) {
         self.offered = Some((up_to, now));
+    }
+
+    /// Takes back an offer that was never written.
+    pub(super) fn withdraw(&mut self) {
+        self.offered = None;
     }
 
     /// It has taken everything offered.
@@ -130,29 +158,64 @@ impl Progress {
         finished.filter(|_| self.finished != self.committed)
     }
 
+    /// Records a commit, and drops the revoked partitions that it completes.
     pub(super) fn committed(&mut self, what: Option<Cursor>) {
-        if what.is_some() {
-            self.committed = what;
+        let Some(what) = what else {
+            return;
+        };
+        if self.fetched.as_ref().map(Cursor::topic) == Some(what.topic()) {
+            let is_pending = |index, next| what.position(index).is_none_or(|at| at < next);
+            self.pending.retain(|index, next| is_pending(*index, *next));
         }
+        self.committed = Some(what);
+        self.keep(&self.owned());
     }
 
-    /// Where to read on, if not at the group's commits.
-    pub(super) fn ahead(&self) -> Option<&Cursor> {
-        self.in_hand.as_ref().and(self.fetched.as_ref())
+    /// Returns the next poll's `after`. It names revoked partitions too, so that their new owners wait.
+    pub(super) fn after(&self) -> Option<Cursor> {
+        let after = self.last_offered().map(|it| self.with_fetched(it));
+        let is_busy = self.offered.is_some() || self.in_hand.is_some();
+        // With everything finished, the poll reads from the group's commits, which a reset may have moved.
+        after.filter(|after| is_busy || Some(after) != self.finished.as_ref())
     }
 
-    /// Others have all but these partitions now, and show what was not finished of them.
-    pub(super) fn keep(&mut self, held: &BTreeSet<PartitionIndex>) {
-        let given = [&mut self.offered, &mut self.in_hand].into_iter().flatten();
-        let given = given.map(|(place, _)| place);
-        let places = [&mut self.fetched, &mut self.finished]
-            .into_iter()
-            .flatten();
-        for place in places.chain(given) {
+    /// Drops all but the `owned` partitions, and those whose offered messages are not committed yet.
+    pub(super) fn keep(&mut self, owned: &BTreeSet<PartitionIndex>) {
+        let retain = |place: &mut Cursor, is_kept: &dyn Fn(&PartitionIndex) -> bool| {
             let kept = place.positions().iter().copied();
-            let kept = kept.filter(|(index, _)| held.contains(index));
-            *place = Cursor::new(place.topic(), kept);
+            *place = Cursor::new(place.topic(), kept.filter(|(index, _)| is_kept(index)));
+        };
+        if let Some(fetched) = &mut self.fetched {
+            retain(fetched, &|index| owned.contains(index));
         }
+        let given = [&mut self.offered, &mut self.in_hand].into_iter().flatten();
+        let done = [&mut self.finished, &mut self.committed];
+        for place in given
+            .map(|(place, _)| place)
+            .chain(done.into_iter().flatten())
+        {
+            retain(place, &|index| {
+                owned.contains(index) || self.pending.contains_key(index)
+            });
+        }
+    }
+
+    /// Returns whether offered messages of a revoked partition are not committed yet.
+    pub(super) fn has_revoked(&self) -> bool {
+        let owned = self.owned();
+        self.pending.keys().any(|index| !owned.contains(index))
+    }
+
+    /// Leaves the unfinished messages of revoked partitions to their new owners.
+    pub(super) fn abandon_revoked(&mut self) {
+        let owned = self.owned();
+        self.pending.retain(|index, _| owned.contains(index));
+        self.keep(&owned);
+    }
+
+    fn owned(&self) -> BTreeSet<PartitionIndex> {
+        let positions = self.fetched.iter().flat_map(Cursor::positions);
+        positions.map(|(index, _)| *index).collect()
     }
 
     /// The group goes on from its commits, whatever was fetched.
@@ -162,91 +225,5 @@ impl Progress {
             last_taken: self.last_taken,
             ..Self::new()
         };
-    }
-}
-
-/// Moves a place behind one message.
-pub(super) fn pass(place: &mut Cursor, partition: u32, offset: u64) {
-    if let Some(next) = Offset::new(offset.saturating_add(1)) {
-        place.set(PartitionIndex(partition), next);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use model::TopicId;
-
-    use super::*;
-
-    fn place(next: u64) -> Cursor {
-        let next = Offset::new(next).unwrap();
-        Cursor::new(TopicId::from_bytes([7; 16]), [(PartitionIndex(0), next)])
-    }
-
-    /// A reader that takes each burst so long after the one before. How large the bursts become.
-    fn bursts(times: &[u64]) -> (Progress, Instant, Vec<usize>) {
-        let (mut progress, mut now) = (Progress::new(), Instant::now());
-        let mut at = 0;
-        let sizes = times.iter().map(|time| {
-            at += 1;
-            progress.offer(place(at), now);
-            now += Duration::from_millis(*time);
-            progress.taken(now);
-            progress.burst()
-        });
-        let sizes = sizes.collect();
-        (progress, now, sizes)
-    }
-
-    #[test]
-    fn a_burst_is_finished_when_the_next_is_taken() {
-        let (mut progress, _, _) = bursts(&[0]);
-        assert_eq!(progress.news(), None);
-        progress.offer(place(2), Instant::now());
-        assert_eq!(progress.news(), None, "it is only offered");
-        progress.taken(Instant::now());
-        assert_eq!(progress.news(), Some(&place(1)));
-        progress.committed(Some(place(1)));
-        assert_eq!(progress.news(), None);
-        progress.finish();
-        assert_eq!(progress.news(), Some(&place(2)));
-    }
-
-    #[test]
-    fn a_quick_reader_gets_more_at_once() {
-        assert_eq!(bursts(&[0, 1, 1, 1, 20, 1]).2, [1, 2, 4, 8, 1, 2]);
-        assert_eq!(bursts(&[1; 30]).2.last(), Some(&BURST_MAX));
-    }
-
-    #[test]
-    fn the_last_message_goes_alone() {
-        let (progress, ..) = bursts(&[0, 1, 1]);
-        let cases = [(1, 1), (2, 1), (4, 3), (5, 4), (100, 4)];
-        for (count, expected) in cases {
-            assert_eq!(progress.burst_of(count), expected, "{count}");
-        }
-    }
-
-    #[test]
-    fn what_is_in_hand_stays_open_until_the_reader_asks_for_more() {
-        let (mut progress, taken, _) = bursts(&[0, 1]);
-        progress.committed(Some(place(1)));
-        assert_eq!(progress.in_hand_since(), Some(taken));
-        assert_eq!(progress.news(), None);
-        progress.finish();
-        assert_eq!(
-            (progress.in_hand_since(), progress.news()),
-            (None, Some(&place(2)))
-        );
-    }
-
-    #[test]
-    fn what_others_have_now_is_fetched_again_if_it_comes_back() {
-        let mut progress = Progress::new();
-        let mut fetched = place(5);
-        pass(&mut fetched, 3, 8);
-        progress.fetched = Some(fetched);
-        progress.keep(&BTreeSet::from([PartitionIndex(0)]));
-        assert_eq!(progress.fetched, Some(place(5)));
     }
 }

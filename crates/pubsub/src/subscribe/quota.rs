@@ -32,6 +32,10 @@ impl Quota {
         self.left.get() == Some(0)
     }
 
+    pub(super) fn is_given_up(&self) -> bool {
+        self.is_given_up.get()
+    }
+
     pub(super) fn is_used_up(&self) -> bool {
         self.is_reached() || self.is_given_up.get()
     }

@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use wire::cursor::Cursor;
 
+use super::denied::Bookmark;
 use super::ending::{End, Ending};
 use super::ends::Ends;
 use super::missing_topic::MissingTopic;
@@ -34,6 +35,8 @@ pub(super) struct Reading {
     pub origin: Origin,
     /// Where it begins, unless that is the default.
     pub from: Option<String>,
+    /// Overrides `from` when a reading is resumed.
+    pub bookmark: Bookmark,
     /// Those that are read; all, if it names none.
     pub partitions: Vec<u32>,
     /// The node whose copies are read.

@@ -17,6 +17,7 @@ use terminal::output::note;
 use terminal::stop::HURRY;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::denied::{Bookmark, DeniedTopics, readable};
 use super::ending::{End, Ending};
 use super::membership::Membership;
 use super::pattern::Selector;
@@ -39,10 +40,9 @@ struct Several<'a> {
     following: &'a Following,
     member: Option<&'a Membership>,
     ending: Ending,
-    readings: FuturesUnordered<LocalBoxFuture<'a, (TopicName, Outcome)>>,
+    readings: FuturesUnordered<LocalBoxFuture<'a, (TopicName, Bookmark, Outcome)>>,
     followed: BTreeSet<TopicName>,
-    /// Those that match, and may not be read.
-    denied: BTreeSet<TopicName>,
+    denied: DeniedTopics,
     /// The first that a reading has ended with.
     failure: Option<Failure>,
 }
@@ -77,7 +77,7 @@ pub(super) async fn run(following: &Following) -> Outcome {
         ending: following.ending()?,
         readings: FuturesUnordered::new(),
         followed: BTreeSet::new(),
-        denied: BTreeSet::new(),
+        denied: DeniedTopics::default(),
         failure: None,
     };
     let end = several.follow(topics, ends, &young).await;
@@ -112,7 +112,13 @@ impl<'a> Several<'a> {
                 Ok(listed) => listed?,
                 Err(end) => return Ok(end),
             };
-            let new = &(&listed - &self.followed) - &self.denied;
+            let mut new = &listed - &self.followed;
+            new.retain(|topic| !self.denied.contains(topic));
+            let probes = readable(&following.client, self.denied.due(&listed));
+            match self.while_reading(probes).await {
+                Ok(granted) => new.extend(granted),
+                Err(end) => return Ok(end),
+            }
             if new.is_empty() && self.followed.is_empty() && !self.denied.is_empty() {
                 // Nothing may be read, perhaps for lack of a right on the group.
                 break;
@@ -134,10 +140,15 @@ impl<'a> Several<'a> {
 
     fn begin(&mut self, topic: TopicName, origin: Origin, until: Option<Ends>) -> Outcome {
         let following = self.following;
-        let reading = following.reading(&topic, origin, until)?;
+        let mut reading = following.reading(&topic, origin, until)?;
+        if let Some(bookmark) = self.denied.remove(&topic) {
+            note(&format!("hark: '{topic}' may be read now"));
+            reading.bookmark = bookmark;
+        }
+        let bookmark = reading.bookmark.clone();
         let ending = self.ending.another()?;
         self.followed.insert(topic.clone());
-        let read = async move { (topic, following.read(reading, ending).await) };
+        let read = async move { (topic, bookmark, following.read(reading, ending).await) };
         self.readings.push(Box::pin(read));
         Ok(())
     }
@@ -151,21 +162,22 @@ impl<'a> Several<'a> {
                 biased;
                 end = self.ending.reached() => return Err(end),
                 came = &mut waiting => return came.ok_or(End::Complete),
-                Some((topic, outcome)) = self.readings.next() => self.on_ended(topic, outcome),
+                Some(ended) = self.readings.next() => self.on_ended(ended),
             }
         }
     }
 
-    fn on_ended(&mut self, topic: TopicName, outcome: Outcome) {
+    fn on_ended(&mut self, (topic, bookmark, outcome): (TopicName, Bookmark, Outcome)) {
         self.followed.remove(&topic);
-        let is_named = self.following.args.names(&topic);
+        let is_optional =
+            !self.following.args.names(&topic) && !self.following.output.quota.is_given_up();
         match outcome {
             Ok(()) => {}
             // It was deleted.
-            Err(failure) if !is_named && failure.exit == Exit::NotFound => {}
-            Err(failure) if !is_named && failure.exit == Exit::Denied => {
+            Err(failure) if is_optional && failure.exit == Exit::NotFound => {}
+            Err(failure) if is_optional && failure.exit == Exit::Denied => {
                 note(&format!("hark: '{topic}' is left out: {failure}"));
-                self.denied.insert(topic);
+                self.denied.insert(topic, bookmark);
             }
             Err(mut failure) => {
                 if !matches!(
@@ -187,8 +199,8 @@ impl<'a> Several<'a> {
         if end.is_err() {
             following.output.quota.give_up();
         }
-        while let Some((topic, outcome)) = self.readings.next().await {
-            self.on_ended(topic, outcome);
+        while let Some(ended) = self.readings.next().await {
+            self.on_ended(ended);
         }
         if let Some(member) = self.member {
             // Otherwise the others wait for the end of the session.
@@ -262,14 +274,8 @@ async fn look_again(following: &Following, pause: &mut Duration) -> Outcome<BTre
 }
 
 /// The topics that match a pattern now. Messages whose command has failed are not read again.
-async fn matching(following: &Following, mut patience: Backoff) -> Outcome<BTreeSet<TopicName>> {
-    let names = loop {
-        match names(&following.client).await {
-            Ok(names) => break names,
-            Err(error) if error.is_passing() && patience.pause(&error).await => {}
-            Err(error) => return Err(error.into()),
-        }
-    };
+async fn matching(following: &Following, backoff: Backoff) -> Outcome<BTreeSet<TopicName>> {
+    let names = names(&following.client, backoff).await?;
     following.learn_servers().await;
     let args = &following.args;
     let names = names
@@ -281,8 +287,18 @@ async fn matching(following: &Following, mut patience: Backoff) -> Outcome<BTree
         .collect())
 }
 
-/// The names of all topics.
-async fn names(client: &Client) -> Result<Vec<String>, CallError> {
+/// Returns the names of all topics, retrying transient errors.
+pub(super) async fn names(client: &Client, mut backoff: Backoff) -> Outcome<Vec<String>> {
+    loop {
+        match names_once(client).await {
+            Ok(names) => return Ok(names),
+            Err(error) if error.is_passing() && backoff.pause(&error).await => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+async fn names_once(client: &Client) -> Result<Vec<String>, CallError> {
     match client.ask(&Request::get(&["topic-names"])).await {
         Ok(TopicNamesAnswer { topics }) => Ok(topics),
         // Earlier releases have only the full list.

@@ -91,7 +91,7 @@ impl Printer {
         match self.open(record)? {
             Some(Opened::AsItIs) => self.write(out, record),
             Some(Opened::Message(message)) => self.write(out, &with_message(record, message)),
-            Some(Opened::Nothing) | None => Ok(()),
+            Some(Opened::Nothing | Opened::Unopenable(_)) | None => Ok(()),
         }
     }
 
@@ -102,7 +102,7 @@ impl Printer {
         match self.open_bytes(record.key.as_deref(), record.value.as_deref(), place) {
             Some(Opened::AsItIs) => {}
             Some(Opened::Message(message)) => record.value = Some(message.into()),
-            Some(Opened::Nothing) | None => return Ok(()),
+            Some(Opened::Nothing | Opened::Unopenable(_)) | None => return Ok(()),
         }
         match self.output.style.json {
             true => self.write(out, &record_answer(&delivered)),

@@ -1,4 +1,10 @@
-//! Messages on their way through the command: which may run now, and up to where all are done.
+//! Fetched messages: which may start now, and up to which offset each partition can be committed.
+//!
+//! With `--jobs`, a message can overtake earlier ones that wait for their key. A commit cannot express such a hole, so a
+//! partition is given up only after every message before the last started one has run.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -6,149 +12,284 @@ use http_api::{Encoding, RecordAnswer};
 use model::{Offset, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
-/// A message with its place and its key.
 type Message = RecordAnswer<'static>;
-/// A key as it was sent: how it is written belongs to it.
+/// Whether the key is UTF-8 rather than base64, and its text.
 type Key = (bool, String);
 
-/// Fetched messages that are not done, and done ones behind them.
+/// Fetched messages that are not committed yet.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     waiting: VecDeque<Message>,
-    /// Keys of messages that run. The next one with the same key waits for them.
+    /// Keys of running messages. The next message with the same key waits.
     busy: BTreeSet<Key>,
     topic: Option<TopicId>,
-    partitions: BTreeMap<u32, Part>,
+    /// Empty without a group.
+    partitions: BTreeMap<u32, Partition>,
 }
 
-/// One partition.
+/// A message that was taken from the queue to be run.
 #[derive(Debug)]
-struct Part {
-    /// Everything before this is committed.
-    committed: u64,
-    /// Behind everything that was fetched; `None` once others may have read on.
-    fetched: Option<u64>,
-    /// Offsets that were fetched, from the first that is not done on, and whether they are.
-    open: BTreeMap<u64, bool>,
+pub(super) struct Job {
+    pub(super) message: Message,
+    /// The topic may be replaced by another of the same name while the job runs.
+    topic: Option<TopicId>,
 }
 
-impl Part {
-    /// Everything before this is done.
-    fn done(&self) -> Option<u64> {
-        let first = self.open.iter().find(|(_, is_done)| !**is_done);
-        first.map(|(offset, _)| *offset).or(self.fetched)
-    }
+/// How a job ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum JobEnd {
+    Done,
+    /// The shutdown came before its command.
+    NotStarted,
+    /// Its command ran without success. The message will be delivered again.
+    Unfinished,
+}
+
+#[derive(Debug)]
+struct Partition {
+    committed: u64,
+    /// The next offset to fetch; `None` after the membership was lost.
+    fetched: Option<u64>,
+    /// The fetched messages from the commit on.
+    open: BTreeMap<u64, State>,
+    is_revoked: bool,
+    /// The end of the messages that were kept at the last revocation.
+    handover_end: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Waiting,
+    Running,
+    Done,
+    Unfinished,
 }
 
 impl Queue {
-    /// Takes an answer: its messages, and the place behind them in each partition that is read. Gives the number of messages
-    /// that are new.
+    /// Adds the messages of a reader without a group.
+    pub(super) fn extend(&mut self, messages: Vec<Message>) {
+        self.waiting.extend(messages);
+    }
+
+    /// Adds the answer to a group poll, whose cursor names the member's partitions. Returns the number of new messages.
     pub(super) fn fetch(&mut self, messages: Vec<Message>, up_to: &Cursor) -> usize {
         if self.topic.replace(up_to.topic()) != Some(up_to.topic()) {
-            // What the topic was before is done, or nobody could read on.
-            self.partitions.clear();
-            self.waiting.clear();
+            // The previous topic is fully committed, or deleted.
+            self.clear();
         }
         let places = up_to.positions().iter().filter(|(_, at)| is_known(*at));
         let places: BTreeMap<u32, u64> = places.map(|(index, at)| (index.0, at.get())).collect();
-        self.keep(&places);
+        self.partitions
+            .retain(|index, partition| places.contains_key(index) || partition.revoke());
         let mut firsts = BTreeMap::new();
         for message in &messages {
             firsts.entry(message.partition).or_insert(message.offset);
         }
         for (index, next) in places {
-            let first = firsts.get(&index).copied().unwrap_or(next);
-            let part = self.partitions.entry(index).or_insert_with(|| Part {
-                committed: first,
-                fetched: None,
-                open: BTreeMap::new(),
-            });
-            if part.fetched.is_none() {
-                // It was read from the group's commit: everything before is done.
-                part.committed = part.committed.max(first);
-                part.open = part.open.split_off(&first);
-            }
-            // An answer may begin before the place that was asked for.
-            part.fetched = part.fetched.max(Some(next));
+            let partition = self.partitions.entry(index).or_insert_with(Partition::new);
+            partition.advance(firsts.get(&index).copied(), next);
         }
+        self.drop_closed();
         let before = self.waiting.len();
         for message in messages {
-            if let Some(part) = self.partitions.get_mut(&message.partition)
-                && message.offset >= part.committed
-                && !part.open.contains_key(&message.offset)
+            if let Some(partition) = self.partitions.get_mut(&message.partition)
+                && message.offset >= partition.committed
+                && !partition.open.contains_key(&message.offset)
             {
-                part.open.insert(message.offset, false);
+                partition.open.insert(message.offset, State::Waiting);
                 self.waiting.push_back(message);
             }
         }
         self.waiting.len() - before
     }
 
-    /// Others have all but these partitions now, and run what is not done of them.
-    fn keep(&mut self, held: &BTreeMap<u32, u64>) {
-        self.partitions.retain(|index, _| held.contains_key(index));
-        let is_held = |message: &Message| held.contains_key(&message.partition);
-        self.waiting.retain(is_held);
+    /// Removes the waiting messages that their partition no longer tracks.
+    fn drop_closed(&mut self) {
+        self.waiting.retain(|message| {
+            let partition = self.partitions.get(&message.partition);
+            partition.is_some_and(|it| it.open.contains_key(&message.offset))
+        });
     }
 
-    /// The group goes on from its commits. What runs goes on, too, and is not begun again.
-    pub(super) fn forget(&mut self) {
-        for message in self.waiting.drain(..) {
-            if let Some(part) = self.partitions.get_mut(&message.partition) {
-                part.open.remove(&message.offset);
-            }
+    /// Drops everything but the keys of running messages.
+    pub(super) fn clear(&mut self) {
+        self.partitions.clear();
+        self.waiting.clear();
+    }
+
+    /// Restarts at the group's commits after a lost membership. Running and finished messages are not started again.
+    pub(super) fn rewind(&mut self) {
+        self.waiting.clear();
+        for partition in self.partitions.values_mut() {
+            partition.open.retain(|_, state| *state != State::Waiting);
+            partition.fetched = None;
         }
-        self.partitions
-            .values_mut()
-            .for_each(|part| part.fetched = None);
     }
 
-    /// The next message that may run.
-    pub(super) fn begin(&mut self) -> Option<Message> {
-        let is_free = |message: &Message| key(message).is_none_or(|key| !self.busy.contains(&key));
-        let index = self.waiting.iter().position(is_free)?;
+    /// Starts the next message whose key is free, among the first `window` waiting ones.
+    pub(super) fn start(&mut self, window: usize) -> Option<Job> {
+        let mut candidates = self.waiting.iter().take(window);
+        self.start_at(candidates.position(|message| self.is_free(message))?)
+    }
+
+    /// Starts the next message whose key is free and that a later message of its partition has overtaken.
+    pub(super) fn start_overtaken(&mut self) -> Option<Job> {
+        let partitions = self.partitions.iter();
+        let ends: BTreeMap<u32, u64> = partitions
+            .filter(|(_, it)| !it.open.values().any(|state| *state == State::Unfinished))
+            .filter_map(|(index, it)| Some((*index, it.started_end()?)))
+            .collect();
+        let is_overtaken =
+            |it: &Message| ends.get(&it.partition).is_some_and(|end| it.offset < *end);
+        let mut waiting = self.waiting.iter();
+        self.start_at(waiting.position(|it| is_overtaken(it) && self.is_free(it))?)
+    }
+
+    fn is_free(&self, message: &Message) -> bool {
+        key(message).is_none_or(|key| !self.busy.contains(&key))
+    }
+
+    fn start_at(&mut self, index: usize) -> Option<Job> {
         let message = self.waiting.remove(index)?;
         self.busy.extend(key(&message));
-        Some(message)
+        if let Some(state) = self.state_of(&message) {
+            *state = State::Running;
+        }
+        let topic = self.topic;
+        Some(Job { message, topic })
     }
 
-    /// A message does not run any more.
-    pub(super) fn end(&mut self, message: &Message, is_done: bool) {
-        if let Some(key) = key(message) {
+    /// Records the end of a job. The key of an unfinished one stays blocked, so that no later message passes it.
+    pub(super) fn end(&mut self, Job { message, topic }: Job, end: JobEnd) {
+        if let Some(key) = key(&message).filter(|_| end != JobEnd::Unfinished) {
             self.busy.remove(&key);
         }
-        let part = self.partitions.get_mut(&message.partition);
-        if let Some(open) = part.and_then(|part| part.open.get_mut(&message.offset)) {
-            *open = is_done;
+        let is_current = topic == self.topic;
+        let state = self.state_of(&message);
+        let Some(state) = state.filter(|state| is_current && **state == State::Running) else {
+            return;
+        };
+        *state = match end {
+            JobEnd::Done => State::Done,
+            JobEnd::NotStarted => State::Waiting,
+            JobEnd::Unfinished => State::Unfinished,
+        };
+        if end == JobEnd::NotStarted {
+            self.waiting.push_front(message);
         }
     }
 
-    /// How many messages wait.
+    fn state_of(&mut self, message: &Message) -> Option<&mut State> {
+        let partition = self.partitions.get_mut(&message.partition)?;
+        partition.open.get_mut(&message.offset)
+    }
+
+    /// Returns the number of waiting messages.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// What is done and not committed yet.
-    pub(super) fn news(&self) -> Option<Cursor> {
-        let news = self.partitions.iter().filter_map(|(index, part)| {
-            let done = part.done().filter(|done| *done > part.committed)?;
-            Some((PartitionIndex(*index), Offset::new(done)?))
-        });
-        let news: Vec<_> = news.collect();
-        (!news.is_empty()).then_some(Cursor::new(self.topic?, news))
+    /// Returns the next poll's `after`. It names revoked partitions too, so that their new owners wait.
+    pub(super) fn after(&self) -> Option<Cursor> {
+        self.cursor(|partition| partition.fetched)
     }
 
-    /// Everything before this place is committed.
+    /// Returns the positions that are done and not committed yet.
+    pub(super) fn uncommitted(&self) -> Option<Cursor> {
+        self.cursor(Partition::uncommitted)
+    }
+
+    /// Returns whether messages that were kept at a revocation are not all committed yet.
+    pub(super) fn is_handing_over(&self) -> bool {
+        self.partitions.values().any(Partition::is_handing_over)
+    }
+
+    /// Returns whether [`Self::uncommitted`] covers such messages.
+    pub(super) fn has_handover_commit(&self) -> bool {
+        let mut partitions = self.partitions.values();
+        partitions.any(|it| it.is_handing_over() && it.uncommitted().is_some())
+    }
+
+    /// Records a commit, and drops the revoked partitions that it completes.
     pub(super) fn committed(&mut self, place: &Cursor) {
         if self.topic != Some(place.topic()) {
             return;
         }
         for (index, at) in place.positions() {
-            if let Some(part) = self.partitions.get_mut(&index.0) {
-                part.committed = part.committed.max(at.get());
-                part.open = part.open.split_off(&part.committed);
+            if let Some(partition) = self.partitions.get_mut(&index.0) {
+                partition.skip_to(at.get());
             }
         }
+        self.partitions
+            .retain(|_, it| !it.is_revoked || it.is_handing_over());
+    }
+
+    fn cursor(&self, position: impl Fn(&Partition) -> Option<u64>) -> Option<Cursor> {
+        let positions = self.partitions.iter().filter_map(|(index, partition)| {
+            Some((PartitionIndex(*index), Offset::new(position(partition)?)?))
+        });
+        let positions: Vec<_> = positions.collect();
+        (!positions.is_empty()).then_some(Cursor::new(self.topic?, positions))
+    }
+}
+
+impl Partition {
+    const fn new() -> Self {
+        Self {
+            committed: 0,
+            fetched: None,
+            open: BTreeMap::new(),
+            is_revoked: false,
+            handover_end: 0,
+        }
+    }
+
+    /// Applies an answer that begins with the message at `first` and ends before `next`.
+    fn advance(&mut self, first: Option<u64>, next: u64) {
+        if self.fetched.is_none() {
+            // The answer began at the group's commit. If it is empty, its position still has to be committed: the records
+            // before it may have been deleted, and the group moves on to a successor topic only from the end.
+            self.open = self.open.split_off(&first.unwrap_or(next));
+            self.committed = first.unwrap_or(0);
+            self.handover_end = 0;
+        }
+        self.is_revoked = false;
+        // A coordinator of an earlier release may answer from before the requested position.
+        self.fetched = self.fetched.max(Some(next));
+    }
+
+    /// Drops the messages after the last started one. Returns whether any are left to finish or commit.
+    fn revoke(&mut self) -> bool {
+        let Some((end, fetched)) = self.started_end().zip(self.fetched) else {
+            return false;
+        };
+        self.open.split_off(&end);
+        self.handover_end = end.min(fetched);
+        self.fetched = Some(self.handover_end);
+        self.is_revoked = true;
+        self.is_handing_over()
+    }
+
+    fn skip_to(&mut self, committed: u64) {
+        self.committed = self.committed.max(committed);
+        self.open = self.open.split_off(&self.committed);
+    }
+
+    const fn is_handing_over(&self) -> bool {
+        self.committed < self.handover_end
+    }
+
+    /// Returns the offset after the last message that was started.
+    fn started_end(&self) -> Option<u64> {
+        let last = self.open.iter().rfind(|(_, it)| **it != State::Waiting);
+        last.map(|(offset, _)| offset + 1)
+    }
+
+    fn uncommitted(&self) -> Option<u64> {
+        let fetched = self.fetched?;
+        let first = self.open.iter().find(|(_, it)| **it != State::Done);
+        let done = first.map_or(fetched, |(offset, _)| fetched.min(*offset));
+        (done > self.committed).then_some(done)
     }
 }
 
@@ -160,111 +301,7 @@ fn key(message: &Message) -> Option<Key> {
     ))
 }
 
-/// Whether a place is one. A server gives the two highest for ends that it does not know yet.
+/// Returns false for the two highest offsets, with which a server marks positions that it has not resolved yet.
 fn is_known(at: Offset) -> bool {
     at.get() + 1 < Offset::MAX.get()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
-
-    fn message(partition: u32, offset: u64, key: &'static str) -> Message {
-        RecordAnswer {
-            partition,
-            offset,
-            timestamp: 0,
-            key: (!key.is_empty()).then(|| key.into()),
-            message: None,
-            headers: http_api::Headers::default(),
-            key_encoding: Encoding::Utf8,
-            message_encoding: Encoding::Utf8,
-        }
-    }
-
-    fn at(positions: &[(u32, u64)]) -> Cursor {
-        let place = |&(index, next)| (PartitionIndex(index), Offset::new(next).unwrap());
-        Cursor::new(TOPIC, positions.iter().map(place))
-    }
-
-    fn begun(queue: &mut Queue) -> Vec<(u32, u64)> {
-        let begun = std::iter::from_fn(|| queue.begin());
-        begun.map(|it| (it.partition, it.offset)).collect()
-    }
-
-    #[test]
-    fn messages_with_the_same_key_run_one_after_the_other() {
-        let mut queue = Queue::default();
-        let messages = [(0, "a"), (1, "a"), (2, "b"), (3, ""), (4, "a"), (5, "")];
-        let messages = messages.map(|(offset, key)| message(0, offset, key));
-        assert_eq!(queue.fetch(messages.to_vec(), &at(&[(0, 6)])), 6);
-        assert_eq!(begun(&mut queue), [(0, 0), (0, 2), (0, 3), (0, 5)]);
-        queue.end(&messages[2], true);
-        assert_eq!(begun(&mut queue), []);
-        queue.end(&messages[0], true);
-        assert_eq!(begun(&mut queue), [(0, 1)]);
-    }
-
-    #[test]
-    fn only_what_lies_before_every_open_message_is_committed() {
-        let mut queue = Queue::default();
-        let messages = [0, 1, 2].map(|offset| message(0, 5 + offset, ""));
-        queue.fetch(messages.to_vec(), &at(&[(0, 10), (1, 3)]));
-        assert_eq!(begun(&mut queue).len(), 3);
-        queue.end(&messages[1], true);
-        assert_eq!(queue.news(), None);
-        queue.end(&messages[0], true);
-        assert_eq!(queue.news(), Some(at(&[(0, 7)])));
-        queue.committed(&at(&[(0, 7)]));
-        assert_eq!(queue.news(), None);
-        // One that is not done stays open.
-        queue.end(&messages[2], false);
-        assert_eq!(queue.news(), None);
-        queue.end(&messages[2], true);
-        assert_eq!(queue.news(), Some(at(&[(0, 10)])));
-    }
-
-    #[test]
-    fn what_runs_is_not_begun_again_after_a_rebalance() {
-        let mut queue = Queue::default();
-        let all = [0, 1, 2, 3].map(|offset| message(0, offset, ""));
-        queue.fetch(all.to_vec(), &at(&[(0, 4), (1, 0)]));
-        let first = queue.begin().unwrap();
-        let second = queue.begin().unwrap();
-        queue.end(&second, true);
-        queue.forget();
-        assert_eq!((queue.waiting(), queue.news()), (0, None));
-        // The group's commit is still at 0, and partition 1 belongs to another member.
-        assert_eq!(queue.fetch(all.to_vec(), &at(&[(0, 4)])), 2);
-        queue.end(&first, true);
-        assert_eq!(queue.news(), Some(at(&[(0, 2)])));
-        assert_eq!(begun(&mut queue), [(0, 2), (0, 3)]);
-        // The one that runs is further than those that wait for it.
-        let [a, b, c] = [(4, "k"), (5, "k"), (6, "")].map(|(offset, key)| message(0, offset, key));
-        let more = [all[2].clone(), all[3].clone(), a, b, c];
-        assert_eq!(queue.fetch(more.to_vec(), &at(&[(0, 7)])), 3);
-        assert_eq!(begun(&mut queue), [(0, 4), (0, 6)]);
-        queue.forget();
-        assert_eq!(queue.fetch(more.to_vec(), &at(&[(0, 7)])), 1);
-        // Another member has read on in between.
-        queue.forget();
-        assert_eq!(queue.fetch(vec![message(0, 9, "")], &at(&[(0, 10)])), 1);
-        assert_eq!(queue.news(), None);
-        queue.end(&all[2], true);
-        let last = queue.begin().unwrap();
-        queue.end(&last, true);
-        assert_eq!(queue.news(), Some(at(&[(0, 10)])));
-    }
-
-    #[test]
-    fn an_end_that_is_not_known_yet_is_no_place() {
-        let mut queue = Queue::default();
-        let unknown = Cursor::new(TOPIC, [(PartitionIndex(0), Offset::MAX)]);
-        queue.fetch(Vec::new(), &unknown);
-        assert_eq!(queue.news(), None);
-        queue.fetch(vec![message(0, 8, "")], &at(&[(0, 9)]));
-        assert_eq!((queue.waiting(), queue.news()), (1, None));
-    }
 }

@@ -1,0 +1,153 @@
+//! `hark sub --exec --failed-topic`: no message blocks the worker, and each can be found again.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::support::{Answer, Node, node, run};
+
+/// Publishes a bad message, and a good one behind it.
+fn publish(node: &Node, topic: &str, bad: &Value) {
+    node.publish_records(topic, &[bad.clone(), json!({"message": "good"})]);
+}
+
+/// Runs a worker that accepts only the good message, and checks that it gets there.
+fn work(node: &Node, directory: &Path, topic: &str, failed: &str, options: &[&str]) -> Answer {
+    let mut sub = node.hark(&["sub", topic, "--group", "g", "--until", "end"]);
+    sub.args(["--retries", "0", "--failed-topic", failed]);
+    sub.args(["--exec", "grep -ax good"]).args(options);
+    let answer = run(sub.current_dir(directory)).exits(0);
+    assert_eq!(answer.stdout, "good\n", "{topic}");
+    answer
+}
+
+fn only_record(node: &Node, topic: &str) -> Value {
+    node.json(&["sub", topic, "--from", "earliest", "--until", "end"])
+}
+
+fn many_headers(count: usize) -> Value {
+    (0..count).map(|n| (format!("h{n}"), json!("v"))).collect()
+}
+
+#[test]
+fn a_message_is_set_aside_with_as_much_as_fits() {
+    let (directory, node) = node();
+    let long = |bytes: usize| "x".repeat(bytes);
+    // Options of the failed topic, the message, and the parts that are left out.
+    let cases = [
+        ("", json!({"message": long(1_500_000)}), ""),
+        (
+            "",
+            json!({"message": "a", "key": "\0", "headers": {"h": long(200_000)}}),
+            "",
+        ),
+        ("", json!({"message": null, "key": "k"}), ""),
+        ("--cleanup compact", json!({"message": "no key"}), ""),
+        (
+            "",
+            json!({"message": "a", "headers": many_headers(1024)}),
+            "headers",
+        ),
+        (
+            "--max-message-bytes 1KiB",
+            json!({"message": long(900), "key": "k"}),
+            "message",
+        ),
+        (
+            "--max-message-bytes 1KiB",
+            json!({"message": long(900), "key": "k", "headers": {"h": long(900)}}),
+            "message,headers",
+        ),
+        (
+            "--max-message-bytes 1KiB",
+            json!({"message": "a", "key": long(900)}),
+            "message,headers,key",
+        ),
+    ];
+    for (number, (options, bad, omitted)) in cases.into_iter().enumerate() {
+        let (topic, failed) = (format!("t{number}"), format!("failed{number}"));
+        node.ok(&["topic", "create", &topic, "--max-message-bytes", "2MiB"]);
+        if !options.is_empty() {
+            node.ok(&Vec::from_iter(
+                ["topic", "create", &failed]
+                    .into_iter()
+                    .chain(options.split(' ')),
+            ));
+        }
+        publish(&node, &topic, &bad);
+        work(&node, directory.path(), &topic, &failed, &[]);
+        let record = only_record(&node, &failed);
+        let header = |name: &str| record["headers"][format!("hark-failed-{name}")].as_str();
+        let place = ["topic", "partition", "offset"].map(header);
+        assert_eq!(place, [Some(&*topic), Some("0"), Some("0")]);
+        assert_eq!(header("omitted").unwrap_or_default(), omitted, "{topic}");
+        for part in ["message", "key"]
+            .into_iter()
+            .filter(|it| !omitted.contains(it))
+        {
+            assert!(record[part] == bad[part], "{topic}: {part}");
+        }
+    }
+}
+
+#[test]
+fn the_smallest_topic_gets_a_reference() {
+    let (directory, node) = node();
+    let long = "n".repeat(249);
+    let cut = format!("{}*/0/0", "n".repeat(51));
+    for (failed, topic, expected) in [("a", "jobs", "jobs/0/0"), ("b", &long, &cut)] {
+        node.ok(&["topic", "create", failed, "--max-message-bytes", "128"]);
+        publish(&node, topic, &json!({"message": "bad"}));
+        work(&node, directory.path(), topic, failed, &[]).warns(topic);
+        assert_eq!(only_record(&node, failed)["message"], expected);
+    }
+}
+
+#[test]
+fn a_user_who_may_only_write_to_the_failed_topic_continues() {
+    let (directory, node) = node();
+    node.ok(&["topic", "create", "jobs", "--max-message-bytes", "2MiB"]);
+    node.ok(&["topic", "create", "failed"]);
+    publish(&node, "jobs", &json!({"message": "x".repeat(1_500_000)}));
+    for words in [
+        "acl allow anonymous read * --group *",
+        "acl allow anonymous write failed",
+        "user add root --admin --no-password",
+    ] {
+        let mut admin = node.hark(&Vec::from_iter(words.split(' ')));
+        run(admin.env("HARK_TOKEN_FILE", directory.path().join("data/admin.token"))).exits(0);
+    }
+    // A refusal that no smaller record avoids ends the command, also for a pattern.
+    let words = "sub j* -f earliest --retries 0 --failed-topic forbidden --exec false";
+    let refused = run(&mut node.hark(&Vec::from_iter(words.split(' ')))).exits(77);
+    refused.warns("cannot set offset 0");
+    work(&node, directory.path(), "jobs", "failed", &[]).warns("without its message");
+    let record = only_record(&node, "failed");
+    assert_eq!(record["headers"]["hark-failed-omitted"], "message");
+}
+
+#[test]
+fn a_message_that_cannot_be_opened_is_set_aside_sealed() {
+    let (directory, node) = node();
+    let hark = |words: &str| {
+        let mut command = node.hark(&Vec::from_iter(words.split(' ')));
+        run(command.current_dir(directory.path())).exits(0).stdout
+    };
+    hark("key new ours");
+    hark("key new theirs");
+    hark("pub jobs secret --seal theirs");
+    hark("pub jobs plain");
+    hark("pub jobs good --seal ours");
+    let answer = work(
+        &node,
+        directory.path(),
+        "jobs",
+        "failed",
+        &["--open", "ours"],
+    );
+    answer.warns("sealed for other keys");
+    let read = hark("sub failed -f earliest --until end --open theirs --unopened show");
+    assert_eq!(read, "secret\nplain\n");
+    let last = node.json(&["last", "failed"]);
+    assert_eq!(last["headers"]["hark-failed-unopened"], "it is not sealed");
+}

@@ -1,0 +1,101 @@
+use model::TopicId;
+
+use super::*;
+
+fn place(next: u64) -> Cursor {
+    let next = Offset::new(next).unwrap();
+    Cursor::new(TopicId::from_bytes([7; 16]), [(PartitionIndex(0), next)])
+}
+
+/// A reader that takes each burst so long after the one before. How large the bursts become.
+fn bursts(times: &[u64]) -> (Progress, Instant, Vec<usize>) {
+    let (mut progress, mut now) = (Progress::new(), Instant::now());
+    progress.fetch(place(100), None);
+    let mut at = 0;
+    let sizes = times.iter().map(|time| {
+        at += 1;
+        progress.offer(place(at), now);
+        now += Duration::from_millis(*time);
+        progress.taken(now);
+        progress.burst()
+    });
+    let sizes = sizes.collect();
+    (progress, now, sizes)
+}
+
+#[test]
+fn a_burst_is_finished_when_the_next_is_taken() {
+    let (mut progress, _, _) = bursts(&[0]);
+    assert_eq!(progress.news(), None);
+    progress.offer(place(2), Instant::now());
+    assert_eq!(progress.news(), None, "it is only offered");
+    progress.taken(Instant::now());
+    assert_eq!(progress.news(), Some(&place(1)));
+    progress.committed(Some(place(1)));
+    assert_eq!(progress.news(), None);
+    progress.finish();
+    assert_eq!(progress.news(), Some(&place(2)));
+}
+
+#[test]
+fn a_quick_reader_gets_more_at_once() {
+    assert_eq!(bursts(&[0, 1, 1, 1, 20, 1]).2, [1, 2, 4, 8, 1, 2]);
+    assert_eq!(bursts(&[1; 30]).2.last(), Some(&BURST_MAX));
+}
+
+#[test]
+fn the_last_message_goes_alone() {
+    let (progress, ..) = bursts(&[0, 1, 1]);
+    let cases = [(1, 1), (2, 1), (4, 3), (5, 4), (100, 4)];
+    for (count, expected) in cases {
+        assert_eq!(progress.burst_of(count), expected, "{count}");
+    }
+}
+
+#[test]
+fn what_is_in_hand_stays_open_until_the_reader_asks_for_more() {
+    let (mut progress, taken, _) = bursts(&[0, 1]);
+    progress.committed(Some(place(1)));
+    assert_eq!(progress.in_hand_since(), Some(taken));
+    assert_eq!(progress.news(), None);
+    progress.finish();
+    assert_eq!(
+        (progress.in_hand_since(), progress.news()),
+        (None, Some(&place(2)))
+    );
+}
+
+/// A reader that has taken the first of five fetched messages, whose partition is then revoked.
+fn revoked() -> Progress {
+    let mut progress = Progress::new();
+    progress.fetch(place(5), None);
+    let mut up_to = progress.last_offered().unwrap();
+    progress.pass(&mut up_to, 0, 0);
+    progress.offer(up_to, Instant::now());
+    assert_eq!(progress.after(), Some(place(5)));
+    progress.taken(Instant::now());
+    progress.keep(&BTreeSet::new());
+    progress.pass_over();
+    progress
+}
+
+#[test]
+fn a_revoked_partition_is_kept_until_its_offered_messages_are_committed() {
+    let mut progress = revoked();
+    assert_eq!((progress.after(), progress.news()), (Some(place(1)), None));
+    progress.finish();
+    assert_eq!(progress.news(), Some(&place(1)));
+    assert!(progress.has_revoked());
+    progress.committed(Some(place(1)));
+    assert!(!progress.has_revoked() && progress.after().is_none_or(|it| it.positions().is_empty()));
+    assert_eq!(progress.news(), None);
+}
+
+#[test]
+fn an_abandoned_partition_is_released_without_a_commit() {
+    let mut progress = revoked();
+    progress.abandon_revoked();
+    assert!(progress.after().is_none_or(|it| it.positions().is_empty()));
+    progress.finish();
+    assert!(progress.news().is_none_or(|it| it.positions().is_empty()));
+}

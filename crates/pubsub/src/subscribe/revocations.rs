@@ -1,0 +1,90 @@
+//! Finds the partitions that a rebalance has taken from this member.
+//!
+//! An answer's cursor names the member's own partitions, and also revoked ones in which its `after` has unfinished messages.
+//! The assignment tells them apart, except in a topic that has a successor, whose partitions it does not list. So the assignment
+//! is consulted only once per generation: a partition that is given up by mistake is just fetched again.
+
+use std::collections::BTreeSet;
+
+use http_api::PollAnswer;
+use model::{PartitionIndex, TopicName};
+use terminal::exit::Outcome;
+use wire::cursor::Cursor;
+
+use super::membership::cursor;
+
+/// The revoked partitions that answers still name.
+#[derive(Debug, Default)]
+pub(super) struct Revocations {
+    generation: Option<u32>,
+    revoked: BTreeSet<PartitionIndex>,
+}
+
+impl Revocations {
+    /// Returns the cursor of the answer to a poll with this `after`, without the revoked partitions.
+    pub(super) fn owned(
+        &mut self,
+        topic: &TopicName,
+        answer: &PollAnswer<'_>,
+        after: Option<&Cursor>,
+    ) -> Outcome<Cursor> {
+        let places = cursor(&answer.cursor)?;
+        let positions = || places.positions().iter().copied();
+        if std::mem::replace(&mut self.generation, answer.generation) != answer.generation {
+            self.revoked = positions().map(|(index, _)| index).collect();
+            let assignment = answer.assignment.as_ref();
+            let assigned = assignment.and_then(|it| it.get(topic.as_str()));
+            for index in assigned.into_iter().flatten() {
+                self.revoked.remove(&PartitionIndex(*index));
+            }
+        }
+        // The coordinator only echoes the position of a revoked partition.
+        let after = after.filter(|after| after.topic() == places.topic());
+        self.revoked.retain(|index| {
+            let asked = after.and_then(|after| after.position(*index));
+            asked.is_some() && asked == places.position(*index)
+        });
+        let owned = positions().filter(|(index, _)| !self.revoked.contains(index));
+        Ok(Cursor::new(places.topic(), owned))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{Offset, TopicId};
+
+    use super::*;
+
+    type Positions = &'static [(u32, u64)];
+
+    fn at(positions: Positions) -> Cursor {
+        let place = |&(index, next)| (PartitionIndex(index), Offset::new(next).unwrap());
+        Cursor::new(TopicId::from_bytes([7; 16]), positions.iter().map(place))
+    }
+
+    #[test]
+    fn a_partition_is_revoked_while_answers_only_echo_its_position() {
+        // The generation, the poll's `after`, the answer's cursor, and the result. Partition 0 is always assigned.
+        let steps: [(u32, Positions, Positions, Positions); 6] = [
+            (1, &[], &[(0, 5), (1, 5)], &[(0, 5), (1, 5)]),
+            (1, &[(0, 5), (1, 5)], &[(0, 5), (1, 5)], &[(0, 5), (1, 5)]),
+            (2, &[(0, 5), (1, 5)], &[(0, 5), (1, 5)], &[(0, 5)]),
+            (2, &[(0, 5), (1, 2)], &[(0, 6), (1, 2)], &[(0, 6)]),
+            (2, &[(0, 6), (1, 2)], &[(0, 6), (1, 5)], &[(0, 6), (1, 5)]),
+            (3, &[(0, 6), (1, 5)], &[(0, 6)], &[(0, 6)]),
+        ];
+        let (mut revocations, topic) = (Revocations::default(), "t".parse().unwrap());
+        for (generation, after, cursor, expected) in steps {
+            let answer = PollAnswer {
+                records: Vec::new(),
+                gaps: Vec::new(),
+                unavailable: Vec::new(),
+                cursor: at(cursor).encode(),
+                generation: Some(generation),
+                assignment: Some([("t".to_owned(), vec![0])].into()),
+            };
+            let owned = revocations.owned(&topic, &answer, Some(&at(after)));
+            assert_eq!(owned, Ok(at(expected)), "{generation} {after:?}");
+        }
+    }
+}
