@@ -4,7 +4,8 @@
 //! little memory, so a large output gets its own pages, which the system has back as soon as it is dropped.
 
 use bytes::Bytes;
-use memmap2::{Advice, MmapMut};
+use memmap2::MmapMut;
+use system::os::NATIVE;
 
 /// An output beyond this size is large.
 const LARGE_BYTES: usize = 4 << 20;
@@ -83,8 +84,8 @@ impl Output {
 /// New pages of this size that begin with `first`.
 fn mapped(first: &[u8], size: usize) -> Option<MmapMut> {
     let mut pages = MmapMut::map_anon(size).ok()?;
-    // Only a wish: fewer page faults.
-    let _ = pages.advise(Advice::HugePage);
+    // Fewer page faults.
+    NATIVE.prefer_huge_pages(&pages);
     pages.get_mut(..first.len())?.copy_from_slice(first);
     Some(pages)
 }

@@ -10,4 +10,4 @@ mod space;
 
 pub use again::write_again;
 pub use small::{create, read_unless_empty, replace};
-pub use space::{allocate, free, free_bytes, has_room, is_full};
+pub use space::{allocate, free, free_bytes, has_room, is_full, occupy};

@@ -59,7 +59,7 @@ fn name(new: &Path, path: &Path) -> io::Result<()> {
     match renamed() {
         Err(Errno::EXIST) if fs::symlink_metadata(path)?.len() == 0 => fs::rename(new, path),
         // A file system without that flag.
-        Err(Errno::INVAL | Errno::NOSYS) => match read_unless_empty(path)? {
+        Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => match read_unless_empty(path)? {
             None => fs::rename(new, path),
             Some(_) => Err(ErrorKind::AlreadyExists.into()),
         },

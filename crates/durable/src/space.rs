@@ -4,9 +4,6 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use rustix::fs::FallocateFlags;
-use rustix::io::Errno;
-
 /// Whether something was not written for want of space: the disk is full, or this user's or directory's share of it.
 #[must_use]
 pub fn is_full(error: &io::Error) -> bool {
@@ -20,7 +17,7 @@ pub fn is_full(error: &io::Error) -> bool {
 /// reason than want of space.
 #[must_use]
 pub fn has_room(probe: &Path, bytes: u64) -> bool {
-    let taken = File::create(probe).and_then(|file| allocate(&file, bytes));
+    let taken = File::create(probe).and_then(|file| occupy(&file, bytes));
     // Its space comes back, however it ends.
     let _ = free(probe);
     !taken.is_err_and(|error| is_full(&error))
@@ -49,17 +46,18 @@ pub fn free(path: &Path) -> io::Result<()> {
 
 /// Gives a file its blocks up to this size, and leaves its length. Does nothing on a file system that cannot.
 pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
-    loop {
-        match rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes) {
-            Err(Errno::INTR) => {}
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => return Ok(()),
-            done => return Ok(done?),
-        }
-    }
+    system::os::NATIVE.allocate(file, 0, bytes)
+}
+
+/// Takes disk space for a placeholder file that is never read. May change the file's length.
+pub fn occupy(file: &File, bytes: u64) -> io::Result<()> {
+    system::os::NATIVE.occupy(file, bytes)
 }
 
 #[cfg(test)]
 mod tests {
+    use rustix::io::Errno;
+
     use super::*;
 
     #[test]

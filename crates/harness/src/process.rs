@@ -14,8 +14,6 @@ use terminal::exit::{Failure, Outcome, While as _};
 
 /// Between two checks whether a process has ended.
 const LOOK: Duration = Duration::from_millis(20);
-/// The field of `/proc/PID/stat` with the start time, counted after the name.
-const START_TIME_FIELD: usize = 19;
 
 /// How `hark` is started.
 #[derive(Debug, Clone, Default)]
@@ -36,7 +34,7 @@ pub struct Process(pub Child);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Detached {
     pid: i32,
-    /// In the system's clock ticks since it booted.
+    /// See [`system::os::Platform::process_start`].
     started: u64,
 }
 
@@ -145,40 +143,14 @@ fn spawn(command: &mut Command, output: Option<&Path>) -> Outcome<Child> {
     command.spawn().while_doing("start a node")
 }
 
-/// When a process was started; none if there is no such process, or only a zombie.
+/// Returns when a process was started, or `None` if it has exited.
 fn start_time(pid: i32) -> Option<u64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let (started, is_ended) = parse_start_time(&stat)?;
-    // Its other threads may take a moment longer, and its ports with them.
-    let is_there = || std::fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|it| it.count() > 1);
-    (!is_ended || is_there()).then_some(started)
-}
-
-/// When a process was started, and whether it is a zombie. The name of a program may hold anything, so fields
-/// are counted from behind its closing parenthesis.
-fn parse_start_time(stat: &str) -> Option<(u64, bool)> {
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_ascii_whitespace();
-    let state = fields.next()?;
-    let started = fields.nth(START_TIME_FIELD - 1)?.parse().ok()?;
-    Some((started, matches!(state, "Z" | "X")))
+    system::os::NATIVE.process_start(u32::try_from(pid).ok()?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_start_is_found_behind_any_name() {
-        let fields = "S 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 4711 20 21";
-        let started = parse_start_time(&format!("7 (a) b) {fields}"));
-        assert_eq!(started, Some((4711, false)));
-        let remains = fields.replacen('S', "Z", 1);
-        let started = parse_start_time(&format!("7 (hark) {remains}"));
-        assert_eq!(started, Some((4711, true)));
-        assert_eq!(parse_start_time("7 (hark) S 1"), None);
-        assert_eq!(parse_start_time(""), None);
-    }
 
     #[test]
     fn a_number_used_again_is_another_process() {

@@ -11,13 +11,13 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use model::limits::HTTP_BODY_BYTES_MAX;
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
@@ -58,7 +58,7 @@ impl Socket {
         connection.certificate = stream.certificate();
         // The system would buffer megabytes for a slow client. Bytes in flight do not count.
         let unsent = u32::try_from(connection.listener.limits().memory.unsent).unwrap_or(u32::MAX);
-        let _ = SockRef::from(&*stream.tcp()).set_tcp_notsent_lowat(unsent);
+        system::os::NATIVE.limit_unsent(stream.tcp().as_fd(), unsent);
         let mut read_timer = Timer::default();
         read_timer.start(connection.listener.limits().header_timeout);
         let write_timer = Timer::default();

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use system::os::NATIVE;
+
 use crate::limit::{Limit, Source};
 use crate::plan::{ALL, usable};
 use crate::pool::{Known, Pool};
@@ -39,9 +41,8 @@ pub fn watch(limit: Limit) {
         return;
     }
     if usable(limit) < HUGE_PAGES_FROM {
-        // One byte in use keeps a huge page of 2 MiB, which adds up to 100 MiB under many clients. A system that has none may
-        // refuse.
-        let _ = rustix::thread::disable_transparent_huge_pages(true);
+        // One byte in use keeps a huge page of 2 MiB, which adds up to 100 MiB under many clients.
+        NATIVE.disable_huge_pages();
     }
     let watch = move || {
         loop {
@@ -60,17 +61,14 @@ pub fn watch(limit: Limit) {
         .spawn(watch);
 }
 
-/// Bytes of memory that count, as Linux tells them.
+/// Returns the bytes that count against a limit of this kind.
 fn taken(source: Source) -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let mut pages = text.split(' ').map(|pages| pages.parse::<u64>().ok());
-    let (all, resident, of_files) = (pages.next()??, pages.next()??, pages.next()??);
-    let pages = match source {
-        Source::AddressSpace => all,
+    let memory = NATIVE.process_memory(std::process::id())?;
+    Some(match source {
+        Source::AddressSpace => memory.mapped,
         // The program itself can be read again.
-        _ => resident.saturating_sub(of_files),
-    };
-    Some(pages * rustix::param::page_size() as u64)
+        _ => memory.resident.saturating_sub(memory.file_backed),
+    })
 }
 
 #[cfg(test)]

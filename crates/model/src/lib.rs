@@ -8,8 +8,8 @@
 
 #![no_std]
 
-#[cfg(not(target_os = "linux"))]
-compile_error!("Hark runs on Linux only");
+#[cfg(not(unix))]
+compile_error!("Hark needs Linux or macOS; on Windows, use WSL 2");
 
 extern crate alloc;
 

@@ -63,7 +63,9 @@ pub(crate) fn check(limit: u64) -> Outcome {
 /// limit that holds now.
 pub fn raise_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
-    let allowed = WANTED.min(limit.maximum.unwrap_or(u64::MAX));
+    // On macOS the hard limit is "unlimited", and the kernel has a lower one of its own.
+    let ceilings = [limit.maximum, system::os::NATIVE.open_files_max()];
+    let allowed = ceilings.into_iter().flatten().fold(WANTED, u64::min);
     let current = limit.current.unwrap_or(u64::MAX);
     if current >= allowed {
         return current;

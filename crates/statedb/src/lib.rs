@@ -63,6 +63,8 @@ impl StateDb {
         drop(new);
         let connection = Connection::open(path)?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
+        // On macOS, a plain `fsync` does not flush the drive's cache. Other systems ignore this.
+        connection.pragma_update(None, "fullfsync", true)?;
         // Before anything else, or the shared memory is there already.
         connection.pragma_update(None, "locking_mode", "EXCLUSIVE")?;
         connection.pragma_update(None, "temp_store", "MEMORY")?;

@@ -40,8 +40,8 @@ impl Reserve {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             log => log?,
         };
-        match allocate(&log) {
-            Err(_) if self.release() => allocate(&log),
+        match allocate(&log, durable::allocate) {
+            Err(_) if self.release() => allocate(&log, durable::allocate),
             done => done,
         }
     }
@@ -82,7 +82,7 @@ fn take(path: &Path) -> io::Result<()> {
         .create(true)
         .truncate(false)
         .open(path)?;
-    let taken = allocate(&file);
+    let taken = allocate(&file, durable::occupy);
     if taken.is_err() {
         // Part of a reserve is of no use, and its blocks may be what is missing.
         fs::remove_file(path)?;
@@ -91,9 +91,9 @@ fn take(path: &Path) -> io::Result<()> {
 }
 
 /// Gives a file its blocks. On a full disk xfs refuses that also to a file that has them all.
-fn allocate(file: &File) -> io::Result<()> {
+fn allocate(file: &File, how: fn(&File, u64) -> io::Result<()>) -> io::Result<()> {
     match file.metadata()?.blocks() * BLOCK_BYTES {
         ROOM_BYTES.. => Ok(()),
-        _ => durable::allocate(file, ROOM_BYTES),
+        _ => how(file, ROOM_BYTES),
     }
 }

@@ -99,6 +99,11 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Reserves space up to `len` without changing the length; makes later writes cheap and safe
     /// from a full disk. May do nothing where the file system cannot.
     fn reserve(&self, len: u64) -> io::Result<()>;
+    /// Takes `len` bytes of disk space for an empty placeholder file that is never read. Unlike [`DiskFile::reserve`], it
+    /// may change the length, and so works on every platform.
+    fn occupy(&self, len: u64) -> io::Result<()> {
+        self.reserve(len)
+    }
     /// The file will be written over and over: where the file system has a choice, its blocks are to
     /// stay where they are, which needs no space. Heeded only while the file is empty.
     fn expect_rewrites(&self) {}

@@ -1,8 +1,9 @@
-//! What a node takes from the operating system: clocks, random bytes, and the interface to a [`Disk`].
+//! What a node takes from the operating system: clocks, random bytes, [platform-specific calls](os), and the interface to a [`Disk`].
 
 mod disk;
+pub mod os;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use model::{Clock, Entropy, Instant, Timestamp, Uptime};
 
@@ -42,16 +43,8 @@ impl Clock for SystemClock {
         Timestamp::from_millis(i64::try_from(millis).unwrap_or(i64::MAX)).unwrap_or_default()
     }
 
-    /// As Linux tells it. Suspended time counts.
     fn uptime(&self) -> Option<Uptime> {
-        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-        let boot = u128::from_str_radix(&boot.trim().replace('-', ""), 16).ok()?;
-        let since = std::fs::read_to_string("/proc/uptime").ok()?;
-        let since: f64 = since.split_whitespace().next()?.parse().ok()?;
-        Some(Uptime {
-            boot: boot.to_be_bytes(),
-            since: Duration::try_from_secs_f64(since).ok()?,
-        })
+        os::NATIVE.uptime()
     }
 }
 

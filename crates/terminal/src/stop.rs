@@ -54,7 +54,7 @@ impl StopSignal {
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
             terminate: listen(SignalKind::terminate())?,
-            hangup: match ignores_hangup() {
+            hangup: match system::os::NATIVE.ignores_hangup() {
                 true => None,
                 false => Some(listen(SignalKind::hangup())?),
             },
@@ -97,43 +97,6 @@ impl StopSignal {
             _ = self.interrupt.recv() => "SIGINT",
             _ = self.terminate.recv() => "SIGTERM",
             _ = hangup => HANGUP,
-        }
-    }
-}
-
-/// Whether this process was started to outlive its terminal, as by `nohup`.
-fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    ignores(&status, SignalKind::hangup())
-}
-
-/// Whether a process ignores a signal: `status` is what Linux says of the process.
-fn ignores(status: &str, signal: SignalKind) -> bool {
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    let bit = 1_u64.checked_shl(signal.as_raw_value().unsigned_abs().saturating_sub(1));
-    ignored.zip(bit).is_some_and(|(mask, bit)| mask & bit != 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_system_says_which_signals_are_ignored() {
-        let cases = [
-            ("Name:\thark\nSigIgn:\t0000000000000001\n", true),
-            ("SigIgn:\t0000000000001001", true),
-            ("SigIgn:\t0000000000001000", false),
-            ("SigBlk:\t0000000000000001", false),
-            ("", false),
-        ];
-        for (status, is_ignored) in cases {
-            assert_eq!(
-                ignores(status, SignalKind::hangup()),
-                is_ignored,
-                "{status}"
-            );
         }
     }
 }

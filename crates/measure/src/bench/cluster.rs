@@ -107,10 +107,12 @@ async fn idle(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> O
     session
         .report
         .millis(&name, each, "user and system, as the kernel counts");
-    let name = format!("{count} nodes idle: sent by each");
-    let each = used.loopback_bytes as f64 / count / seconds;
-    let beside = "everything on the loopback interface, with all headers";
-    session.report.rate(&name, each, beside);
+    if let Some(bytes) = used.loopback_bytes {
+        let name = format!("{count} nodes idle: sent by each");
+        let each = bytes as f64 / count / seconds;
+        let beside = "everything on the loopback interface, with all headers";
+        session.report.rate(&name, each, beside);
+    }
     let name = format!("{count} nodes idle: memory of each");
     session.report.bytes(&name, used.memory as f64 / count, "");
     Ok(())

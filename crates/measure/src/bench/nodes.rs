@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use harness::{Cluster, Node, Program, free_addresses};
-use terminal::exit::{Failure, Outcome, While as _};
+use terminal::exit::{Failure, Outcome};
 
 use super::connection::{Connection, request};
 
@@ -38,10 +38,7 @@ pub(super) async fn create_topic(node: &Node, name: &str, partitions: u32) -> Ou
 
 /// The memory of a node in bytes.
 pub(super) fn resident_bytes(node: &Node) -> Outcome<u64> {
-    let path = format!("/proc/{}/status", node.process()?.0.id());
-    let text = std::fs::read_to_string(path).while_doing("read the node's memory")?;
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kilobytes = line.and_then(|line| line.trim().strip_suffix("kB"));
-    let kilobytes = kilobytes.and_then(|number| number.trim().parse::<u64>().ok());
-    Ok(kilobytes.ok_or_else(|| Failure::failed("this system does not tell memory"))? * 1024)
+    let memory = system::os::NATIVE.process_memory(node.process()?.0.id());
+    let memory = memory.ok_or_else(|| Failure::failed("cannot read the node's memory use"))?;
+    Ok(memory.resident)
 }

@@ -14,7 +14,7 @@ use std::thread::Builder;
 
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, OFlags};
-use rustix::io::Errno;
+use system::os::{self, Platform};
 
 use super::{Disk, DiskFile, DiskSpace};
 use crate::StoreError;
@@ -30,6 +30,7 @@ pub struct RealDisk {
     /// Held open, because closing a file gives its lock up.
     locks: Mutex<Vec<File>>,
     staging: Arc<Staging>,
+    platform: &'static dyn Platform,
 }
 
 impl RealDisk {
@@ -46,7 +47,15 @@ impl RealDisk {
             root,
             locks: Mutex::default(),
             staging: Arc::default(),
+            platform: os::NATIVE,
         })
+    }
+
+    /// Uses another platform's system calls, so that tests on Linux cover the portable ones.
+    #[must_use]
+    pub const fn with_platform(mut self, platform: &'static dyn Platform) -> Self {
+        self.platform = platform;
+        self
     }
 
     fn at(&self, path: &str) -> PathBuf {
@@ -110,7 +119,7 @@ impl Disk for RealDisk {
     fn open(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
         let path = self.at(path);
         let file = with_descriptor(|| options().open(&path)).map_err(naming(&path))?;
-        Ok(Box::new(RealFile::new(file, &self.staging)))
+        Ok(Box::new(RealFile::new(file, self)))
     }
 
     fn create(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -118,7 +127,7 @@ impl Disk for RealDisk {
         new.create_new(true).mode(0o600);
         let path = self.at(path);
         let file = with_descriptor(|| new.open(&path)).map_err(naming(&path))?;
-        Ok(Box::new(RealFile::new(file, &self.staging)))
+        Ok(Box::new(RealFile::new(file, self)))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
@@ -173,12 +182,10 @@ impl Disk for RealDisk {
     }
 
     fn moves_blocks(&self) -> bool {
-        // A file system that can share blocks takes the call, though there is nothing to share.
-        let Some(file) = self.locks.lock().first().map(File::try_clone) else {
-            return false;
-        };
-        let cloned = file.map(|file| rustix::fs::ioctl_ficlone(&file, &file));
-        matches!(cloned, Ok(Ok(()) | Err(Errno::INVAL)))
+        let locks = self.locks.lock();
+        locks
+            .first()
+            .is_some_and(|file| self.platform.is_copy_on_write(file))
     }
 
     fn block_bytes(&self) -> io::Result<u64> {

@@ -207,7 +207,7 @@ impl Log {
     fn make_reserve_of(&self, bytes: u64, _alone: &Checkpointing) -> io::Result<()> {
         self.disk.remove(UNFINISHED)?;
         let file = self.disk.create(UNFINISHED)?;
-        if let Err(error) = file.reserve(bytes) {
+        if let Err(error) = file.occupy(bytes) {
             drop(file);
             self.disk.remove(UNFINISHED)?;
             return Err(error);

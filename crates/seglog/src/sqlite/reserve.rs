@@ -76,7 +76,7 @@ impl Reserve {
 pub(super) fn is_full(disk: &dyn Disk) -> bool {
     let made = disk
         .remove(PROBE_FILE)
-        .and_then(|()| disk.create(PROBE_FILE)?.reserve(PROBE_BYTES));
+        .and_then(|()| disk.create(PROBE_FILE)?.occupy(PROBE_BYTES));
     // Its space comes back, however it ends.
     let _ = disk.remove(PROBE_FILE);
     made.is_err_and(|error| durable::is_full(&error))
@@ -87,5 +87,5 @@ fn reserve(disk: &dyn Disk, bytes: u64) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(RESERVE_FILE)?,
         opened => opened?,
     };
-    file.reserve(bytes)
+    file.occupy(bytes)
 }

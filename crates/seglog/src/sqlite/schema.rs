@@ -71,6 +71,8 @@ pub(super) fn open_writer(
     let open = || -> Result<(Connection, i32, i32, bool), Fault> {
         let connection = Connection::open_with_flags_and_vfs(path, flags, sharing.vfs())?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
+        // On macOS, a plain `fsync` does not flush the drive's cache. Other systems ignore this.
+        connection.pragma_update(None, "fullfsync", true)?;
         // Takes effect in a new file only.
         connection.pragma_update(None, "page_size", SqliteOptions::PAGE_BYTES)?;
         let application = connection.pragma_query_value(None, "application_id", |r| r.get(0))?;

@@ -1,5 +1,5 @@
 //! One suite for all engines: each promise of [`seglog::Store`] is a function here, run for each
-//! engine, plain and sealed.
+//! engine: plain, sealed, and with portable system calls.
 
 mod append;
 mod compaction;
@@ -15,16 +15,18 @@ mod retention;
 /// Runs each of these functions for each engine.
 macro_rules! suite {
     ($($module:ident :: $($test:ident),+;)+) => {
-        suite!(@engine log, Log, false, $($module :: $($test),+;)+);
-        suite!(@engine log_sealed, Log, true, $($module :: $($test),+;)+);
-        suite!(@engine sqlite, Sqlite, false, $($module :: $($test),+;)+);
-        suite!(@engine sqlite_sealed, Sqlite, true, $($module :: $($test),+;)+);
+        suite!(@engine log, Log, false, false, $($module :: $($test),+;)+);
+        suite!(@engine log_sealed, Log, true, false, $($module :: $($test),+;)+);
+        suite!(@engine sqlite, Sqlite, false, false, $($module :: $($test),+;)+);
+        suite!(@engine sqlite_sealed, Sqlite, true, false, $($module :: $($test),+;)+);
+        suite!(@engine log_portable, Log, false, true, $($module :: $($test),+;)+);
+        suite!(@engine sqlite_portable, Sqlite, false, true, $($module :: $($test),+;)+);
     };
-    (@engine $name:ident, $kind:ident, $sealed:literal, $($module:ident :: $($test:ident),+;)+) => {
+    (@engine $name:ident, $kind:ident, $sealed:literal, $portable:literal, $($module:ident :: $($test:ident),+;)+) => {
         mod $name {
             use crate::engines::{Engine, Kind};
 
-            const ENGINE: Engine = Engine { kind: Kind::$kind, sealed: $sealed };
+            const ENGINE: Engine = Engine { kind: Kind::$kind, sealed: $sealed, portable: $portable };
             $($(
                 #[test]
                 fn $test() {

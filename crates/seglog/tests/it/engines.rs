@@ -10,6 +10,7 @@ use model::{Offset, PartitionId};
 use seglog::disk::RealDisk;
 use seglog::log::{LogOptions, LogStore};
 use seglog::{Frame, FrameHead, Sealer, SqliteOptions, SqliteStore, Store, StoreError};
+use system::os::{NATIVE, PORTABLE};
 
 /// Opens a store that nobody else has open. A program that another test starts holds, until it runs, all that this
 /// process had open or locked.
@@ -30,6 +31,8 @@ pub(crate) fn once_unlocked<S>(open: impl Fn() -> Result<S, StoreError>) -> Resu
 pub(crate) struct Engine {
     pub(crate) kind: Kind,
     pub(crate) sealed: bool,
+    /// Uses the system calls of macOS instead of those of Linux.
+    pub(crate) portable: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +61,8 @@ impl Engine {
         directory: &Path,
         sealer: Option<Arc<Sealer>>,
     ) -> Result<Box<dyn Store>, StoreError> {
-        let disk = Arc::new(RealDisk::open(directory)?);
+        let platform = if self.portable { PORTABLE } else { NATIVE };
+        let disk = Arc::new(RealDisk::open(directory)?.with_platform(platform));
         match self.kind {
             Kind::Log => {
                 let store = LogStore::open(disk, log_options(), sealer)?;

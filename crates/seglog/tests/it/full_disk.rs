@@ -12,6 +12,7 @@ use model::{LeaderEpoch, Offset, PartitionId};
 use seglog::disk::RealDisk;
 use seglog::log::{LogOptions, LogStore};
 use seglog::{AppendError, Health, SqliteOptions, SqliteStore, Store};
+use system::os::{NATIVE, PORTABLE, Platform};
 use test_support::{FileSystem, eventually, fill_disk, on_small_disk};
 use wire::Batch;
 
@@ -81,9 +82,52 @@ fn sqlite_on_tmpfs() {
     );
 }
 
+#[test]
+fn portable_log_on_btrfs() {
+    check_copy_on_write(Kind::Log, "full_disk::portable_log_on_btrfs");
+}
+
+#[test]
+fn portable_log_on_tmpfs() {
+    let test = "full_disk::portable_log_on_tmpfs";
+    check(PORTABLE, Kind::Log, FileSystem::Tmpfs, test);
+}
+
+#[test]
+fn portable_sqlite_on_btrfs() {
+    check_copy_on_write(Kind::Sqlite, "full_disk::portable_sqlite_on_btrfs");
+}
+
+#[test]
+fn portable_sqlite_on_tmpfs() {
+    let test = "full_disk::portable_sqlite_on_tmpfs";
+    check(PORTABLE, Kind::Sqlite, FileSystem::Tmpfs, test);
+}
+
+/// Like APFS, btrfs copies on write, and the portable calls cannot turn that off. So a full disk may refuse even a deletion.
+/// Nothing acknowledged is lost, and the store recovers once other files make room.
+fn check_copy_on_write(kind: Kind, test: &str) {
+    on_small_disk(FileSystem::Btrfs, test, |root| {
+        let mut user = User::new(PORTABLE, kind, root);
+        user.create(LARGE);
+        while user.append(LARGE, BATCH_BYTES).is_ok() {}
+        fill_disk(&root.join("crumbs"));
+        user.is_refused();
+        user.reopen();
+        remove_file(root.join("ballast")).unwrap();
+        user.is_accepted();
+        user.drop_partition(LARGE);
+        user.reopen();
+    });
+}
+
 fn tell(kind: Kind, file_system: FileSystem, test: &str) {
+    check(NATIVE, kind, file_system, test);
+}
+
+fn check(platform: &'static dyn Platform, kind: Kind, file_system: FileSystem, test: &str) {
     on_small_disk(file_system, test, |root| {
-        let mut user = User::new(kind, root);
+        let mut user = User::new(platform, kind, root);
         filled_by_somebody_else(&mut user, file_system);
         filled_by_its_own_records(&mut user);
         filled_and_deleted_at_once(&mut user);
@@ -142,6 +186,7 @@ fn filled_by_somebody_else(user: &mut User<'_>, file_system: FileSystem) {
 
 /// Knows what was acknowledged.
 struct User<'a> {
+    platform: &'static dyn Platform,
     kind: Kind,
     root: &'a Path,
     store: Option<Box<dyn Store>>,
@@ -149,8 +194,9 @@ struct User<'a> {
 }
 
 impl<'a> User<'a> {
-    fn new(kind: Kind, root: &'a Path) -> Self {
+    fn new(platform: &'static dyn Platform, kind: Kind, root: &'a Path) -> Self {
         let mut user = Self {
+            platform,
             kind,
             root,
             store: None,
@@ -210,7 +256,7 @@ impl<'a> User<'a> {
     /// Opens the store as the product does.
     fn open(&mut self) {
         let data = self.data();
-        let disk = Arc::new(RealDisk::open(&data).unwrap());
+        let disk = Arc::new(RealDisk::open(&data).unwrap().with_platform(self.platform));
         self.store = Some(match self.kind {
             Kind::Log => Box::new(LogStore::open(disk, LogOptions::default(), None).unwrap()),
             Kind::Sqlite => {

@@ -17,6 +17,7 @@ use crate::fixture::{Bench, KEEP, acked, blob, offset, partition, queue, texts, 
 const SQLITE: Engine = Engine {
     kind: Kind::Sqlite,
     sealed: false,
+    portable: false,
 };
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -288,7 +289,7 @@ fn the_log_engine_refuses_the_directory_of_this_one() {
     bench.shut();
     let log = Engine {
         kind: Kind::Log,
-        sealed: false,
+        ..SQLITE
     };
     let error = log.open(bench.path()).unwrap_err();
     assert!(

@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use model::Offset;
-use rustix::fs::{Advice, fadvise};
+use system::os::NATIVE;
 
 const READ_BYTES: usize = 4 << 20;
 
@@ -22,19 +22,30 @@ impl SegmentFile {
     /// before is not used.
     pub(super) fn read(&self) -> io::Result<u64> {
         let mut file = File::open(&self.path)?;
-        fadvise(&file, 0, None, Advice::DontNeed)?;
+        evict(&file)?;
         let mut block = vec![0; READ_BYTES];
         let mut bytes = 0;
         loop {
             let count = file.read(&mut block)?;
             if count == 0 {
-                fadvise(&file, 0, None, Advice::DontNeed)?;
+                evict(&file)?;
                 return Ok(bytes);
             }
             bytes += count as u64;
             std::hint::black_box(&mut block);
         }
     }
+}
+
+/// Fails where the page cache cannot be emptied, because the result would not be the disk's speed.
+fn evict(file: &File) -> io::Result<()> {
+    // Partial pages are not evicted.
+    let len = file.metadata()?.len().next_multiple_of(READ_BYTES as u64);
+    let unsupported = || io::Error::other("this benchmark needs Linux to empty the page cache");
+    NATIVE
+        .evict(file, 0, len)
+        .then_some(())
+        .ok_or_else(unsupported)
 }
 
 /// The segment files of the largest partition under `dir`, in order.

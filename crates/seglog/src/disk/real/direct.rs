@@ -4,14 +4,13 @@
 //! while segments are being written back. Written directly it is on its way at once, and its sync
 //! only empties the disk's own cache: the slowest seconds of a long run are a third faster.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
-use rustix::fs::OFlags;
+use system::os::Platform;
 
 use super::shortage::with_descriptor;
 
@@ -26,15 +25,8 @@ pub(super) struct Direct(OnceLock<Option<File>>);
 
 impl Direct {
     /// The same file, opened for direct writes; `None` where the file system has none.
-    pub(super) fn file(&self, of: &File) -> Option<&File> {
-        let open = || {
-            // Not by its path, which may be another file's by now.
-            let path = format!("/proc/self/fd/{}", of.as_raw_fd());
-            let mut options = OpenOptions::new();
-            options.write(true);
-            options.custom_flags(OFlags::DIRECT.bits().cast_signed());
-            with_descriptor(|| options.open(&path)).ok()
-        };
+    pub(super) fn file(&self, of: &File, platform: &dyn Platform) -> Option<&File> {
+        let open = || with_descriptor(|| platform.open_direct(of)).ok();
         self.0.get_or_init(open).as_ref()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -10,56 +9,57 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
 use model::Timestamp;
-use rustix::fs::{Advice, FallocateFlags, IFlags};
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::io::Errno;
+use system::os::Platform;
 
+use super::RealDisk;
 use super::direct::{self, Direct, Staging};
 use crate::DiskFile;
 
-/// Parts that one `pwritev` takes (`IOV_MAX` of Linux).
+/// Parts that one `pwritev` takes (`IOV_MAX` of Linux and macOS).
 const PARTS_PER_CALL: usize = 1024;
 const PAGE_BYTES: u64 = 4096;
 
 #[derive(Debug)]
 pub(super) struct RealFile {
     file: File,
+    platform: &'static dyn Platform,
     direct: Direct,
     staging: Arc<Staging>,
     /// The file system knows nothing of writing directly.
     never_direct: AtomicBool,
-    /// The file system knows nothing of [`DONT_CACHE`].
+    /// The file system does not support [`Platform::write_uncached`].
     always_caches: AtomicBool,
 }
 
-/// `RWF_DONTCACHE` of Linux 6.14: written at once, and not kept in the cache. Memory that is used
-/// over and over is several times cheaper than memory that is new.
-const DONT_CACHE: ReadWriteFlags = ReadWriteFlags::from_bits_retain(0x80);
-
 impl RealFile {
-    pub(super) fn new(file: File, staging: &Arc<Staging>) -> Self {
+    pub(super) fn new(file: File, disk: &RealDisk) -> Self {
         Self {
             file,
+            platform: disk.platform,
             direct: Direct::default(),
-            staging: Arc::clone(staging),
+            staging: Arc::clone(&disk.staging),
             never_direct: AtomicBool::new(false),
             always_caches: AtomicBool::new(false),
         }
     }
 
-    fn write_parts(&self, parts: &[&[u8]], position: u64, flags: ReadWriteFlags) -> io::Result<()> {
+    fn write_parts(
+        parts: &[&[u8]],
+        position: u64,
+        write: impl Fn(&[IoSlice<'_>], u64) -> io::Result<usize>,
+    ) -> io::Result<()> {
         let mut at = position;
         for chunk in parts.chunks(PARTS_PER_CALL) {
-            at += write_parts(&self.file, chunk, at, flags)?;
+            at += write_all(chunk, at, &write)?;
         }
         Ok(())
     }
 
     /// Drops pages that are not dirty from the system's cache, and begins to write those that are.
     fn drop_pages(&self, from: u64, to: u64) {
-        if let Some(len) = NonZeroU64::new(to.saturating_sub(from)) {
-            // Advice; the system may do as it likes.
-            let _ = rustix::fs::fadvise(&self.file, from, Some(len), Advice::DontNeed);
-        }
+        self.platform
+            .evict(&self.file, from, to.saturating_sub(from));
     }
 
     /// Writes past the cache; false where that cannot be done, with any part of it written.
@@ -67,7 +67,7 @@ impl RealFile {
         if self.never_direct.load(Ordering::Relaxed) || !direct::fits(parts, position) {
             return Ok(false);
         }
-        let Some(file) = self.direct.file(&self.file) else {
+        let Some(file) = self.direct.file(&self.file, self.platform) else {
             return Ok(false);
         };
         let written = self.staging.write(file, parts, position);
@@ -79,7 +79,10 @@ impl RealFile {
         if self.always_caches.load(Ordering::Relaxed) {
             return Ok(false);
         }
-        let written = self.write_parts(parts, position, DONT_CACHE);
+        // Reusing the same few pages is several times cheaper than filling new ones.
+        let written = Self::write_parts(parts, position, |parts, at| {
+            self.platform.write_uncached(&self.file, parts, at)
+        });
         unless_unknown(written, &self.always_caches)
     }
 }
@@ -107,7 +110,9 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
-        self.write_parts(parts, position, ReadWriteFlags::empty())
+        Self::write_parts(parts, position, |parts, at| {
+            Ok(rustix::io::pwritev(&self.file, parts, at)?)
+        })
     }
 
     fn stream_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
@@ -121,7 +126,7 @@ impl DiskFile for RealFile {
     }
 
     fn stream_from(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
-        // Not with DONT_CACHE, which does not read ahead.
+        // Not with RWF_DONTCACHE, which does not read ahead.
         self.read_at(buf, position)?;
         let end = position + buf.len() as u64;
         self.drop_pages(position - position % PAGE_BYTES, end - end % PAGE_BYTES);
@@ -146,22 +151,15 @@ impl DiskFile for RealFile {
         let Some(more) = len.checked_sub(from).filter(|more| *more > 0) else {
             return Ok(());
         };
-        loop {
-            match rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, from, more) {
-                Err(Errno::INTR) => {}
-                // A file system without it: the write itself will tell when the disk is full.
-                Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => return Ok(()),
-                Err(error) => return Err(error.into()),
-            }
-        }
+        self.platform.allocate(&self.file, from, more)
+    }
+
+    fn occupy(&self, len: u64) -> io::Result<()> {
+        self.platform.occupy(&self.file, len)
     }
 
     fn expect_rewrites(&self) {
-        // btrfs would put every group in a new place. Only it knows the flag, and without the flag a
-        // full disk is found out at another moment, that is all.
-        let flags = rustix::fs::ioctl_getflags(&self.file);
-        let _ =
-            flags.and_then(|flags| rustix::fs::ioctl_setflags(&self.file, flags | IFlags::NOCOW));
+        self.platform.disable_copy_on_write(&self.file);
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -176,17 +174,15 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // Never again after an error, so not `File::sync_data`, which repeats an interrupted one.
-        Ok(rustix::fs::fdatasync(&self.file)?)
+        self.platform.sync_data(&self.file)
     }
 }
 
 /// Writes all parts, however little the system takes at a time; returns how many bytes.
-fn write_parts(
-    file: &File,
+fn write_all(
     parts: &[&[u8]],
     position: u64,
-    flags: ReadWriteFlags,
+    write: impl Fn(&[IoSlice<'_>], u64) -> io::Result<usize>,
 ) -> io::Result<u64> {
     let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
     let mut rest = slices.as_mut_slice();
@@ -194,14 +190,14 @@ fn write_parts(
     IoSlice::advance_slices(&mut rest, 0);
     let mut at = position;
     while !rest.is_empty() {
-        match rustix::io::pwritev2(file, rest, at, flags) {
+        match write(rest, at) {
             Ok(0) => return Err(ErrorKind::WriteZero.into()),
             Ok(written) => {
                 at += written as u64;
                 IoSlice::advance_slices(&mut rest, written);
             }
-            Err(Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(at - position)
