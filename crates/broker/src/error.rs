@@ -100,10 +100,10 @@ pub enum TopicError {
     #[error("topic names that begin with '__' are reserved")]
     Reserved,
     /// Not a number of partitions that a topic can have.
-    #[error("a topic has 1 to {max} partitions, not {0}", max = model::limits::PARTITIONS_PER_TOPIC_MAX)]
+    #[error("a topic has 1 to {max} partitions, not {0} (the limit is fixed)", max = model::limits::PARTITIONS_PER_TOPIC_MAX)]
     Partitions(u32),
     /// More copies than can be kept.
-    #[error("replication factor {0} is not possible: each copy needs its own available node")]
+    #[error("replication factor {0} is not possible: each copy needs its own available node, and a topic has 1 to {max}; change replication_factor (--replication-factor), or start more nodes", max = model::limits::REPLICAS_MAX)]
     Replication(u16),
     /// A promise that cannot be kept yet.
     #[error("mode 'gossip' needs a newer release on all nodes; use 'leader'")]
@@ -112,13 +112,15 @@ pub enum TopicError {
     #[error("{0}")]
     Setting(String),
     /// The nodes hold as many partitions as they can.
-    #[error("{0}")]
+    #[error("{0} (the limit is fixed)")]
     TooMany(String),
     /// The cluster has as many topics as it can.
-    #[error("{0}")]
+    #[error("{0} (the limit is fixed)")]
     TooManyTopics(String),
     /// No node takes new partitions.
-    #[error("no node can take new partitions: all are draining or down")]
+    #[error(
+        "no node can take new partitions: all are draining or down; `hark node list` shows which"
+    )]
     NoPlace,
     /// The cluster did not answer. A change may have been made nonetheless.
     #[error("{}", again(.0))]
@@ -127,7 +129,9 @@ pub enum TopicError {
     #[error("{}", not_registered(.0))]
     NotRegistered(String),
     /// The disk is full.
-    #[error("the disk is full; free space and try again")]
+    #[error(
+        "the disk is full; free space, or shorten the retention of topics (--retention), and try again"
+    )]
     Full,
     /// The store has stopped.
     #[error("the store has stopped: {0}")]
@@ -177,7 +181,7 @@ pub enum PublishError {
     #[error("there is no record to publish")]
     Empty,
     /// Larger than the topic takes.
-    #[error("{size} bytes are too many: a batch of this topic has at most {max}")]
+    #[error("{size} bytes are too many: a batch of this topic has at most {max}; the topic's max_message_bytes (--max-message-bytes) can be raised up to {most}", most = model::limits::BATCH_BYTES_MAX)]
     TooLarge {
         /// What was given.
         size: usize,
@@ -221,7 +225,9 @@ pub enum PublishError {
     #[error("the topic has just changed its mode; nothing was written; try again")]
     Succeeded,
     /// The disk is full.
-    #[error("the disk is full; nothing was written; try again once there is space")]
+    #[error(
+        "the disk is full; nothing was written; free space, or shorten the retention of topics (--retention), and try again"
+    )]
     Full,
     /// The store has stopped.
     #[error("the store has stopped: {0}")]
@@ -335,7 +341,7 @@ codes!(FetchError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum GroupError {
     /// Not a name a group or consumer can have.
-    #[error("the name of a group or consumer has 1 to {max} bytes and no control characters", max = model::limits::GROUP_NAME_BYTES_MAX)]
+    #[error("the name of a group or consumer has 1 to {max} bytes and no control characters (the limit is fixed)", max = model::limits::GROUP_NAME_BYTES_MAX)]
     InvalidName,
     /// No such group.
     #[error("group '{0}' does not exist")]
@@ -352,10 +358,10 @@ pub enum GroupError {
     #[error("the group has active members; stop them first")]
     NotEmpty,
     /// A session timeout outside the bounds.
-    #[error("a session timeout must lie between {min} and {max} seconds", min = model::limits::SESSION_TIMEOUT_MIN.as_secs(), max = model::limits::SESSION_TIMEOUT_MAX.as_secs())]
+    #[error("a session timeout must lie between {min} and {max} seconds; change session_timeout_ms (--session-timeout)", min = model::limits::SESSION_TIMEOUT_MIN.as_secs(), max = model::limits::SESSION_TIMEOUT_MAX.as_secs())]
     SessionTimeout,
     /// A limit of the group machine.
-    #[error("{0}")]
+    #[error("{0} (the limit is fixed)")]
     Limit(String),
     /// The node that coordinates the group does not answer, or there is none at the moment.
     #[error("the group's coordinator does not answer: {}", again(.0))]

@@ -44,7 +44,7 @@ pub struct BatchSettings {
 #[derive(Debug, PartialEq, Eq, Error)]
 pub enum Unfit {
     /// It exceeds the limit of the topic.
-    #[error("{bytes} bytes are too many: the topic accepts at most {max} [message_too_large]")]
+    #[error("{bytes} bytes are too many: the topic accepts at most {max}; its max_message_bytes (--max-message-bytes) can be raised up to {most} [message_too_large]", most = model::limits::BATCH_BYTES_MAX)]
     TooLarge {
         /// Its size.
         bytes: usize,

@@ -1,5 +1,6 @@
 //! What happens to every request before and after its route.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub struct ServerOptions {
     pub hosts: Vec<HostName>,
     /// Other sites whose pages may use the node.
     pub origins: Vec<Origin>,
+    /// The directory with the certificate for other nodes, which `GET /status` reports.
+    pub cluster_dir: Option<PathBuf>,
     /// Gets each map that a discovery service pushes.
     pub on_broker_map: Option<BrokerMapListener>,
 }
@@ -41,6 +44,7 @@ impl Default for ServerOptions {
             heartbeat: Duration::from_secs(15),
             hosts: Vec::new(),
             origins: Vec::new(),
+            cluster_dir: None,
             on_broker_map: None,
         }
     }

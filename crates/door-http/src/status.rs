@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use axum::http::StatusCode;
+use axum::http::header::HOST;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, StatusCode, Uri};
 use broker::{Condition, Counters, Health, Obstacle};
 use http_api::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
 use model::NodeId;
@@ -45,6 +47,11 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         clocks_off: status.clocks_off.into_iter().map(clock).collect(),
         login: Some(door.client().login_mode().as_str().to_owned()),
         tls: Some(door.tls_mode().to_owned()),
+        cluster_dir: door
+            .options()
+            .cluster_dir
+            .as_ref()
+            .map(|dir| dir.display().to_string()),
         certificate_expires: door
             .listener()
             .tls()
@@ -97,11 +104,24 @@ pub(crate) async fn openapi(_: NoQuery) -> Reply {
 }
 
 /// `GET /`: what there is, for a person.
-pub(crate) async fn index(_: NoQuery) -> Reply {
-    let mut text = String::from(
-        "This is Hark. Try it:\n\n\x20 curl -d '{\"topic\":\"hello\",\"message\":\"world\"}' \
-         HOST/publish\n\x20 curl -N 'HOST/topics/hello/stream?from=earliest'\n\x20 curl \
-         HOST/status\n\nAll routes, described in /openapi.json:\n\n",
+pub(crate) async fn index(door: Door, uri: Uri, headers: HeaderMap, _: NoQuery) -> Reply {
+    let header = || headers.get(HOST)?.to_str().ok();
+    let host = uri.authority().map(Authority::as_str).or_else(header);
+    // The examples are for a shell, so the header must not end their quotes.
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:[]".contains(&byte);
+    let host = host.filter(|host| host.bytes().all(is_plain));
+    let scheme = if door.tls_mode() == "required" {
+        "https"
+    } else {
+        "http"
+    };
+    let url = format!("{scheme}://{}", host.unwrap_or("HOST"));
+    let mut text = format!(
+        "This is Hark. Try it:\n\n  \
+         curl -d '{{\"topic\":\"hello\",\"message\":\"world\"}}' '{url}/publish'\n  \
+         curl -N '{url}/topics/hello/stream?from=earliest'\n  \
+         curl '{url}/status'\n\n\
+         All routes, described in /openapi.json:\n\n",
     );
     for route in ROUTES {
         text.push_str(&format!("  {:<7}{}\n", route.method, route.path));

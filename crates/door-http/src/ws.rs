@@ -205,7 +205,7 @@ impl Conversation {
                 let max = self.door.limits().body_bytes_max;
                 match fault {
                     Fault::TooLarge => {
-                        let why = format!("a message has at most {max} bytes");
+                        let why = format!("a message has at most {max} bytes (the limit is fixed)");
                         self.close(code::SIZE, &why).await
                     }
                     Fault::NotUtf8 => self.close(code::INVALID, "a text message is UTF-8").await,

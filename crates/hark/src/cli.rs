@@ -5,21 +5,35 @@
 
 mod empty;
 #[cfg(test)]
+mod manual;
+#[cfg(test)]
 pub(crate) mod printed;
 mod refusal;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 
 use clap::parser::ValueSource;
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use measure::{analyze, bench, load, simulate, verify};
 use pubsub::{export, key, last, publish, subscribe};
+use terminal::advice;
 use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::commands::{
     acl, completions, discovery, group, init, node, ready, subscription, token, topic, user,
 };
 use crate::config::CommonOptions;
+
+/// The global options, besides `--server`, that a suggested command needs to reach the same cluster.
+const CONNECTION_OPTIONS: [&str; 7] = [
+    "config",
+    "user",
+    "user-password-file",
+    "token-file",
+    "ca",
+    "client-cert",
+    "client-key",
+];
 
 /// Publish and subscribe: durable topics in one program, the node and its command line.
 #[derive(Debug, Parser)]
@@ -31,6 +45,9 @@ pub(crate) struct Cli {
     /// What to do; without one the help is printed.
     #[command(subcommand)]
     pub command: Option<Command>,
+    /// The connection options of the command line, for suggested commands.
+    #[arg(skip)]
+    pub connection: String,
 }
 
 /// The commands.
@@ -124,7 +141,26 @@ fn read(command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap::Err
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
     cli.common.login.names_user = matches.value_source("user") == Some(ValueSource::CommandLine);
+    cli.connection = connection_options(&matches);
     Ok(cli)
+}
+
+/// Formats the options that select the cluster and the login. Environment variables still apply to the next command, so
+/// they are not repeated.
+fn connection_options(matches: &ArgMatches) -> String {
+    let typed = |id: &str| {
+        let is_typed = matches.value_source(id) == Some(ValueSource::CommandLine);
+        let values = matches.get_raw(id).filter(|_| is_typed)?;
+        let values: Vec<_> = values.map(OsStr::to_string_lossy).collect();
+        Some(values.join(","))
+    };
+    let server = typed("server").map(|servers| advice::server_options(&servers.into()));
+    let mut options = server.unwrap_or_default();
+    for name in CONNECTION_OPTIONS {
+        let option = typed(&name.replace('-', "_")).map(|value| advice::option(name, &value));
+        options.extend(option);
+    }
+    options
 }
 
 #[cfg(test)]
@@ -134,6 +170,18 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_global_option_is_repeated_in_advice() {
+        let command = Cli::command();
+        let global = command.get_arguments().filter(|it| it.is_global_set());
+        let names = global.filter_map(clap::Arg::get_long);
+        for name in names.filter(|name| *name != "output") {
+            let arguments = ["hark", "topic", "list", &format!("--{name}"), "a b"];
+            let cli = read(Cli::command(), &arguments.map(OsString::from)).unwrap();
+            assert_eq!(cli.connection, format!(" --{name} 'a b'"));
+        }
     }
 
     #[test]

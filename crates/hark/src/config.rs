@@ -85,10 +85,6 @@ pub(crate) fn load(common: CommonOptions) -> Outcome<(Settings, ServeOptions)> {
     let given = joined(&common.client.server);
     let server_on_command_line = given.clone().filter(|_| common.names_server);
     let of_file = joined(&file.client.server);
-    let server_to_repeat = match given {
-        Some(_) => server_on_command_line.clone(),
-        None => of_file.clone(),
-    };
     let server = given.or(of_file);
     let access = common.login.over(file.login);
     let default = match access.prefers_tls() {
@@ -99,7 +95,6 @@ pub(crate) fn load(common: CommonOptions) -> Outcome<(Settings, ServeOptions)> {
         server: server.unwrap_or_else(|| default.into()),
         access,
         server_on_command_line,
-        server_to_repeat,
         format: common
             .client
             .output
@@ -191,36 +186,6 @@ mod tests {
         let settings = load("", ClientOptions::default()).unwrap();
         assert_eq!(settings.server, SERVER_DEFAULT.into());
         assert_eq!(settings.format, Format::Table);
-    }
-
-    #[test]
-    fn the_next_command_names_the_server_unless_the_environment_does() {
-        let of_file = "[client]\nserver = 'http://file:1'\n";
-        let given = || ClientOptions {
-            server: vec!["http://given:1".into()],
-            output: None,
-        };
-        let to_repeat = |text: &str, client: ClientOptions, names_server| {
-            let file = written(text);
-            let common = CommonOptions {
-                config: Some(file.path().to_owned()),
-                client,
-                names_server,
-                ..CommonOptions::default()
-            };
-            super::load(common).unwrap().0.server_to_repeat
-        };
-        let none = ClientOptions::default;
-        assert_eq!(
-            to_repeat(of_file, none(), false),
-            Some("http://file:1".into())
-        );
-        assert_eq!(
-            to_repeat(of_file, given(), true),
-            Some("http://given:1".into())
-        );
-        assert_eq!(to_repeat(of_file, given(), false), None);
-        assert_eq!(to_repeat("", none(), false), None);
     }
 
     #[test]

@@ -28,6 +28,7 @@ fn run(cli: cli::Cli) -> Outcome {
     let Some(command) = cli.command else {
         return cli::print_help();
     };
+    terminal::advice::repeat_options(&cli.connection);
     let (settings, serve) = config::load(cli.common)?;
     commands::run(command, settings, serve)
 }

@@ -374,6 +374,9 @@ pub struct StatusAnswer {
     /// Whether they have to use TLS, in the same words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<String>,
+    /// The absolute path of the node's `--cluster-dir`; missing if connections between nodes are not protected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_dir: Option<String>,
     /// When the node's certificate for clients expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<i64>,

@@ -105,7 +105,9 @@ impl<'de> Visitor<'de> for HeadersVisitor {
 }
 
 fn too_many<E: Error>() -> E {
-    E::custom(format!("a record has at most {RECORD_HEADERS_MAX} headers"))
+    E::custom(format!(
+        "a record has at most {RECORD_HEADERS_MAX} headers (the limit is fixed)"
+    ))
 }
 
 /// What stands behind one name in the text: one value, or a list of them.

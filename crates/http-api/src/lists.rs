@@ -77,7 +77,11 @@ list_fields! {
 
 /// What a list is told that has more entries.
 pub fn too_many<F: ListField>() -> String {
-    format!("'{}' has more than {} entries", F::NAME, F::MAX)
+    format!(
+        "'{}' has more than {} entries (the limit is fixed)",
+        F::NAME,
+        F::MAX
+    )
 }
 
 /// For `deserialize_with`: reads the list of a field.

@@ -38,12 +38,12 @@ pub struct Limits {
 pub enum LimitError {
     /// No memory for the request became free in time.
     #[error(
-        "requests take at most {0} bytes of the node's memory, and others have them; try again"
+        "requests take at most {0} bytes of the node's memory, and others have them; try again, or give the node more memory"
     )]
     RequestMemory(usize),
     /// The same for its answer.
     #[error(
-        "many clients have yet to take their answers, and the node has no memory for this one; try again"
+        "many clients have yet to take their answers, and the node has no memory for this one; try again, or give the node more memory"
     )]
     AnswerMemory,
     /// A slow upload lost its memory.
@@ -52,16 +52,18 @@ pub enum LimitError {
     )]
     TooSlow,
     /// The body stopped coming.
-    #[error("the rest of the body did not arrive in time")]
+    #[error("the rest of the body did not arrive in time (the limit is fixed); send it again")]
     BodyTimeout,
     /// The connection ended within the body.
     #[error("the body ended too early, or its chunks are invalid")]
     BodyBroken,
     /// The body exceeds this size.
-    #[error("the body is larger than {0} bytes")]
+    #[error("the body is larger than {0} bytes (the limit is fixed); send it in smaller parts")]
     BodyTooLarge(usize),
     /// The same after decompression.
-    #[error("the body is larger than {0} bytes after decompression")]
+    #[error(
+        "the body is larger than {0} bytes after decompression (the limit is fixed); send it in smaller parts"
+    )]
     ExpandsTooMuch(usize),
     /// The body is not compressed as its head says.
     #[error("the body is not valid gzip, as 'content-encoding' says")]
@@ -71,13 +73,14 @@ pub enum LimitError {
     DecompressionFailed,
     /// All connections are in use.
     #[error(
-        "the node takes at most {0} client connections, and has as many; use fewer, or another node"
+        "the node takes at most {0} client connections, and has as many; use fewer, or another node. Below {most}, \
+         raise `ulimit -n` or give the node more memory", most = model::limits::HTTP_CONNECTIONS_MAX
     )]
     Connections(usize),
     /// All connections for readers are in use.
     #[error(
         "{0} clients read from the node or wait for records, and it keeps its other connections for short requests; \
-         use another node, or try again later"
+         use another node, or try again later. Their number depends on the node's memory and on `ulimit -n`"
     )]
     Readers(usize),
     /// No file descriptor is left.

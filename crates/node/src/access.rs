@@ -1,6 +1,6 @@
 //! What protects the port for clients: its certificates, the token in the data directory, and the first user.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use broker::{Client, Fault, LoginOptions, UserChanges};
@@ -24,14 +24,20 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub(crate) struct AccessPlan {
     pub(crate) tls: Option<Tls>,
+    /// The `ca.crt` that `hark init` puts beside the certificate, if it is there.
+    pub(crate) authority: Option<PathBuf>,
     requires_login: bool,
     pub(crate) first_user: Option<(String, Secret)>,
 }
 
 impl AccessPlan {
     pub(crate) fn new(options: &ServeOptions) -> Outcome<Self> {
+        let certificate = options.tls_cert.as_ref();
+        let authority =
+            certificate.and_then(|it| std::path::absolute(it.with_file_name("ca.crt")).ok());
         Ok(Self {
             tls: tls(options)?,
+            authority: authority.filter(|path| path.is_file()),
             requires_login: options.require_login,
             first_user: options
                 .first_user_file

@@ -7,6 +7,7 @@ use control::Member;
 use listener::Tls;
 use model::NodeId;
 use serde::{Deserialize, Serialize};
+use terminal::advice;
 use terminal::exit::{Exit, Outcome};
 use terminal::output::{self, Format, Out};
 use terminal::text::{ID_DIGITS_MIN, quoted};
@@ -53,6 +54,9 @@ pub struct Banner {
     pub peer: String,
     /// Whether connections between nodes are protected.
     pub protected: bool,
+    /// The file with which clients can verify the node's certificate, if it is known.
+    #[serde(skip)]
+    authority: Option<PathBuf>,
 }
 
 /// How a node came to its cluster.
@@ -86,6 +90,7 @@ impl Banner {
             nodes: 1,
             peer: own.addresses.peer.clone(),
             protected: plan.cluster.directory.is_some(),
+            authority: plan.access.authority.clone(),
         }
     }
 
@@ -97,6 +102,7 @@ impl Banner {
             Format::Table => out.line(&self.text())?,
         }
         for warning in warnings {
+            let warning = advice::adapt(warning, &self.program());
             output::note(&format!("warning: {warning}"));
         }
         match out.flush() {
@@ -136,13 +142,15 @@ Hark {version}{name}
   peers       {peer} ({protected})
 
 {advice}Try it from another terminal:
-  publish     {curl} {http}/publish -d '{{\"topic\":\"hello\",\"message\":\"world\"}}'
+  publish     {curl} {publish} -d '{{\"topic\":\"hello\",\"message\":\"world\"}}'
   follow      {curl} -N '{http}/topics/hello/stream?from=earliest'
-  look        {curl} {http}/status",
+  look        {curl} {status}",
             tls = self.tls,
             login = self.login,
             advice = self.advice(),
             curl = self.curl(),
+            publish = quoted(&format!("{}/publish", self.http)),
+            status = quoted(&format!("{}/status", self.http)),
             version = self.version,
             http = self.http,
             data = self.data.display(),
@@ -166,19 +174,28 @@ Hark {version}{name}
             return String::new();
         }
         let token = quoted(&self.data.join(ADMIN_TOKEN).to_string_lossy());
-        let ca = if self.tls == "off" { "" } else { " --ca FILE" };
         format!(
-            "On this machine you can always add a user:\n  hark --server {}{ca} user add NAME --admin --token-file {token}\n\n",
-            self.http
+            "On this machine you can always add a user:\n  {} user add NAME --admin --token-file {token}\n\n",
+            self.program()
         )
     }
 
+    /// Returns the beginning of a command that reaches this node.
+    fn program(&self) -> String {
+        let server = advice::option("server", &self.http);
+        format!("hark{server}{}", self.authority_option("ca"))
+    }
+
+    fn authority_option(&self, name: &str) -> String {
+        match &self.authority {
+            _ if self.tls == "off" => String::new(),
+            Some(path) => advice::option(name, &path.to_string_lossy()),
+            None => advice::option(name, "FILE"),
+        }
+    }
+
     fn curl(&self) -> String {
-        let ca = if self.tls == "off" {
-            ""
-        } else {
-            " --cacert FILE"
-        };
+        let ca = self.authority_option("cacert");
         let user = if self.login == "required" {
             " -u NAME"
         } else {
@@ -236,6 +253,7 @@ mod tests {
             nodes: 1,
             peer: "127.0.0.1:7946".to_owned(),
             protected: false,
+            authority: None,
         }
     }
 

@@ -228,6 +228,10 @@ fn handler(
         on_broker_map: Some(BrokerMapListener::new(hear)),
         hosts: plan.hosts,
         origins: plan.origins,
+        cluster_dir: plan
+            .cluster
+            .directory
+            .and_then(|dir| std::path::absolute(dir).ok()),
         ..ServerOptions::default()
     };
     door_grpc::handler(door.clone(), door_http::handler(door.clone(), options))

@@ -61,8 +61,9 @@ pub fn run(command: &KeyCommand, format: Format) -> Outcome {
 fn create(file: &Path) -> Outcome<PublicKey> {
     let is_there = |path: &Path| {
         let why = format!(
-            "{} exists; `hark key rotate` adds a key to a file",
-            path.display()
+            "{} exists; `hark key rotate {}` adds a key to it",
+            path.display(),
+            typed(file)
         );
         Failure::new(Exit::Refused, why)
     };
@@ -134,7 +135,13 @@ fn public_file(file: &Path) -> PathBuf {
 }
 
 fn typed(path: &Path) -> String {
-    quoted(&path.to_string_lossy())
+    // Otherwise it would be taken for an option.
+    let prefix = if path.to_string_lossy().starts_with('-') {
+        "./"
+    } else {
+        ""
+    };
+    quoted(&format!("{prefix}{}", path.display()))
 }
 
 fn tell(out: &mut Out, file: &Path, key: &PublicKey, advice: &str) -> Outcome {

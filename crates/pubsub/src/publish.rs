@@ -27,6 +27,7 @@ use client::producer::{Acks, Producer, Retry};
 use http_api::Receipt;
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, PartitionIndex, Record, TopicName};
+use terminal::advice;
 use terminal::context::{Context, block_on};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::{Table, note_producer};
@@ -161,7 +162,7 @@ fn whole(path: &Path) -> Outcome<Bytes> {
     let length = input.take(most).read_to_end(&mut message);
     if length.while_doing(doing())? > BATCH_BYTES_MAX {
         let why = format!(
-            "{} has more than {BATCH_BYTES_MAX} bytes, the most that a message can have",
+            "{} has more than {BATCH_BYTES_MAX} bytes, the most that a message can have (the limit is fixed)",
             path.display()
         );
         return Err(Failure::new(Exit::Refused, why));
@@ -199,7 +200,7 @@ async fn publish_one(
         headers: headers(args),
         timestamp: timestamp(),
     };
-    let refused = |unfit: Unfit| Failure::new(Exit::Refused, unfit.to_string());
+    let refused = |unfit: Unfit| Failure::new(Exit::Refused, advice::unfit(topic.as_str(), &unfit));
     batcher.push(1, &record).map_err(refused)?;
     let nothing = || Failure::failed("there is nothing to publish");
     let load = batcher.next(true).ok_or_else(nothing)?;

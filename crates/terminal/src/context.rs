@@ -5,9 +5,9 @@ use client::url::UrlText;
 use futures_util::future::LocalBoxFuture;
 
 use crate::access::AccessOptions;
+use crate::advice;
 use crate::exit::{Outcome, While as _};
 use crate::output::{Format, Out};
-use crate::text::quoted;
 
 /// The server that commands talk to when nobody names one.
 pub const SERVER_DEFAULT: &str = "http://127.0.0.1:7070";
@@ -22,9 +22,6 @@ pub struct Settings {
     /// The same, if they stand on the command line itself: for what must not be done to the server
     /// that somebody named once for all commands.
     pub server_on_command_line: Option<UrlText>,
-    /// The same for a command that a person is to type next: the environment stays as it is, the command line and the
-    /// file may not be given again.
-    pub server_to_repeat: Option<UrlText>,
     /// How to log in.
     pub access: AccessOptions,
     /// How to show.
@@ -53,7 +50,7 @@ impl Settings {
         Ok(Context {
             client: self.client()?,
             out: Out::new(self.format)?,
-            program: program(self.server_to_repeat.as_ref()),
+            program: advice::program().to_owned(),
         })
     }
 }
@@ -66,20 +63,9 @@ pub fn with_client<F: Future<Output = Outcome>>(
     block_on(Box::pin(command(settings.context()?)))
 }
 
-/// A command that a person is to type must go where this one went.
-fn program(server: Option<&UrlText>) -> String {
-    server.map_or_else(
-        || "hark".to_owned(),
-        |server| format!("hark --server {}", quoted(&server.to_string())),
-    )
-}
-
 /// The command that deletes a topic without asking. Names may begin like options.
 pub fn delete_command(name: &str) -> String {
-    match name.starts_with('-') {
-        true => format!("topic delete --yes -- {name}"),
-        false => format!("topic delete {name} --yes"),
-    }
+    format!("topic delete {}", advice::arguments(&[name], "--yes"))
 }
 
 /// Runs a command on the calling thread. It is boxed so that the runtime is compiled once.

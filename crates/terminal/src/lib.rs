@@ -1,6 +1,7 @@
 //! What all commands share: exit codes, output, units and signals.
 
 pub mod access;
+pub mod advice;
 pub mod context;
 pub mod exit;
 pub mod mode;

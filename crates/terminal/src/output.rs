@@ -8,6 +8,7 @@ use clap::ValueEnum;
 use client::producer::Notice;
 use serde::{Deserialize, Serialize};
 
+use crate::advice;
 use crate::exit::{Outcome, While as _};
 use crate::text::{counted, escaped, escaped_json, harmless};
 
@@ -175,8 +176,9 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
 }
 
 /// Says something to the person beside the output: progress, warnings, what happens next. What a
-/// server said may be part of it, so it is made harmless.
+/// server said may be part of it, so it is made harmless. Suggested commands get the user's connection options.
 pub fn note(text: &str) {
+    let text = &advice::adapt(text, advice::program());
     // There is nobody to tell that standard error is closed.
     let _ = writeln!(io::stderr(), "{}", harmless(text));
 }

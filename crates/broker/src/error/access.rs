@@ -16,7 +16,9 @@ pub enum AccessError {
     #[error("{0}")]
     Denied(String),
     /// The login was not checked, because earlier ones of this client have failed.
-    #[error("too many logins of this client have failed; wait a moment, and try again")]
+    #[error(
+        "too many logins of this client have failed (the limit is fixed); wait a moment, and try again"
+    )]
     TooManyLogins,
     /// A name, a password or a rule that cannot be used.
     #[error(transparent)]
@@ -40,7 +42,7 @@ pub enum AccessError {
     #[error("there is no such rule; list them with `hark acl list`")]
     UnknownRule,
     /// There are as many users, tokens or rules as there can be.
-    #[error("{0}")]
+    #[error("{0} (the limit is fixed)")]
     Limit(String),
     /// The cluster did not answer. The change may have been made nonetheless.
     #[error("{}", again(.0))]

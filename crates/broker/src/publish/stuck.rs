@@ -23,7 +23,9 @@ impl Publishing {
         self.node.registration.check()?;
         if let Some((there, needed)) = replica.lacks_copies() {
             let are = if there == 1 { "copy is" } else { "copies are" };
-            let why = format!("only {there} {are} in sync, and {needed} are needed");
+            let why = format!(
+                "only {there} {are} in sync, and {needed} are needed; start the nodes that are down, or lower the topic's min_isr (--min-isr)"
+            );
             return Err(PublishError::LeaderUnavailable(why));
         }
         self.check_can_confirm(replica, acks)

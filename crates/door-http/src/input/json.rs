@@ -53,7 +53,9 @@ fn counts_as_json(media: &str) -> bool {
 pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
     let bytes = json_text(bytes)?;
     if is_too_deep(bytes) {
-        let message = format!("the JSON is nested deeper than {JSON_DEPTH_MAX} levels");
+        let message = format!(
+            "the JSON is nested deeper than {JSON_DEPTH_MAX} levels (the limit is fixed); send a message that is JSON as a string"
+        );
         return Err(Refusal::new(Code::JsonTooDeep, message));
     }
     refuse_list(bytes)?;

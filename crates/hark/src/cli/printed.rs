@@ -72,7 +72,7 @@ fn mentioned(text: &str) -> Vec<String> {
 }
 
 /// Strings of the source go on behind a backslash at the end of a line.
-fn joined(text: &str) -> String {
+pub(super) fn joined(text: &str) -> String {
     let mut parts = text.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| text + part.trim_start())
@@ -122,7 +122,7 @@ fn is_name(word: &str) -> bool {
 }
 
 /// Files with these endings below a folder, without tests.
-fn files(dir: &Path, endings: &[&str], to: &mut Vec<PathBuf>) {
+pub(super) fn files(dir: &Path, endings: &[&str], to: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();

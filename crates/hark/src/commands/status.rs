@@ -6,6 +6,7 @@ use client::Request;
 use http_api::{CountersAnswer, StatusAnswer};
 use model::NodeId;
 use node::majority;
+use terminal::advice;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Format, Table, note};
@@ -27,12 +28,13 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
     if context.out.format == Format::Json {
         context.out.json(&status)?;
     } else {
-        context.out.line(&table(&status).text())?;
+        let summary = advice::adapt(&table(&status).text(), &context.program);
+        context.out.line(&summary)?;
         context.out.line("")?;
         context.out.line(&nodes_table(&status.cluster).text())?;
         if let Some(lost) = lost_majority(&status) {
             context.out.line("")?;
-            context.out.line(&lost)?;
+            context.out.line(&advice::adapt(&lost, &context.program))?;
         }
     }
     context.out.flush()?;

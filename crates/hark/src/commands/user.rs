@@ -11,10 +11,10 @@ use http_api::{
 use model::NodeId;
 use serde::de::DeserializeOwned;
 use terminal::access::new_password;
+use terminal::advice;
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Table, note};
-use terminal::text::quoted;
 
 const NO_ADMINISTRATOR: &str = "hark: no user is an administrator; manage users and rules with --token-file and admin.token from a node's data directory";
 
@@ -154,9 +154,9 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     }
     note_if(before.login == "off" && !answer.admin);
     if !answer.admin {
-        let (program, name) = (&context.program, quoted(&answer.name));
+        let rule = advice::arguments(&[&answer.name, "read", "TOPIC"], "");
         note(&format!(
-            "hark: it may do what rules allow, as after `{program} acl allow {name} read TOPIC`"
+            "hark: it may do what rules allow, as after `hark acl allow {rule}`"
         ));
     }
     Ok(())

@@ -2,6 +2,8 @@
 
 mod cluster;
 mod commands;
+mod connection;
+mod limits;
 mod pages;
 mod starts;
 

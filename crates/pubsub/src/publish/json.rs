@@ -16,7 +16,7 @@ pub(super) enum NotJson {
     #[error("it is not UTF-8: convert the input first, as with `iconv -f WINDOWS-1252 -t UTF-8`")]
     Encoding,
     /// Larger than a message may be.
-    #[error("a value of it has more than {0} bytes")]
+    #[error("a value of it has more than {0} bytes (the limit is fixed)")]
     TooLong(usize),
 }
 

@@ -200,7 +200,9 @@ impl<R: Read> LineReader<R> {
 
     fn check_size(&self, bytes: usize) -> Outcome {
         match bytes > BATCH_BYTES_MAX {
-            true => Err(self.wrong(format_args!("it has more than {BATCH_BYTES_MAX} bytes"))),
+            true => Err(self.wrong(format_args!(
+                "it has more than {BATCH_BYTES_MAX} bytes (the limit is fixed)"
+            ))),
             false => Ok(()),
         }
     }

@@ -11,6 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use http_api::BatchReceipt;
 use model::{PartitionIndex, Record, TopicName};
 use serde::Serialize;
+use terminal::advice;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Table, note_producer};
@@ -142,6 +143,7 @@ async fn send_all(
         batcher.seal_for(sealing.recipients());
     }
     let mut sender = Sender {
+        topic,
         producer: &producer,
         batcher,
         sealing,
@@ -168,6 +170,7 @@ type Delivery = (ClosedBatch, Result<BatchReceipt, Undelivered>);
 
 /// The state of one run.
 struct Sender<'a> {
+    topic: &'a TopicName,
     producer: &'a Producer<'a>,
     batcher: Batcher,
     sealing: Option<Sealing>,
@@ -251,7 +254,8 @@ impl Sender<'_> {
             };
             let pushed = self.batcher.push(line, &record);
             pushed.map_err(|unfit| {
-                Failure::new(Exit::Refused, format!("line {line} of the input: {unfit}"))
+                let why = advice::unfit(self.topic.as_str(), &unfit);
+                Failure::new(Exit::Refused, format!("line {line} of the input: {why}"))
             })?;
             self.read = line;
         }

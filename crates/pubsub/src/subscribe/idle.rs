@@ -5,8 +5,9 @@ use std::time::Duration;
 use client::{Client, Request};
 use http_api::{GroupAnswer, PollAnswer};
 use model::TopicName;
+use terminal::advice;
 use terminal::output::note;
-use terminal::text::{counted, quoted};
+use terminal::text::counted;
 use tokio::time::Instant;
 
 use super::Origin;
@@ -104,8 +105,9 @@ impl Crowd {
 
     /// The command that gives every member a share.
     pub fn remedy(&self) -> String {
-        let (topic, members) = (quoted(&self.topic), self.members);
-        format!("hark topic config {topic} --partitions {members}")
+        let partitions = format!("--partitions {}", self.members);
+        let arguments = advice::arguments(&[&self.topic], &partitions);
+        format!("{} topic config {arguments}", advice::program())
     }
 }
 

@@ -227,7 +227,9 @@ fn check_count(topics: usize) -> Outcome {
     if topics <= TOPICS_MAX {
         return Ok(());
     }
-    let why = format!("{topics} topics match, and one command follows at most {TOPICS_MAX}");
+    let why = format!(
+        "{topics} topics match, and one command follows at most {TOPICS_MAX} (the limit is fixed)"
+    );
     Err(Failure::new(Exit::Refused, why))
 }
 

@@ -3,17 +3,20 @@
 //! Nothing is changed here. A node registers when it starts, and the id that is named is only the one
 //! that it would be given now.
 
+use std::fs;
 use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use client::Request;
-use http_api::ClusterAnswer;
+use http_api::{ClusterAnswer, StatusAnswer};
 use model::{NodeId, Site};
+use peer::pki::Holder;
 use serde::Serialize;
+use terminal::advice::option;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
-use terminal::text::quoted;
 
 /// What stands in the place of the new node's host, which only the person knows.
 const HOST: &str = "HOST";
@@ -44,7 +47,7 @@ struct Plan {
     id: Option<u16>,
     /// Nothing was changed by asking.
     changed: bool,
-    /// Where the authority of the cluster is, if the nodes are on several machines.
+    /// Makes the certificate, if the new node needs one.
     #[serde(skip_serializing_if = "Option::is_none")]
     init: Option<String>,
     /// Where the new node is to run.
@@ -52,17 +55,71 @@ struct Plan {
     /// What has to be changed before the new node can join.
     #[serde(skip_serializing_if = "Option::is_none")]
     first: Option<&'static str>,
+    /// The directory that `init` creates, if it must be copied to another machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copy: Option<PathBuf>,
+    /// Whether `init` must run elsewhere, because the authority was not found here.
+    #[serde(skip)]
+    needs_authority: bool,
+    /// Options for client TLS that only the operator can fill in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tls: Option<&'static str>,
+}
+
+/// How the existing nodes are protected.
+#[derive(Debug, Default)]
+struct Protection {
+    has_certificates: bool,
+    /// The directory on this machine that holds the key of the cluster's authority.
+    authority: Option<PathBuf>,
+    /// The options with which the answering node serves TLS to clients.
+    client_tls: Option<&'static str>,
+}
+
+impl Protection {
+    fn of(status: &StatusAnswer) -> Self {
+        let cluster_dir = status.cluster_dir.as_deref().map(Path::new);
+        Self {
+            has_certificates: cluster_dir.is_some(),
+            authority: cluster_dir.and_then(find_authority),
+            client_tls: match status.tls.as_deref() {
+                Some("required") => Some("--tls-cert FILE --tls-key FILE --tls-only"),
+                Some("optional") => Some("--tls-cert FILE --tls-key FILE"),
+                _ => None,
+            },
+        }
+    }
+}
+
+/// Looks for the authority that signed a node's certificate: in the default place, and around the node's directory.
+fn find_authority(cluster_dir: &Path) -> Option<PathBuf> {
+    let certificate = |dir: &Path| fs::read(dir.join("ca.crt")).ok();
+    // The directory of a node on another machine cannot be compared.
+    let expected = certificate(cluster_dir);
+    let places = [
+        Some(Path::new(CLUSTER_DIR)),
+        Some(cluster_dir),
+        cluster_dir.parent(),
+    ];
+    let mut places = places.into_iter().flatten();
+    let found = places.find(|dir| {
+        dir.join("ca.key").is_file() && (expected.is_none() || certificate(dir) == expected)
+    });
+    found.map(Path::to_owned)
 }
 
 /// For a cluster within one machine that is to grow beyond it.
 const OPEN_FIRST: &str = "The nodes that run now can be reached from their own machine only. Give them certificates first, \
      and\nstart them again with --cluster-dir, --peer-address 0.0.0.0:7946 and --advertise.";
 
+/// The same for a cluster that has certificates already.
+const OPEN_PORTS_FIRST: &str = "The nodes that run now can be reached from their own machine only. Start them again with\n\
+     --peer-address 0.0.0.0:7946 and --advertise.";
+
 /// Asks the cluster, and says what to type.
 pub(super) async fn run(args: &AddArgs, mut context: Context) -> Outcome {
-    let request = Request::get(&["admin", "nodes"]);
-    let cluster: ClusterAnswer = context.client.call(&request).await?;
-    let plan = plan(args, &cluster)?;
+    let status: StatusAnswer = context.client.call(&Request::get(&["status"])).await?;
+    let plan = plan(args, &status.cluster, &Protection::of(&status))?;
     match context.out.format {
         Format::Json => context.out.json(&plan)?,
         Format::Table => context.out.line(&plan.text())?,
@@ -70,26 +127,39 @@ pub(super) async fn run(args: &AddArgs, mut context: Context) -> Outcome {
     context.out.flush()
 }
 
-fn plan(args: &AddArgs, cluster: &ClusterAnswer) -> Outcome<Plan> {
+fn plan(args: &AddArgs, cluster: &ClusterAnswer, protection: &Protection) -> Outcome<Plan> {
     let id = match args.site {
         Some(_) => None,
         None => Some(free_id(cluster)?),
     };
     let all_here = cluster.nodes.iter().all(|node| is_loopback(&node.peer));
     let is_local = all_here && args.host.as_deref().is_none_or(is_loopback);
-    let init = (!is_local).then(|| {
+    let authority = protection.authority.as_deref();
+    let dir = authority.unwrap_or_else(|| Path::new(CLUSTER_DIR));
+    let init = (protection.has_certificates || !is_local).then(|| {
         let whom = id.map_or_else(
             || "--any".to_owned(),
             |id| format!("--ids {}", id.argument()),
         );
-        format!("hark init --dir {CLUSTER_DIR} {whom}")
+        let dir = option("dir", &dir.to_string_lossy());
+        format!("hark init{dir} {whom} --if-missing")
     });
+    let name = id.map_or(Holder::Any, Holder::Node).dir_name();
+    let made = dir.join(&name);
+    let cluster_dir = if is_local { &made } else { Path::new(&name) };
+    let cluster_dir = init.is_some().then_some(cluster_dir);
     Ok(Plan {
         id: id.map(|id| id.0),
         changed: false,
+        serve: serve(args, cluster, id, is_local, cluster_dir),
+        first: (all_here && !is_local).then_some(match protection.has_certificates {
+            true => OPEN_PORTS_FIRST,
+            false => OPEN_FIRST,
+        }),
+        copy: (!is_local).then_some(made),
+        needs_authority: init.is_some() && authority.is_none(),
+        tls: protection.client_tls,
         init,
-        serve: serve(args, cluster, id, is_local),
-        first: (all_here && !is_local).then_some(OPEN_FIRST),
     })
 }
 
@@ -98,28 +168,28 @@ fn free_id(cluster: &ClusterAnswer) -> Outcome<NodeId> {
     cluster.free_id.map(NodeId).ok_or_else(full)
 }
 
-fn serve(args: &AddArgs, cluster: &ClusterAnswer, id: Option<NodeId>, is_local: bool) -> String {
-    let host = args.host.as_deref().unwrap_or(HOST);
-    let mut words = vec!["hark serve".to_owned()];
-    if let Some(id) = id {
-        words.push(format!("--id {}", id.argument()));
-    }
-    words.extend(args.site.map(|site| format!("--site {site}")));
+fn serve(
+    args: &AddArgs,
+    cluster: &ClusterAnswer,
+    id: Option<NodeId>,
+    is_local: bool,
+    cluster_dir: Option<&Path>,
+) -> String {
+    let mut line = "hark serve".to_owned();
+    line.extend(id.map(|id| format!(" --id {}", id.argument())));
+    line.extend(args.site.map(|site| format!(" --site {site}")));
     let name = id.map_or_else(|| "new".to_owned(), |id| id.to_string());
-    words.push(format!("--data hark-data-{name}"));
+    line += &format!(" --data hark-data-{name}");
     if is_local {
-        words.push("--http 127.0.0.1:0 --peer-address 127.0.0.1:0".to_owned());
+        line += " --http 127.0.0.1:0 --peer-address 127.0.0.1:0";
     } else {
-        words.push("--http 0.0.0.0:7070 --peer-address 0.0.0.0:7946".to_owned());
-        words.push(format!("--advertise {} --cluster-dir DIR", quoted(host)));
+        line += " --http 0.0.0.0:7070 --peer-address 0.0.0.0:7946";
+        line += &option("advertise", args.host.as_deref().unwrap_or(HOST));
     }
-    words.push(format!("--peers {}", peers(cluster)));
-    words.extend(
-        args.rack
-            .as_ref()
-            .map(|rack| format!("--rack {}", quoted(rack))),
-    );
-    words.join(" ")
+    line.extend(cluster_dir.map(|dir| option("cluster-dir", &dir.to_string_lossy())));
+    line += &option("peers", &peers(cluster));
+    line.extend(args.rack.as_ref().map(|rack| option("rack", rack)));
+    line
 }
 
 /// Those that are alive, or all if none is.
@@ -155,33 +225,30 @@ impl Plan {
             Some(id) => format!("Node {id} is free. "),
             None => String::new(),
         };
-        let init = self.init.as_ref().map_or_else(String::new, |init| {
-            format!(
-                "\nWhere the authority of the cluster is, make a certificate, and copy the directory \
-                 that it\nnames to the new machine as DIR:\n  {init}\n\nThen there"
-            )
-        });
-        let start = if self.init.is_some() {
-            ":"
-        } else {
-            "\nStart it with:"
-        };
-        let certificate = match (&self.init, self.id) {
-            (None, Some(id)) => format!(
-                "If the other nodes have certificates, make one with `hark init --dir DIR --ids {}`, where DIR has their\n\
-                 ca.key, and add --cluster-dir.\n",
-                NodeId(id).argument()
+        let mut text = format!("{who}Nothing has changed yet: the node joins when it starts.\n");
+        text.extend(self.first.map(|first| format!("\n{first}\n")));
+        if let Some(init) = &self.init {
+            text += match self.needs_authority {
+                true => {
+                    "\nMake its certificate where the cluster's ca.key is, and name that directory with --dir:"
+                }
+                false => "\nMake its certificate:",
+            };
+            text += &format!("\n  {init}\n");
+        }
+        text += &match &self.copy {
+            Some(dir) => format!(
+                "\nCopy {} to the new machine, and start the node beside it:",
+                dir.display()
             ),
-            _ => String::new(),
+            None => "\nStart it with:".to_owned(),
         };
-        let first = self
-            .first
-            .map_or_else(String::new, |it| format!("\n{it}\n"));
-        format!(
-            "{who}Nothing has changed yet: the node joins when it starts.\n{first}{init}{start}\n  \
-             {}\n{certificate}\nCopies of topics move to it by themselves.",
-            self.serve
-        )
+        text += &format!("\n  {}\n", self.serve);
+        text.extend(
+            self.tls
+                .map(|tls| format!("To serve clients over TLS like this cluster, add {tls}.\n")),
+        );
+        text + "\nCopies of topics move to it by themselves."
     }
 }
 
@@ -232,6 +299,10 @@ mod tests {
         }
     }
 
+    fn plan(args: &AddArgs, cluster: &ClusterAnswer) -> Outcome<Plan> {
+        super::plan(args, cluster, &Protection::default())
+    }
+
     fn args() -> AddArgs {
         AddArgs {
             site: None,
@@ -252,9 +323,7 @@ mod tests {
             Node 3 is free. Nothing has changed yet: the node joins when it starts.
 
             Start it with:
-              hark serve --id 3 --data hark-data-3 --http 127.0.0.1:0 --peer-address 127.0.0.1:0 --peers 127.0.0.1:1,[::1]:3
-            If the other nodes have certificates, make one with `hark init --dir DIR --ids 3`, where DIR has their
-            ca.key, and add --cluster-dir.
+              hark serve --id 3 --data hark-data-3 --http 127.0.0.1:0 --peer-address 127.0.0.1:0 --peers '127.0.0.1:1,[::1]:3'
 
             Copies of topics move to it by themselves."#]]
         .assert_eq(&plan.text());
@@ -272,12 +341,11 @@ mod tests {
         expect![[r#"
             Node 100 is free. Nothing has changed yet: the node joins when it starts.
 
-            Where the authority of the cluster is, make a certificate, and copy the directory that it
-            names to the new machine as DIR:
-              hark init --dir hark-cluster --ids 0d100
+            Make its certificate where the cluster's ca.key is, and name that directory with --dir:
+              hark init --dir hark-cluster --ids 0d100 --if-missing
 
-            Then there:
-              hark serve --id 0d100 --data hark-data-100 --http 0.0.0.0:7070 --peer-address 0.0.0.0:7946 --advertise HOST --cluster-dir DIR --peers a.example:7946 --rack 'it'\''s b'
+            Copy hark-cluster/node-100 to the new machine, and start the node beside it:
+              hark serve --id 0d100 --data hark-data-100 --http 0.0.0.0:7070 --peer-address 0.0.0.0:7946 --advertise HOST --cluster-dir node-100 --peers a.example:7946 --rack 'it'\''s b'
 
             Copies of topics move to it by themselves."#]]
         .assert_eq(&plan.text());
@@ -310,7 +378,7 @@ mod tests {
         assert_eq!(plan.id, None);
         assert_eq!(
             plan.init.as_deref(),
-            Some("hark init --dir hark-cluster --any")
+            Some("hark init --dir hark-cluster --any --if-missing")
         );
         assert!(plan.serve.contains("--site 1xx"), "{plan:?}");
         assert!(plan.serve.contains("--advertise b.example"), "{plan:?}");

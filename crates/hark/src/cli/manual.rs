@@ -1,0 +1,222 @@
+//! Checks the commands, options and variables in the manual and in messages against the real command line.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Command, CommandFactory as _};
+
+use super::Cli;
+use super::printed::{files, joined};
+
+/// Options of cargo and of the comparison in `bench/`.
+const FOREIGN_OPTIONS: &[&str] = &["locked", "release", "loads", "seconds", "sizes", "systems"];
+/// Parts of paths whose strings are not messages of the program.
+const NOT_MESSAGES: [&str; 6] = [
+    "test",
+    "/examples/",
+    "/e2e/",
+    "/sim/",
+    "/cli/",
+    "/advice.rs",
+];
+/// Code that begins with the program's name and is no command: inputs of key derivation, Python, and a synopsis.
+const NOT_COMMANDS: [&str; 4] = ["hark batch 1", "hark peer proof", "hark = ", "hark COMMAND"];
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// Returns the name and text of each page of the manual, with continued lines joined.
+fn pages() -> Vec<(String, String)> {
+    let mut paths = vec![root().join("README.md")];
+    files(&root().join("docs"), &[".md"], &mut paths);
+    paths.iter().map(|path| read(path)).collect()
+}
+
+/// Returns the string literals of each source file, up to its tests.
+fn messages() -> Vec<(String, String)> {
+    let mut paths = Vec::new();
+    files(&root().join("crates"), &[".rs"], &mut paths);
+    let sources = paths.iter().map(|path| read(path));
+    let is_other = |name: &str| NOT_MESSAGES.iter().any(|it| name.contains(it));
+    let literals = |(name, text): (String, String)| {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let code = code.replace("\\\"", "'").replace("'\"'", "");
+        let lines = code.lines().filter(|it| !it.trim().starts_with("//"));
+        let literals = lines.flat_map(|line| line.split('"').skip(1).step_by(2));
+        // A single word is an argument for some program, not a message.
+        let sentences: Vec<_> = literals.filter(|it| it.contains(' ')).collect();
+        (name, sentences.join("\n"))
+    };
+    sources
+        .filter(|(name, _)| !is_other(name))
+        .map(literals)
+        .collect()
+}
+
+fn read(path: &Path) -> (String, String) {
+    let name = path.strip_prefix(root()).unwrap().display().to_string();
+    (name, joined(&fs::read_to_string(path).unwrap()))
+}
+
+/// Splits a line into the commands that a shell would run. Also returns each word with an unquoted `?`, `*` or `[`.
+fn split(line: &str) -> (Vec<Vec<String>>, Vec<String>) {
+    let (mut commands, mut patterns) = (vec![Vec::new()], Vec::new());
+    let (mut word, mut quote, mut is_pattern) = (None::<String>, None, false);
+    for letter in line.chars().chain([' ']) {
+        match (quote, letter) {
+            (Some(open), _) if open == letter => quote = None,
+            (None, '\'' | '"') => {
+                quote = Some(letter);
+                word.get_or_insert_default();
+            }
+            (None, '#') if word.is_none() => break,
+            (None, ' ' | '|' | '&' | ';' | '<' | '>') => {
+                let is_pattern = std::mem::take(&mut is_pattern);
+                patterns.extend(word.clone().filter(|_| is_pattern));
+                commands.last_mut().unwrap().extend(word.take());
+                commands.extend((letter != ' ').then(Vec::new));
+            }
+            _ => {
+                is_pattern |= quote.is_none() && matches!(letter, '?' | '*' | '[');
+                word.get_or_insert_default().push(letter);
+            }
+        }
+    }
+    // A quotation that continues on the next line.
+    commands.last_mut().unwrap().extend(word);
+    (commands, patterns)
+}
+
+/// Returns why the parser refuses a command. In prose a command may be incomplete.
+fn parse_error(words: &[String], is_prose: bool) -> Option<String> {
+    let is_placeholder = |word: &str| {
+        word.contains(['{', '…', '$']) || word.chars().all(|it| it.is_ascii_uppercase())
+    };
+    let words = words.iter().filter(|word| *word != "…");
+    let words: Vec<&str> = words
+        .map(|word| if is_placeholder(word) { "1" } else { word })
+        .collect();
+    let error = Cli::command().try_get_matches_from(&words).err()?;
+    let value = error
+        .get(ContextKind::InvalidValue)
+        .map(ToString::to_string);
+    let is_fine = match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => true,
+        ErrorKind::InvalidValue if value.as_deref() == Some("") => is_prose,
+        ErrorKind::InvalidValue | ErrorKind::ValueValidation => value.as_deref() == Some("1"),
+        ErrorKind::MissingRequiredArgument
+        | ErrorKind::MissingSubcommand
+        | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => is_prose,
+        _ => false,
+    };
+    (!is_fine).then(|| error.to_string().lines().next().unwrap().to_owned())
+}
+
+/// Returns the lines of code blocks, and the code spans of prose, with whether they are prose.
+fn code(text: &str) -> Vec<(String, bool)> {
+    let mut found = Vec::new();
+    for (index, part) in text.split("```").enumerate() {
+        if index % 2 == 1 {
+            let lines = part.lines().map(|it| it.trim().trim_start_matches("$ "));
+            found.extend(lines.map(|line| (line.to_owned(), false)));
+        } else {
+            let spans = part.split('`').skip(1).step_by(2);
+            found.extend(spans.map(|span| (span.replace('\n', " "), true)));
+        }
+    }
+    found
+}
+
+#[test]
+fn every_command_is_accepted_by_the_parser() {
+    let (mut seen, mut faults) = (0, Vec::new());
+    for (name, text) in pages().into_iter().chain(messages()) {
+        for (line, is_prose) in code(&text) {
+            let is_synopsis = is_prose
+                && line.starts_with("hark ")
+                && (line.contains("\\|") || line.contains(" ["));
+            if is_synopsis || NOT_COMMANDS.iter().any(|it| line.starts_with(it)) {
+                continue;
+            }
+            let (commands, patterns) = split(&line);
+            let run = |program: &'static str| {
+                commands
+                    .iter()
+                    .filter(move |it| it.first().is_some_and(|it| it == program))
+            };
+            for words in run("hark") {
+                seen += 1;
+                let error = parse_error(words, is_prose);
+                faults.extend(error.map(|error| format!("{name}: {line}: {error}")));
+            }
+            // zsh, the default shell of macOS, refuses a pattern that matches no file.
+            if run("curl").next().is_some() && !patterns.is_empty() {
+                faults.push(format!("{name}: {patterns:?} need quotes"));
+            }
+        }
+    }
+    assert!(seen > 200, "{seen}");
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn every_option_that_is_named_exists() {
+    let mut known = BTreeSet::new();
+    let mut command = Cli::command();
+    command.build();
+    collect_options(&command, &mut known);
+    let spans = pages().into_iter().flat_map(|(name, text)| {
+        let spans = code(&text)
+            .into_iter()
+            .filter(|(span, _)| span.starts_with("--"));
+        spans.map(move |(span, _)| (name.clone(), span))
+    });
+    let (mut seen, mut faults) = (0, Vec::new());
+    for (name, text) in spans.chain(messages()) {
+        let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
+        let options = words.filter_map(|word| word.strip_prefix("--"));
+        for option in options.filter(|it| it.starts_with(|it: char| it.is_ascii_lowercase())) {
+            seen += 1;
+            if !known.contains(option) && !FOREIGN_OPTIONS.contains(&option) {
+                faults.push(format!("{name}: --{option}"));
+            }
+        }
+    }
+    assert!(seen > 200, "{seen}");
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+fn collect_options(command: &Command, known: &mut BTreeSet<String>) {
+    for option in command.get_arguments() {
+        let aliases = option.get_all_aliases().into_iter().flatten();
+        known.extend(
+            option
+                .get_long()
+                .into_iter()
+                .chain(aliases)
+                .map(str::to_owned),
+        );
+    }
+    for below in command.get_subcommands() {
+        collect_options(below, known);
+    }
+}
+
+#[test]
+fn mistakes_are_found() {
+    for (line, is_prose, is_wrong) in [
+        ("hark sub news --from 1h # comment", false, false),
+        ("hark node remove ID --yes", false, false),
+        ("hark node remove", true, false),
+        ("hark node remove", false, true),
+        ("hark topic create t --partitions many", true, true),
+        ("hark pub t a b c", false, true),
+    ] {
+        let error = parse_error(&split(line).0[0], is_prose);
+        assert_eq!(error.is_some(), is_wrong, "{line}: {error:?}");
+    }
+    assert_eq!(split("curl a?b 'c?d' | jq").1, ["a?b"]);
+}
