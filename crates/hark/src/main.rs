@@ -28,6 +28,9 @@ fn run(cli: cli::Cli) -> Outcome {
     let Some(command) = cli.command else {
         return cli::print_help();
     };
+    if matches!(command, cli::Command::Serve(_)) {
+        node::limit_malloc_arenas();
+    }
     terminal::advice::repeat_options(&cli.connection);
     let (settings, serve) = config::load(cli.common)?;
     commands::run(command, settings, serve)

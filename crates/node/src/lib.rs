@@ -7,6 +7,7 @@
 //! again.
 
 mod access;
+mod allocator;
 mod banner;
 mod cluster;
 pub mod discovery;
@@ -25,6 +26,7 @@ mod storage;
 mod transport;
 
 pub use access::ADMIN_TOKEN;
+pub use allocator::limit_malloc_arenas;
 pub use banner::{Banner, local_url};
 pub use options::{ServeOptions, http_address};
 pub use plan::peers_file::PeersFile;
@@ -33,8 +35,3 @@ pub use serve::serve;
 pub use storage::{
     Engine, is_data_directory, lock as lock_directory, open_stopped, standalone_broker,
 };
-
-/// Publishing a small message takes dozens of small allocations, on whatever thread. Declared here because the
-/// program's own crate is not optimised.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -8,6 +8,7 @@
 )]
 
 mod advice;
+mod allocator;
 mod bench;
 mod command_line;
 mod configuration;
