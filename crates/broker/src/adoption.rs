@@ -82,10 +82,12 @@ impl Adoption {
                     self.node.provisional.remove(*id);
                     progress.settled.retain(|log| log.topic != *id);
                 }
-                Err(error) if progress.warned.insert(*id) => tracing::warn!(
-                    topic = %name, %error,
-                    "cannot resolve a topic that was created without a majority; its messages are kept, and the node retries"
-                ),
+                Err(error) if self.node.can_propose() && progress.warned.insert(*id) => {
+                    tracing::warn!(
+                        topic = %name, %error,
+                        "cannot resolve a topic that was created without a majority; its messages are kept, and the node retries"
+                    )
+                }
                 Ok(false) | Err(_) => {}
             }
         }
