@@ -10,8 +10,10 @@ use clap::{Command, CommandFactory as _};
 use super::Cli;
 use super::printed::{files, joined};
 
-/// Options of cargo and of the comparison in `bench/`.
-const FOREIGN_OPTIONS: &[&str] = &["locked", "release", "loads", "seconds", "sizes", "systems"];
+/// Options of gpg, of cargo and of the comparison in `bench/`.
+const FOREIGN_OPTIONS: &[&str] = &[
+    "batch", "locked", "release", "loads", "seconds", "sizes", "systems",
+];
 /// Parts of paths whose strings are not messages of the program.
 const NOT_MESSAGES: [&str; 6] = [
     "test",
