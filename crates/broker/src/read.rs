@@ -34,8 +34,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 pub(crate) use self::decode::Decoder;
 pub(crate) use self::output::Output;
+pub(crate) use self::progress::Read;
 use self::progress::next_answer;
-pub(crate) use self::progress::{FIRST_ANSWER_WAIT_MAX, Read};
 use self::scan::Scanned;
 pub(crate) use self::scan::{Purpose, Scan};
 pub(crate) use self::start::check_cursor;

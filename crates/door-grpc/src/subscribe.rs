@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use broker::{Delivered, GapReason, Operation, Resource, Start};
+use broker::{Delivered, GapReason, MemberOptions, Operation, Resource, Start};
 use door::{Door, Follower, Item, Member, ReadOptions};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
@@ -18,6 +18,9 @@ use crate::words::{self, given};
 
 /// A response takes no further record once it has this size. A slow client holds few of them, and the rest can be read again.
 const RESPONSE_BYTES: usize = 32 * 1024;
+/// The most records in a member's first response. Its first commit then comes soon, and tells the group to wait for it
+/// in a handover.
+const FIRST_RECORDS_MAX: usize = 16;
 /// What a cursor takes for each partition, about. Responses grow with it.
 const POSITION_BYTES: usize = 16;
 /// How long one read waits. Nothing is sent when it ends.
@@ -46,6 +49,9 @@ pub(crate) async fn subscribe(
     // All but records and gaps, as the client knows it.
     let mut told = SubscribeResponse::default();
     let mut wait = Duration::ZERO;
+    let mut records_max = follower
+        .assignment()
+        .map_or(usize::MAX, |_| FIRST_RECORDS_MAX);
     loop {
         let is_ready = async {
             follower.fill(std::mem::replace(&mut wait, WAIT)).await?;
@@ -61,9 +67,12 @@ pub(crate) async fn subscribe(
             denied = &mut denied => return Err(denied.into()),
             ready = is_ready => ready?,
         }
-        let mut response = next_response(&mut follower, &told);
+        let mut response = next_response(&mut follower, &told, records_max);
         if response == told {
             continue;
+        }
+        if !response.records.is_empty() {
+            records_max = usize::MAX;
         }
         let encoded = frames::encode(&response);
         (response.records, response.gaps) = Default::default();
@@ -80,6 +89,11 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<Follower, Refus
     if given(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
         return Err(Refusal::request(
             "'consumer' and 'session_timeout_ms' need a 'group'",
+        ));
+    }
+    if request.commit.is_some() || request.max_uncommitted.is_some() {
+        return Err(Refusal::request(
+            "'commit' and 'max_uncommitted' need a 'group'",
         ));
     }
     let topic = words::topic_name(&request.topic)?;
@@ -104,8 +118,6 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
     let of_others = [
         ("cursor", !request.cursor.is_empty()),
         ("partitions", !request.partitions.is_empty()),
-        ("prefer", request.prefer.is_some()),
-        ("prefer_name", !request.prefer_name.is_empty()),
         ("order", !matches!(request.order.as_str(), "" | "partition")),
     ];
     if let Some((name, _)) = of_others.iter().find(|(_, is_given)| *is_given) {
@@ -118,7 +130,22 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
         return Err(Refusal::request("'group' needs 'consumer'"));
     }
     let start = given(&request.start).map(|text| words::start(text, door.client().now()));
+    let options = MemberOptions {
+        after: None,
+        prefer: words::preferred_node(door, request.prefer, &request.prefer_name)?,
+        never_commits: request.commit == Some(false),
+        max_uncommitted: request.max_uncommitted,
+    };
+    if options.max_uncommitted == Some(0) {
+        return Err(Refusal::request("'max_uncommitted' is at least 1"));
+    }
+    if options.max_uncommitted.is_some() && options.never_commits {
+        return Err(Refusal::request(
+            "give 'max_uncommitted' or 'commit: false', not both",
+        ));
+    }
     let member = Member {
+        options,
         topic: words::topic_name(&request.topic)?,
         start: start.transpose()?.unwrap_or(Start::Earliest),
         session_timeout: request
@@ -141,13 +168,18 @@ fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Refu
 }
 
 /// The next of the items that were read ahead.
-fn next_response(follower: &mut Follower, told: &SubscribeResponse) -> SubscribeResponse {
+fn next_response(
+    follower: &mut Follower,
+    told: &SubscribeResponse,
+    records_max: usize,
+) -> SubscribeResponse {
     let mut response = SubscribeResponse {
         unavailable: told.unavailable.clone(),
         ..SubscribeResponse::default()
     };
     let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * follower.cursor().positions().len());
     while room > 0
+        && response.records.len() < records_max
         && let Some(item) = follower.pop()
     {
         match item {

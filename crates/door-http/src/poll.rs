@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use broker::{GroupPoll, Poll, Polled, Start};
+use broker::{GroupPoll, MemberOptions, Poll, Polled, Start};
 use door::ReadOptions;
 use http_api::{
     NodeRef, Partitions, PollAnswer, list_text_or_null, owned_text_or_null, record_answer, too_many,
@@ -14,7 +14,6 @@ use model::limits::{
 };
 use model::{PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
-use wire::cursor::Cursor;
 
 use crate::convert::{assignment, cursor, gap_answer, unavailable};
 use crate::door::Door;
@@ -39,6 +38,7 @@ pub(crate) struct PollQuery {
     consumer: Option<String>,
     session_timeout_ms: Option<u64>,
     auto_commit: Option<bool>,
+    commit: Option<bool>,
     after: Option<String>,
     prefer: Option<NodeRef>,
     order: Option<Order>,
@@ -70,11 +70,13 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
     if query.group.is_some() {
         // Joining a group takes partitions from its other members, and a cursor commits.
         reader.refuse_link("a browser reads for a group with POST /poll")?;
-        let (poll, after) = group_poll(query, door.client().now())?;
+        let prefer = door.resolve_node(query.prefer.as_ref())?;
+        let (poll, options) = group_poll(query, door.client().now())?;
+        let options = MemberOptions { prefer, ..options };
         if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
-        Box::pin(wait_in_group(&door, &reader, poll, after)).await
+        Box::pin(wait_in_group(&door, &reader, poll, options)).await
     } else {
         let options = read_options(&door, query.prefer.as_ref(), query.order)?;
         let poll = plain_poll(query, door.client().now())?;
@@ -96,6 +98,7 @@ pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, Refus
         ("consumer", query.consumer.is_some()),
         ("session_timeout_ms", query.session_timeout_ms.is_some()),
         ("auto_commit", query.auto_commit.is_some()),
+        ("commit", query.commit.is_some()),
         ("after", query.after.is_some()),
     ];
     if let Some((name, _)) = of_groups.iter().find(|(_, given)| *given) {
@@ -113,15 +116,16 @@ pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, Refus
 pub(crate) fn group_poll(
     query: PollQuery,
     now: Timestamp,
-) -> Result<(GroupPoll, Option<Cursor>), Refusal> {
+) -> Result<(GroupPoll, MemberOptions), Refusal> {
     if query.partition.is_some() {
         return Err(invalid(
             "a group assigns the partitions: leave out 'partition'".into(),
         ));
     }
-    if query.prefer.is_some() {
+    let never_commits = query.commit == Some(false);
+    if never_commits && query.auto_commit == Some(true) {
         return Err(invalid(
-            "a group reads through its coordinator: leave out 'prefer'".into(),
+            "give 'commit=false' or 'auto_commit=true', not both".into(),
         ));
     }
     if query.order == Some(Order::Hlc) {
@@ -133,11 +137,21 @@ pub(crate) fn group_poll(
         .consumer
         .ok_or_else(|| invalid("'group' needs 'consumer'".into()))?;
     let after = query.after.as_deref().map(cursor).transpose()?;
+    let done = query.cursor.as_deref().map(cursor).transpose()?;
+    let (done, after) = match never_commits {
+        true => (None, after.or(done)),
+        false => (done, after),
+    };
+    let options = MemberOptions {
+        after,
+        never_commits,
+        ..MemberOptions::default()
+    };
     let poll = GroupPoll {
         group: query.group.unwrap_or_default(),
         consumer,
         topic: topic_name(&query.topic)?,
-        done: query.cursor.as_deref().map(cursor).transpose()?,
+        done,
         start: query
             .from
             .as_deref()
@@ -147,7 +161,7 @@ pub(crate) fn group_poll(
         wait: wait_time(query.timeout_ms),
         session_timeout: session_timeout(query.session_timeout_ms),
     };
-    Ok((poll, after))
+    Ok((poll, options))
 }
 
 async fn wait(door: &Door, reader: &Reader, poll: Poll, options: ReadOptions) -> Reply {
@@ -161,10 +175,10 @@ async fn wait_in_group(
     door: &Door,
     reader: &Reader,
     poll: GroupPoll,
-    after: Option<Cursor>,
+    options: MemberOptions,
 ) -> Reply {
     let topic = poll.topic.clone();
-    let answered = door.client().group_poll(poll, after);
+    let answered = door.client().group_poll(poll, options);
     let answered = door
         .wait_for_records(&reader.connection, answered)
         .await??;

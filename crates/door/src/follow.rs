@@ -5,7 +5,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use broker::{
-    Assignment, Delivered, FetchError, Gap, GroupError, GroupPoll, Poll, Polled, Start, Unavailable,
+    Assignment, Delivered, FetchError, Gap, GroupError, GroupPoll, MemberOptions, Poll, Polled,
+    Start, Unavailable,
 };
 use listener::{ReaderSlot, UNCOUNTED_BYTES};
 use memory::{Hold, Kept};
@@ -49,7 +50,7 @@ pub struct Follower {
 #[derive(Debug)]
 enum Source {
     Alone(Poll, ReadOptions),
-    Member(GroupPoll, Assignment),
+    Member(GroupPoll, MemberOptions, Assignment),
 }
 
 /// A reader in a group.
@@ -65,6 +66,8 @@ pub struct Member {
     pub start: Start,
     /// How long it stays a member after its stream has ended.
     pub session_timeout: Duration,
+    /// How it reads. The follower sets `after`.
+    pub options: MemberOptions,
 }
 
 /// What a reader is told.
@@ -117,7 +120,7 @@ impl Follower {
             max_records: RECORDS_AHEAD_MAX,
             wait: Duration::ZERO,
         };
-        let source = Source::Member(poll, Assignment::default());
+        let source = Source::Member(poll, member.options, Assignment::default());
         Self::new(door, slot, source, Cursor::awaiting())
     }
 
@@ -139,7 +142,7 @@ impl Follower {
     pub const fn topic(&self) -> &TopicName {
         match &self.source {
             Source::Alone(poll, _) => &poll.topic,
-            Source::Member(poll, _) => &poll.topic,
+            Source::Member(poll, ..) => &poll.topic,
         }
     }
 
@@ -158,7 +161,7 @@ impl Follower {
     pub const fn assignment(&self) -> Option<&Assignment> {
         match &self.source {
             Source::Alone(..) => None,
-            Source::Member(_, assignment) => Some(assignment),
+            Source::Member(.., assignment) => Some(assignment),
         }
     }
 
@@ -222,7 +225,7 @@ impl Follower {
 
     /// Keeps a member in its group while its client takes nothing. Returns only when that fails. May be dropped.
     pub async fn keep_membership(&mut self) -> GroupError {
-        let Source::Member(poll, held) = &self.source else {
+        let Source::Member(poll, options, held) = &self.source else {
             return pending().await;
         };
         loop {
@@ -232,15 +235,17 @@ impl Follower {
                 max_records: 1,
                 ..poll.clone()
             };
-            match self
-                .door
-                .client()
-                .group_poll(beat, Some(self.end.clone()))
-                .await
-            {
-                Ok(answer) if answer.assignment == *held => {}
-                // What was read ahead may be another member's now.
-                Ok(_) => self.ahead = Kept::gone(),
+            let options = MemberOptions {
+                after: Some(self.end.clone()),
+                ..options.clone()
+            };
+            match self.door.client().group_poll(beat, options).await {
+                Ok(answer) if answer.assignment == *held || answer.assignment.generation == 0 => {}
+                // Records that were read ahead and not sent may be another member's now.
+                Ok(_) => {
+                    self.ahead = Kept::gone();
+                    self.end.clone_from(&self.cursor);
+                }
                 Err(error) => return error,
             }
             self.polled = Instant::now();
@@ -258,12 +263,8 @@ impl Follower {
                 self.cursor = Cursor::new(polled.cursor.topic(), []);
                 poll.partitions = poll.partitions.take().filter(|_| is_new);
             }
-            Source::Member(..)
-                if assignment.generation == 0 && polled.cursor.positions().is_empty() =>
-            {
-                return false;
-            }
-            Source::Member(_, held) => {
+            Source::Member(..) if assignment.generation == 0 => return false,
+            Source::Member(.., held) => {
                 *held = assignment;
                 self.cursor = before(polled);
             }
@@ -303,12 +304,16 @@ impl Follower {
                 let request = options.request(&self.door, poll);
                 Ok((client.poll(request).await?, Assignment::default()))
             }
-            Source::Member(poll, _) => {
+            Source::Member(poll, options, _) => {
                 let poll = GroupPoll {
                     wait,
                     ..poll.clone()
                 };
-                let answer = client.group_poll(poll, Some(cursor)).await?;
+                let options = MemberOptions {
+                    after: Some(cursor),
+                    ..options.clone()
+                };
+                let answer = client.group_poll(poll, options).await?;
                 Ok((answer.polled, answer.assignment))
             }
         }

@@ -124,6 +124,12 @@ impl Coordinator {
                     g.begin(cx, token, begin);
                 });
             }
+            Request::LateCommit(commit) => {
+                let name = commit.group.clone();
+                self.ask(token, &name, Error::GroupNotFound, |g, cx| {
+                    g.store_commits(cx, token, None, commit.offsets);
+                });
+            }
             Request::FetchCommits(fetch) => {
                 let nothing = Group::new(fetch.group.clone(), self.now);
                 let answer = self

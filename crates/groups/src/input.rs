@@ -70,6 +70,9 @@ pub enum Request {
     /// Remember where the group begins in partitions that have no commit yet, also those of other members:
     /// [`Answer::Committed`](crate::Answer::Committed).
     Begin(CommitRequest),
+    /// Store a commit without checking its fence or who owns the partitions. The host vouches that it
+    /// only moves forward: [`Answer::Committed`](crate::Answer::Committed).
+    LateCommit(CommitRequest),
     /// Ask how far the group has read: [`Answer::Commits`](crate::Answer::Commits).
     FetchCommits(FetchCommits),
     /// Ask for everything about a group: [`Answer::Description`](crate::Answer::Description).

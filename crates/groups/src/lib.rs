@@ -35,6 +35,10 @@
 //! its successor's commits. Where the coordinator assigned, a commit for a partition that the
 //! member does not own is refused too.
 //!
+//! **Deliveries.** For members that read through the coordinator, [`Deliveries`] tracks the records
+//! that each has received and not committed. It delays handovers, paces slow members, and decides
+//! which late commits the host stores with [`Request::LateCommit`].
+//!
 //! **Durability.** What the coordinator says was stored first: a commit is answered, and a
 //! generation is told to its members, only after [`Input::Persisted`]. The host appends the
 //! records of every [`Output::Persist`] in the order in which it got them. After a restart
@@ -57,6 +61,7 @@ extern crate alloc;
 pub mod assign;
 mod commits;
 mod coordinator;
+mod deliveries;
 mod error;
 mod group;
 mod input;
@@ -72,6 +77,7 @@ mod topics;
 
 pub use commits::Commit;
 pub use coordinator::Coordinator;
+pub use deliveries::{Claim, Deliveries, Delivery, Grant, GroupState};
 pub use error::Error;
 pub use input::{
     Assigns, CommitRequest, Departure, Fence, FetchCommits, Input, Join, Leave, Request, Sync,

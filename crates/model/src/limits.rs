@@ -127,6 +127,12 @@ pub const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(1800);
 pub const SESSION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// Longest time that a rebalance waits for a member; a member that asks for more gets this.
 pub const REBALANCE_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+/// Longest time that a live member keeps a reassigned partition without committing anything.
+pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long after its last request a consumer whose session has expired can still commit.
+pub const LATE_COMMIT_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Most consumers of one group that are remembered for late commits beyond [`SESSION_TIMEOUT_MAX`].
+pub const LATE_CONSUMERS_MAX: usize = 1_000;
 /// Most assignment protocols that one member offers.
 pub const GROUP_PROTOCOLS_PER_MEMBER_MAX: usize = 64;
 /// Most bytes that one member's subscription and protocols take.

@@ -41,7 +41,7 @@ pub struct GroupPoll {
     pub topic: TopicName,
     /// What the member has finished: committed before anything is read. Without it reading goes on
     /// at the group's commits, so records that were not committed come again. Never moves a commit
-    /// back, and passes over partitions that are not the member's any more.
+    /// back.
     pub done: Option<Cursor>,
     /// Where a partition begins that the group never committed. Unless it is the earliest, the place
     /// found is committed at once, so that "latest" is looked up once and not at every poll.
@@ -54,6 +54,29 @@ pub struct GroupPoll {
     pub wait: Duration,
     /// How long the member may be silent between two polls.
     pub session_timeout: Duration,
+}
+
+/// The optional parts of a [`GroupPoll`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MemberOptions {
+    /// The end of the records that the member is still processing. The poll continues there instead of at the group's
+    /// commits, and no other member gets those partitions until the records are committed.
+    pub after: Option<Cursor>,
+    /// The node whose replicas are read. If it does not answer, the leaders are read.
+    pub prefer: Option<NodeId>,
+    /// Whether the member only looks at records: it advances by `after` alone, and no handover waits for it.
+    pub never_commits: bool,
+    /// The most records of the topic that a member that reads ahead has uncommitted. The poll waits for its commits.
+    pub max_uncommitted: Option<u32>,
+}
+
+impl From<Option<Cursor>> for MemberOptions {
+    fn from(after: Option<Cursor>) -> Self {
+        Self {
+            after,
+            ..Self::default()
+        }
+    }
 }
 
 /// The answer to a group poll. The cursor covers the member's partitions only. While the group is

@@ -1,13 +1,13 @@
 //! Reading in groups, and managing them.
 
 use model::TopicName;
-use wire::cursor::Cursor;
 
 use super::Operation::{Alter, Delete, Describe, Read};
 use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
 use crate::api::{
-    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, Start,
+    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
+    Start,
 };
 use crate::error::GroupError;
 use crate::remote::GroupAsk;
@@ -36,13 +36,13 @@ impl Client {
         })
     }
 
-    /// Reads as a member of a group. A member with unfinished records continues `after` them instead of at the group's
-    /// commits. Partitions in `after` that it no longer holds are ignored.
+    /// Reads as a member of a group. The options may be just [`MemberOptions::after`].
     pub fn group_poll(
         &self,
         mut poll: GroupPoll,
-        after: Option<Cursor>,
+        options: impl Into<MemberOptions>,
     ) -> GroupCall<'_, GroupPolled> {
+        let options = options.into();
         poll.wait = self.caller().limit(poll.wait);
         let (topic, group) = (poll.topic.clone(), poll.group.clone());
         let granted = move || {
@@ -55,7 +55,7 @@ impl Client {
             if let Some(done) = &poll.done {
                 Box::pin(self.check_cursor(done)).await?;
             }
-            services.groups.group_poll_of(address, poll, after).await
+            services.groups.group_poll_of(address, poll, options).await
         });
         Box::pin(self.while_allowed(read, move || granted().map(drop)))
     }

@@ -30,9 +30,13 @@ impl Groups {
         group: &str,
     ) -> Result<(), GroupError> {
         let group = name::<GroupName>(group)?;
+        let ledger = coordinator.ledgers.of(&group);
+        let exclusive = ledger.commits.write().await;
         let deleted = coordinator.ask(Request::DeleteGroup(group.clone())).await;
         let deleted = deleted.ok_or_else(stopping)?;
         deleted.map_err(|error| refused(&error, group.as_str(), ""))?;
+        ledger.clear();
+        drop(exclusive);
         self.progress.forget(&group);
         Box::pin(self.tell_progress()).await;
         Ok(())

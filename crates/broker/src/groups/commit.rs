@@ -46,6 +46,16 @@ impl Coordinator {
         Self::outcome_for(slot, membership, begun.await)
     }
 
+    /// Commits without a fence, while the group may have members.
+    pub(super) async fn commit_late(
+        &self,
+        group: &GroupName,
+        positions: Positions,
+    ) -> Result<(), Error> {
+        self.commit_by(Request::LateCommit, group, None, positions)
+            .await
+    }
+
     async fn commit_by(
         &self,
         request: impl FnOnce(CommitRequest) -> Request,
@@ -140,16 +150,12 @@ impl Coordinator {
         known.ok_or_else(|| GroupError::NotMember(slot.consumer.as_str().to_owned()))
     }
 
-    /// The same member in a later generation that it has not heard of yet, if its commit was refused for that.
-    fn since_rebalanced(
+    /// Returns the same member in a later generation that it has not heard of yet.
+    pub(super) fn since_rebalanced(
         &self,
         slot: &Slot,
         before: &Membership,
-        committed: &Result<(), GroupError>,
     ) -> Option<Arc<Membership>> {
-        if *committed != Err(GroupError::Rebalanced) {
-            return None;
-        }
         let now = self.described(slot)?;
         (now.member == before.member && now.generation != before.generation).then_some(now)
     }
@@ -180,14 +186,15 @@ impl Groups {
         coordinator: &Coordinator,
         commit: Commit,
     ) -> Result<(), GroupError> {
-        let positions = positions_of(&*self.topic_of(&commit.cursor).await?, &commit.cursor);
         match &commit.consumer {
             Some(consumer) => {
                 let slot = coordinator.known_slot(&commit.group, consumer)?;
-                let committed = self.commit_all(coordinator, &slot, positions.clone()).await;
-                self.or_handled(&slot.group, &positions, committed)
+                self.commit_explicitly(coordinator, &slot, &commit.cursor)
+                    .await
             }
             None => {
+                let positions =
+                    positions_of(&*self.topic_of(&commit.cursor).await?, &commit.cursor);
                 let group = name::<GroupName>(&commit.group)?;
                 self.set_positions(coordinator, &group, positions).await?;
                 self.node.counts.commits.add(1);
@@ -204,8 +211,12 @@ impl Groups {
         positions: Positions,
     ) -> Result<(), GroupError> {
         let gossiped = self.in_gossiped(&positions);
+        let ledger = coordinator.ledgers.of(group);
+        let exclusive = ledger.commits.write().await;
         let committed = coordinator.commit(group, None, positions).await;
         committed.map_err(|error| refused(&error, group.as_str(), ""))?;
+        ledger.clear();
+        drop(exclusive);
         if !gossiped.is_empty() {
             self.progress.set(group, &gossiped);
             Box::pin(self.tell_progress()).await;
@@ -214,7 +225,7 @@ impl Groups {
     }
 
     /// The topic that a cursor belongs to.
-    async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
+    pub(super) async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
         self.topics.look_for(cursor.topic()).await?;
         let topic = self
             .topics
@@ -222,89 +233,6 @@ impl Groups {
             .ok_or(FetchError::ForeignCursor)?;
         check_cursor(&topic, cursor)?;
         Ok(topic)
-    }
-
-    /// Commits what a member has finished, before it reads on. A position before the group's commit is passed over:
-    /// the partition's owner in between has read further. So is one in a partition that the member no longer holds.
-    pub(super) async fn commit_done(
-        &self,
-        coordinator: &Coordinator,
-        slot: &Slot,
-        done: &Cursor,
-    ) -> Result<(), GroupError> {
-        let topic = self.topic_of(done).await?;
-        let handled = positions_of(&topic, done);
-        let committed = self.commit_mine(coordinator, slot, handled.clone()).await;
-        self.or_handled(&slot.group, &handled, committed)
-    }
-
-    /// What a member has handled of a gossiped topic counts, also when it is one no longer, or was one on the other side of
-    /// a cut.
-    fn or_handled(
-        &self,
-        group: &GroupName,
-        positions: &Positions,
-        committed: Result<(), GroupError>,
-    ) -> Result<(), GroupError> {
-        if !matches!(
-            committed,
-            Err(GroupError::NotMember(_) | GroupError::Rebalanced)
-        ) {
-            return committed;
-        }
-        let gossiped = self.in_gossiped(positions);
-        if gossiped.is_empty() {
-            return committed;
-        }
-        self.progress.advance(group, &gossiped);
-        Ok(())
-    }
-
-    async fn commit_mine(
-        &self,
-        coordinator: &Coordinator,
-        slot: &Slot,
-        positions: Positions,
-    ) -> Result<(), GroupError> {
-        let _turn = slot.committing.lock().await;
-        let membership = coordinator.known_membership(slot)?;
-        let mine = |membership: &Membership| {
-            let held = |partition| membership.partitions.binary_search(partition).is_ok();
-            let mine = positions.iter().filter(|(partition, _)| held(partition));
-            news(coordinator, slot, mine.copied().collect())
-        };
-        let committed = self
-            .commit_positions(coordinator, slot, &membership, mine(&membership))
-            .await;
-        match coordinator.since_rebalanced(slot, &membership, &committed) {
-            Some(now) => {
-                self.commit_positions(coordinator, slot, &now, mine(&now))
-                    .await
-            }
-            None => committed,
-        }
-    }
-
-    /// Commits exactly these positions, also back; refused if a partition is not the member's any more.
-    async fn commit_all(
-        &self,
-        coordinator: &Coordinator,
-        slot: &Slot,
-        positions: Positions,
-    ) -> Result<(), GroupError> {
-        let _turn = slot.committing.lock().await;
-        let membership = coordinator.known_membership(slot)?;
-        let committed = self
-            .commit_positions(coordinator, slot, &membership, positions.clone())
-            .await;
-        match coordinator.since_rebalanced(slot, &membership, &committed) {
-            Some(now) => {
-                // Somebody else may have read further in between.
-                let news = news(coordinator, slot, positions);
-                self.commit_positions(coordinator, slot, &now, news).await
-            }
-            None => committed,
-        }
     }
 
     /// Commits for a member, and counts it.
@@ -324,14 +252,6 @@ impl Groups {
         self.node.counts.commits.add(1);
         Ok(())
     }
-}
-
-/// The positions that lie behind what the group has committed.
-fn news(coordinator: &Coordinator, slot: &Slot, mut positions: Positions) -> Positions {
-    let asked = positions.iter().map(|(partition, _)| *partition).collect();
-    let known = coordinator.commits(&slot.group, Some(asked));
-    positions.retain(|(partition, offset)| known.get(partition).is_none_or(|known| offset > known));
-    positions
 }
 
 pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {

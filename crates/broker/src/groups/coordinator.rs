@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::Progress;
+use super::handover::Ledgers;
 use super::log::{Log, Pending};
 use super::shared::Shared;
 use super::slot::Slots;
@@ -28,6 +29,8 @@ pub(crate) struct Coordinator {
     pub(super) machine: Mutex<Machine>,
     /// The consumers that doors spoke for.
     pub(super) slots: Slots,
+    /// The records that consumers have received and not committed.
+    pub(super) ledgers: Ledgers,
     /// Names that several programs use.
     pub(super) shared: Shared,
     pub(super) node: Arc<Node>,
@@ -102,6 +105,7 @@ impl Coordinator {
                 is_stopped: false,
             }),
             slots: Slots::default(),
+            ledgers: Ledgers::default(),
             shared: Shared::default(),
             node,
             log,
@@ -151,6 +155,9 @@ impl Coordinator {
     /// Forgets consumers that have not been heard of for long.
     pub(crate) fn forget_silent(&self) {
         self.slots.forget_silent(self.node.now());
+        let catalog = self.node.catalog();
+        self.ledgers
+            .prune(self.node.now(), |topic| catalog.is_deleted(topic));
         self.shared.forget();
     }
 

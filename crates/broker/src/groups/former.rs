@@ -5,17 +5,62 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::groups::GroupName;
-use model::{Offset, PartitionId, PartitionIndex};
+use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
 use super::Groups;
 use super::coordinator::Coordinator;
-use crate::api::{GroupPoll, Start};
+use crate::api::{GroupPoll, MemberOptions, Polled, Start};
 use crate::error::FetchError;
 use crate::topic::Topic;
 
 impl Groups {
+    /// Returns the topic that a member reads under this name, and where it starts in partitions without a commit.
+    /// A member that never commits follows its own cursor from topic to topic.
+    pub(super) async fn topic_of_member(
+        &self,
+        coordinator: &Coordinator,
+        group: &GroupName,
+        poll: &GroupPoll,
+        options: &MemberOptions,
+    ) -> Result<(Arc<Topic>, Start), FetchError> {
+        let (topic, start) = self.topic_of_group(coordinator, group, poll).await?;
+        let after = options.after.as_ref().filter(|_| options.never_commits);
+        let Some(after) = after.filter(|after| after.topic() != topic.id) else {
+            return Ok((topic, start));
+        };
+        self.topics.look_for(after.topic()).await?;
+        let own = self.topics.by_id(after.topic());
+        Ok(match own.filter(|own| own.name == poll.topic) {
+            Some(own) => (own, Start::Earliest),
+            None => (topic, start),
+        })
+    }
+
+    /// Returns the successor of a topic if an answer is empty and at the end of all `assigned` partitions.
+    pub(super) fn successor_after(
+        &self,
+        topic: &Topic,
+        assigned: &[PartitionId],
+        polled: &Polled,
+    ) -> Option<TopicId> {
+        if !polled.records.is_empty() || !polled.gaps.is_empty() {
+            return None;
+        }
+        let position = |id: &PartitionId| {
+            (
+                id.index,
+                polled.cursor.position(id.index).unwrap_or_default(),
+            )
+        };
+        let positions = Vec::from_iter(assigned.iter().map(position));
+        let next = self
+            .topics
+            .by_id(self.topics.next_after(topic, &positions)?)?;
+        (next.name == topic.name).then_some(next.id)
+    }
+
     /// The topic that a group reads under this name, and where it begins in partitions without a commit.
-    pub(super) async fn topic_of_group(
+    async fn topic_of_group(
         &self,
         coordinator: &Coordinator,
         group: &GroupName,

@@ -42,6 +42,7 @@ impl Coordinator {
         slot: &Slot,
         membership: &Arc<Membership>,
     ) -> Result<Option<Arc<Membership>>, GroupError> {
+        self.with_deliveries(slot, |it, now| it.touch(now, &slot.consumer));
         let beat = Request::Heartbeat {
             group: slot.group.clone(),
             fence: slot.fence(membership),
@@ -71,10 +72,11 @@ impl Coordinator {
             Some(known) if !replace_topics => known.topics.union(&topics).cloned().collect(),
             _ => topics,
         };
+        // The heartbeat comes first, because it forgets a member id that has expired.
         if let Some(known) = &known
+            && let Some(alive) = self.heartbeat(slot, known).await?
             && known.topics == topics
             && known.session_timeout == session_timeout
-            && let Some(alive) = self.heartbeat(slot, known).await?
         {
             return Ok(alive);
         }
@@ -131,6 +133,7 @@ impl Coordinator {
         });
         // First, so that a call that comes now is one of a new member.
         slot.leave();
+        self.with_deliveries(slot, |it, _| it.leave(&slot.consumer));
         self.slots.remove(slot);
         let answer = self.ask(leave).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();

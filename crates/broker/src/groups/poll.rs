@@ -1,33 +1,56 @@
 //! Reads as a member of a group.
 //!
-//! Each poll is a sign of life, and so is each few seconds of a poll that waits. A rebalance ends
+//! Each poll is a heartbeat, and so is each few seconds of a poll that waits. A rebalance or a handover ends
 //! the wait: the member joins again and answers at once with what it holds now.
 
+mod positions;
+mod wait;
+
+use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::pin::pin;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::ready;
-use model::limits::HEARTBEAT_INTERVAL_MAX;
-use model::{Offset, PartitionId, PartitionIndex, TopicName};
+use ::groups::{Claim, Grant};
+use model::{PartitionId, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
+pub(super) use self::wait::heartbeat_interval;
 use super::Groups;
+use super::commit::positions_of;
 use super::coordinator::Coordinator;
 use super::member::check_session_timeout;
 use super::slot::{Membership, Slot};
 use crate::api::{
-    Assignment, GroupPoll, GroupPolled, Order, Polled, Share, Start, deadline, is_to_come,
+    Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, Share, Start, deadline,
 };
 use crate::error::{FetchError, GroupError};
 use crate::node::budget::AnswerMemory;
-use crate::read::{Decoder, FIRST_ANSWER_WAIT_MAX, Output as _, Purpose, Read, Scan};
+use crate::read::{Decoder, Purpose, Read, Scan};
 use crate::topic::Topic;
 
-type GroupRead = Box<Read<Decoder>>;
+/// How long a member waits in a topic from before a change of its mode.
+const FORMER_WAIT_MAX: Duration = Duration::from_millis(500);
+/// What a record takes in an answer besides its own bytes, about.
+const RECORD_BYTES_BESIDE: usize = 64;
+/// The least time that a poll gives a join.
+const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
+
+/// One attempt to answer a poll, with one assignment.
+struct Attempt<'a> {
+    coordinator: &'a Coordinator,
+    slot: &'a Slot,
+    membership: &'a Arc<Membership>,
+    topic: &'a Arc<Topic>,
+    poll: &'a GroupPoll,
+    options: &'a MemberOptions,
+    claim: Claim<'a>,
+    grant: Grant,
+    /// Until when to wait for records; `None` to answer with what there is.
+    deadline: Option<Instant>,
+}
 
 impl Coordinator {
     /// Joins if need be; `None` when the deadline passes before the group is complete. The join goes
@@ -42,8 +65,8 @@ impl Coordinator {
         let topics = BTreeSet::from([topic]);
         let join = self.join_group(slot, topics, poll.session_timeout, false);
         // Even a poll that does not wait gives the disk the time to store a new member.
-        let patience = deadline.max(Instant::now() + JOIN_PATIENCE);
-        timeout_at(patience, Box::pin(join)).await.ok().transpose()
+        let until = deadline.max(Instant::now() + JOIN_WAIT_MIN);
+        timeout_at(until, Box::pin(join)).await.ok().transpose()
     }
 }
 
@@ -52,208 +75,207 @@ impl Groups {
         &self,
         coordinator: &Arc<Coordinator>,
         mut poll: GroupPoll,
-        after: Option<Cursor>,
+        options: &MemberOptions,
         memory: &mut AnswerMemory,
     ) -> Result<GroupPolled, GroupError> {
-        check_session_timeout(poll.session_timeout)?;
-        if let Some(done) = &poll.done {
-            let known = self.topics.look_for(done.topic()).await;
-            known.map_err(FetchError::from)?;
-        }
-        let mut deadline = deadline(poll.wait);
-        if self.topics.by_name(&poll.topic).is_none() {
-            let waited = self.wait_for_topic(coordinator, &poll, deadline);
-            if let Some(nothing) = Box::pin(waited).await? {
-                return Ok(nothing);
-            }
-        }
-        self.read
-            .topic_to_read_from(&poll.topic, &poll.start)
-            .await?;
-        if let Some(done) = &poll.done {
-            let slot = coordinator.known_slot(&poll.group, &poll.consumer)?;
-            Box::pin(self.commit_done(coordinator, &slot, done)).await?;
+        let requested_session = poll.session_timeout;
+        check_session_timeout(requested_session)?;
+        let deadline = deadline(poll.wait);
+        let begun = self.begin_poll(coordinator, &mut poll, deadline);
+        if let Some(nothing) = Box::pin(begun).await? {
+            return Ok(nothing);
         }
         // Only now: a consumer that cannot join is not remembered.
         let slot = coordinator.slot(&poll.group, &poll.consumer)?;
         if slot.was_before(&poll.topic) {
             poll.start = Start::Earliest;
         }
-        let (topic, start) = self.topic_of_group(coordinator, &slot.group, &poll).await?;
-        poll.start = start;
+        let mut options = Cow::Borrowed(options);
+        loop {
+            let (topic, start) = self
+                .topic_of_member(coordinator, &slot.group, &poll, &options)
+                .await?;
+            poll.start = start;
+            let answer = self.poll_topic(
+                coordinator,
+                &slot,
+                &topic,
+                (&poll, &options),
+                requested_session,
+                deadline,
+                memory,
+            );
+            match answer.await? {
+                ControlFlow::Continue(next) => options.to_mut().after = Some(Cursor::new(next, [])),
+                ControlFlow::Break(answer) => return Ok(answer),
+            }
+        }
+    }
+
+    /// Joins the group, and reads the member's partitions of one topic. A member that never commits continues in the
+    /// topic's successor on its own, because the group's commits will not get there.
+    #[expect(clippy::too_many_arguments, reason = "the state of one poll")]
+    async fn poll_topic(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        slot: &Arc<Slot>,
+        topic: &Arc<Topic>,
+        (poll, options): (&GroupPoll, &MemberOptions),
+        requested_session: Duration,
+        mut deadline: Instant,
+        memory: &mut AnswerMemory,
+    ) -> Result<ControlFlow<GroupPolled, TopicId>, GroupError> {
+        let after = options.after.as_ref().filter(|it| it.topic() == topic.id);
+        coordinator.with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
         if topic.is_former() {
             // Once the others have read their part, all go on in the next one.
             deadline = deadline.min(Instant::now() + FORMER_WAIT_MAX);
         }
         let name = topic.agreed().name.clone();
-        let mut has_rebalanced = false;
-        let (mut read, membership) = loop {
-            let joined = coordinator.member_by(&slot, &poll, name.clone(), deadline);
+        let mut wait_until = Some(deadline);
+        loop {
+            let joined = coordinator.member_by(slot, poll, name.clone(), deadline);
             let Some(membership) = joined.await? else {
-                return Ok(nothing_yet(&topic));
+                return Ok(ControlFlow::Break(nothing_yet(topic, options)));
             };
-            let positions = self.member_positions(coordinator, &slot, &membership, &topic, &poll);
-            let positions = Box::pin(positions).await?;
-            let mut read = member_read(&topic, positions, &poll, after.as_ref(), deadline);
-            if has_rebalanced {
-                read.first_answer_wait = FIRST_ANSWER_WAIT_MAX;
-                let read = self.read.wait(read, memory, pin!(ready(()))).await?;
-                break (read, membership);
+            let assigned = membership
+                .partitions
+                .iter()
+                .filter(|id| id.topic == topic.id);
+            let assigned: Vec<PartitionId> = assigned.copied().collect();
+            let claim = Claim {
+                consumer: &slot.consumer,
+                topic: topic.id,
+                assigned: &assigned,
+                after,
+                max_records: poll.max_records,
+                max_uncommitted: options.max_uncommitted,
+                requested_session,
+                session: poll.session_timeout,
+            };
+            let attempt = Attempt {
+                coordinator,
+                slot,
+                membership: &membership,
+                topic,
+                poll,
+                options,
+                grant: coordinator.claim(slot, &claim),
+                claim,
+                deadline: wait_until.take(),
+            };
+            if let Some(polled) = self.read_as_member(&attempt, memory).await? {
+                if options.never_commits
+                    && let Some(next) = self.successor_after(topic, &assigned, &polled)
+                {
+                    return Ok(ControlFlow::Continue(next));
+                }
+                let assignment = self.assignment(&membership);
+                return Ok(ControlFlow::Break(GroupPolled { polled, assignment }));
             }
-            match self
-                .wait_as_member(coordinator, &slot, &membership, read, memory, deadline)
-                .await?
-            {
-                Some(read) => break (read, membership),
-                None => has_rebalanced = true,
-            }
+        }
+    }
+
+    /// Sets the session timeout, waits for the topic, and commits what the member has finished. Returns the answer if
+    /// the topic does not come in time.
+    async fn begin_poll(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        poll: &mut GroupPoll,
+        deadline: Instant,
+    ) -> Result<Option<GroupPolled>, GroupError> {
+        let slot = coordinator.known_slot(&poll.group, &poll.consumer)?;
+        poll.session_timeout = coordinator.with_deliveries(&slot, |deliveries, now| {
+            deliveries.begin_poll(now, &slot.consumer, poll.session_timeout)
+        });
+        if let Some(done) = &poll.done {
+            let known = self.topics.look_for(done.topic()).await;
+            known.map_err(FetchError::from)?;
+        }
+        if self.topics.by_name(&poll.topic).is_none()
+            && let Some(nothing) = self.wait_for_topic(coordinator, poll, deadline).await?
+        {
+            return Ok(Some(nothing));
+        }
+        self.read
+            .topic_to_read_from(&poll.topic, &poll.start)
+            .await?;
+        if let Some(done) = &poll.done {
+            self.commit_done(coordinator, &slot, done).await?;
+        }
+        Ok(None)
+    }
+
+    /// Reads the granted partitions. Returns `None` if the assignment or the grant has changed meanwhile.
+    async fn read_as_member(
+        &self,
+        attempt: &Attempt<'_>,
+        memory: &mut AnswerMemory,
+    ) -> Result<Option<Polled>, GroupError> {
+        let Attempt {
+            coordinator,
+            slot,
+            topic,
+            poll,
+            grant,
+            ..
+        } = attempt;
+        // After the claim, so that they include the last commit of the previous owner.
+        let positions = Box::pin(self.member_positions(attempt)).await?;
+        let (positions, paused) = match grant.max_records {
+            0 => (Vec::new(), positions),
+            _ => (positions, Vec::new()),
+        };
+        let output = Decoder::new(grant.max_records, Order::Partition);
+        let scan = Scan::new(
+            Arc::clone(topic),
+            positions,
+            Purpose::Group,
+            Share::default(),
+            output,
+        );
+        let read = Read::new(scan, attempt.deadline.unwrap_or_else(Instant::now));
+        let Some(mut read) = self.wait_as_member(attempt, read, memory).await? else {
+            return Ok(None);
         };
         read.stop();
+        read.scan.positions.extend(paused);
         Box::pin(self.leave_out_handled(coordinator, &slot.group, &mut read.scan)).await;
         let (records, bytes) = read.scan.output.size();
+        let is_forwarded = read.is_forwarded;
+        let mut polled = read.into_polled(None);
+
+        let will_commit = !poll.auto_commit && !attempt.options.never_commits;
+        if !coordinator.deliver(slot, (&attempt.claim, grant), &mut polled, will_commit) {
+            return Ok(None);
+        }
         memory.shrink_to(bytes + RECORD_BYTES_BESIDE * records);
         if poll.auto_commit {
             // If this fails the records are not handed out: the new owner of the partitions gets them.
-            self.commit_positions(coordinator, &slot, &membership, known_positions(&read.scan))
+            let positions = positions_of(topic, &polled.cursor);
+            Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
                 .await?;
         }
-        self.read.count_delivery((records, bytes));
-        Ok(GroupPolled {
-            assignment: self.assignment(&membership),
-            polled: read.into_polled(None),
-        })
-    }
-
-    /// The group's commits in the member's partitions. A partition without one begins at the earliest, if
-    /// the poll says so or the partition came later than the group.
-    async fn member_positions(
-        &self,
-        coordinator: &Coordinator,
-        slot: &Slot,
-        membership: &Membership,
-        topic: &Arc<Topic>,
-        poll: &GroupPoll,
-    ) -> Result<Vec<(PartitionIndex, Offset)>, GroupError> {
-        let mine = membership
-            .partitions
-            .iter()
-            .filter(|id| id.topic == topic.id);
-        let mine: Vec<PartitionId> = mine.copied().collect();
-        let mut known = coordinator.commits(&slot.group, Some(mine.clone()));
-        if poll.start != Start::Earliest && known.len() < mine.len() {
-            let begun = self.begin_group(coordinator, slot, membership, topic, &mine, &poll.start);
-            known = Box::pin(begun).await?;
+        if !is_forwarded {
+            self.read.count_delivery((records, bytes));
         }
-        let unknown = mine
-            .iter()
-            .filter(|id| !known.contains_key(id))
-            .map(|id| id.index);
-        let unknown: Vec<PartitionIndex> = unknown.collect();
-        let begun = match poll.start == Start::Earliest || topic.gains_partitions() {
-            true => {
-                self.read
-                    .positions(topic, &unknown, &Start::Earliest)
-                    .await?
-            }
-            // Where that is will be known when the leader answers again.
-            false => Vec::new(),
-        };
-        let known = known.into_iter().map(|(id, at)| (id.index, at));
-        let mut positions: Vec<(PartitionIndex, Offset)> = known.chain(begun).collect();
-        positions.sort_unstable();
-        Ok(positions)
-    }
-
-    /// Waits for records, and sends heartbeats meanwhile. `None` if the member holds other partitions now, or must join
-    /// again to learn which.
-    async fn wait_as_member(
-        &self,
-        coordinator: &Coordinator,
-        slot: &Slot,
-        membership: &Arc<Membership>,
-        mut read: GroupRead,
-        memory: &mut AnswerMemory,
-        deadline: Instant,
-    ) -> Result<Option<GroupRead>, GroupError> {
-        let interval = heartbeat_interval(membership.session_timeout);
-        read.first_answer_wait = read.first_answer_wait.min(interval);
-        // The first heartbeat is due at once: another member may have joined already.
-        let mut next_beat = Instant::now();
-        read = self.read.wait(read, memory, pin!(ready(()))).await?;
-        while read.scan.output.is_empty() {
-            // Created before the heartbeat, so that no rebalance is missed.
-            let rebalance = slot.changed.notified();
-            let now = Instant::now();
-            let is_over = self.node.is_closed() || now >= deadline;
-            if !is_over || now >= next_beat || is_stale(slot, membership) {
-                next_beat = now + interval;
-                if coordinator.heartbeat(slot, membership).await?.as_ref() != Some(membership) {
-                    return Ok(None);
-                }
-            }
-            if is_over {
-                break;
-            }
-            let interrupt = timeout_at(next_beat.min(deadline), rebalance).map(drop);
-            read = self.read.wait(read, memory, pin!(interrupt)).await?;
-        }
-        Ok(Some(read))
+        Ok(Some(polled))
     }
 }
 
-/// How long a member waits in a topic from before a change of its mode.
-const FORMER_WAIT_MAX: Duration = Duration::from_millis(500);
-/// What a record takes in an answer besides its own bytes, about.
-const RECORD_BYTES_BESIDE: usize = 64;
-
-/// The least time that a poll gives a join.
-const JOIN_PATIENCE: Duration = Duration::from_millis(500);
-
-/// Another call for the same consumer has learned more.
-fn is_stale(slot: &Slot, membership: &Arc<Membership>) -> bool {
-    slot.membership().is_none_or(|known| known != *membership)
-}
-
-pub(super) fn heartbeat_interval(session_timeout: Duration) -> Duration {
-    (session_timeout / 3).min(HEARTBEAT_INTERVAL_MAX)
-}
-
-/// A read from these positions, or from those of `after` where they are further.
-fn member_read(
-    topic: &Arc<Topic>,
-    mut positions: Vec<(PartitionIndex, Offset)>,
-    poll: &GroupPoll,
-    after: Option<&Cursor>,
-    deadline: Instant,
-) -> GroupRead {
-    let after = after.filter(|after| after.topic() == topic.id);
-    for (index, next) in &mut positions {
-        if let Some(at) = after.and_then(|after| after.position(*index))
-            && !is_to_come(at)
-            && (is_to_come(*next) || at > *next)
-        {
-            *next = at;
-        }
+impl Attempt<'_> {
+    /// Returns whether the member waits for a commit: of a previous owner, or its own.
+    fn is_withheld(&self) -> bool {
+        self.grant.partitions.len() < self.claim.assigned.len() || self.grant.max_records == 0
     }
-    let (topic, output) = (
-        Arc::clone(topic),
-        Decoder::new(poll.max_records, Order::Partition),
-    );
-    let scan = Scan::new(topic, positions, Purpose::Group, Share::default(), output);
-    Read::new(scan, deadline)
 }
 
-fn known_positions(scan: &Scan<Decoder>) -> Vec<(PartitionId, Offset)> {
-    let known = scan.positions.iter().filter(|(_, at)| !is_to_come(*at));
-    let known = known.map(|(index, at)| (scan.topic.partition_id(*index), *at));
-    known.collect()
-}
-
-/// The answer to a consumer whose group is still rebalancing.
-fn nothing_yet(topic: &Topic) -> GroupPolled {
+/// The answer to a consumer whose group is still rebalancing. A member that reads ahead keeps its place.
+fn nothing_yet(topic: &Topic, options: &MemberOptions) -> GroupPolled {
+    let cursor = options.after.clone();
     GroupPolled {
         polled: Polled {
-            cursor: Cursor::new(topic.id, []),
+            cursor: cursor.unwrap_or_else(|| Cursor::new(topic.id, [])),
             ..Polled::before_topic()
         },
         assignment: Assignment::default(),

@@ -11,11 +11,10 @@ use catalog::{Refusal, Topic};
 use model::limits::GROUPS_PARTITIONS;
 use model::{LeaderEpoch, NodeId, PartitionIndex};
 use tokio::time::{Instant, timeout};
-use wire::cursor::Cursor;
 
 use super::coordinator::Coordinator;
 use super::{GROUPS_TOPIC, Groups, STAND_IN, old_log};
-use crate::api::{GroupPoll, NewTopic, Start, deadline};
+use crate::api::{GroupPoll, MemberOptions, NewTopic, Start, deadline};
 use crate::error::{FetchError, GroupError, NO_MAJORITY};
 use crate::node::budget::AnswerMemory;
 use crate::remote::message::{Ask, GroupAnswer, GroupAsk, Led, Response};
@@ -142,9 +141,13 @@ impl Groups {
             self.local_coordinator(index).await?
         };
         Ok(match ask {
-            GroupAsk::Poll(poll) => self.answer_poll(&groups, poll, None, memory).await?,
+            GroupAsk::Poll(poll) => self.answer_poll(&groups, poll, None.into(), memory).await?,
             GroupAsk::PollAfter(poll, after) => {
-                self.answer_poll(&groups, poll, Some(after), memory).await?
+                self.answer_poll(&groups, poll, Some(after).into(), memory)
+                    .await?
+            }
+            GroupAsk::PollWith(poll, options) => {
+                self.answer_poll(&groups, poll, options, memory).await?
             }
             GroupAsk::Commit(commit) => {
                 Box::pin(self.commit(&groups, commit)).await?;
@@ -177,7 +180,7 @@ impl Groups {
         &self,
         coordinator: &Arc<Coordinator>,
         mut poll: GroupPoll,
-        mut after: Option<Cursor>,
+        mut options: MemberOptions,
         memory: &mut AnswerMemory,
     ) -> Result<GroupAnswer, GroupError> {
         let until = deadline(poll.wait);
@@ -194,13 +197,17 @@ impl Groups {
             };
             let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
             let reader = (&*restarted.group, &*restarted.consumer, &restarted.topic);
-            let answer = pin!(self.group_poll(coordinator, poll, after.take(), memory));
-            match coordinator.watching(reader, answer).await {
+            let answer = {
+                let answer = pin!(self.group_poll(coordinator, poll, &options, memory));
+                coordinator.watching(reader, answer).await
+            };
+            match answer {
                 Err(GroupError::Fetch(FetchError::UnknownTopic(_)))
                     if self.topics.would_create(&restarted.topic) && is_gone() =>
                 {
                     let wait = until.saturating_duration_since(Instant::now());
                     poll = GroupPoll { wait, ..restarted };
+                    options.after = None;
                 }
                 Err(GroupError::Fetch(error)) => {
                     let confirmed = self.read.confirm_range(&known, &restarted.topic, error);
@@ -338,6 +345,9 @@ impl Remote {
         // An earlier release does not understand the second way to poll. By the first one some records come again.
         let plainly = match &ask {
             GroupAsk::PollAfter(poll, _) => Some(GroupAsk::Poll(poll.clone())),
+            GroupAsk::PollWith(poll, options) => {
+                Some(GroupAsk::poll(poll.clone(), options.after.clone().into()))
+            }
             _ => None,
         };
         let asked = Ask::Group { coordinator, ask };

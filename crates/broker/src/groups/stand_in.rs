@@ -42,7 +42,9 @@ impl Groups {
     fn is_about_gossip(&self, ask: &GroupAsk) -> bool {
         let is_found = |name: &TopicName| self.topics.gossiped_by_name(name).is_some();
         match ask {
-            GroupAsk::Poll(poll) | GroupAsk::PollAfter(poll, _) => is_found(&poll.topic),
+            GroupAsk::Poll(poll) | GroupAsk::PollAfter(poll, _) | GroupAsk::PollWith(poll, _) => {
+                is_found(&poll.topic)
+            }
             GroupAsk::Commit(commit) => self.topics.gossiped_by_id(commit.cursor.topic()).is_some(),
             GroupAsk::Subscribe(asked) => asked.topics.iter().all(is_found),
             GroupAsk::Unsubscribe { .. } => self.topics.gossiped().iter().any(|it| it.is_listed()),

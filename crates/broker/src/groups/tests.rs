@@ -101,7 +101,7 @@ async fn poll_locally(
     let permits = &mut AnswerMemory::default();
     services
         .groups
-        .group_poll(&groups, poll, None, permits)
+        .group_poll(&groups, poll, &None.into(), permits)
         .await
 }
 

@@ -8,10 +8,9 @@ use futures_util::future::join_all;
 use model::limits::SESSION_TIMEOUT_MAX;
 use model::{Timestamp, TopicName};
 use parking_lot::Mutex;
-use wire::cursor::Cursor;
 
 use super::Groups;
-use crate::api::{Commit, GroupDescription, GroupPoll, GroupPolled, Start};
+use crate::api::{Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, Start};
 use crate::error::GroupError;
 use crate::remote::GroupAsk;
 use crate::remote::message::groups::Visit;
@@ -66,12 +65,12 @@ impl Visits {
 }
 
 impl Groups {
-    /// Reads as a member of a group, for a client of this node; `after` a cursor, or at the group's commits.
+    /// Reads as a member of a group, for a client of this node.
     pub(crate) async fn group_poll_of(
         &self,
         client: Option<SocketAddr>,
         mut poll: GroupPoll,
-        after: Option<Cursor>,
+        mut options: MemberOptions,
     ) -> Result<GroupPolled, GroupError> {
         // Nothing was read of a topic that was to come, and nothing counts of one that is gone.
         if let Some(done) = &poll.done
@@ -81,7 +80,12 @@ impl Groups {
             poll.done = None;
             poll.start = Start::Earliest;
         }
-        let after = after.filter(|after| !after.awaits_topic());
+        options.after.take_if(|after| after.awaits_topic());
+        if let Some(after) = options.after.as_ref().filter(|_| options.never_commits)
+            && self.topics.is_of_none(after)
+        {
+            poll.start = Start::Earliest;
+        }
         let topic = poll.topic.clone();
         let is_early = self.topics.by_name(&topic).is_none()
             && matches!(Box::pin(self.topics.find_expected(&topic)).await, Ok(None));
@@ -104,10 +108,7 @@ impl Groups {
                 known.visit.committed = Some(begun);
             }
         });
-        let ask = match after {
-            Some(after) => GroupAsk::PollAfter(poll, after),
-            None => GroupAsk::Poll(poll),
-        };
+        let ask = GroupAsk::poll(poll, options);
         let polled = self.ask_group(ask).await.and_then(|answer| answer.polled());
         let polled = polled.inspect_err(|_| {
             self.visits.note(&group, &consumer, false, |known| {

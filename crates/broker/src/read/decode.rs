@@ -33,7 +33,7 @@ const HELD_BYTES_FREE: usize = 4 * 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     pub(crate) found: Found,
-    max_records: usize,
+    pub(super) max_records: usize,
     order: Order,
     /// What the current partition may still add.
     records_left: usize,

@@ -20,13 +20,15 @@ const GRACE: Duration = Duration::from_millis(50);
 /// How long a read waits for the first answers of all leaders, if it has time to receive them later.
 const FIRST_ANSWER_WAIT: Duration = Duration::from_millis(200);
 /// The same if it has not.
-pub(crate) const FIRST_ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
+const FIRST_ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A read in progress.
 pub(crate) struct Read<O> {
     pub(crate) scan: Scan<O>,
     pub(crate) first_answer_wait: Duration,
     pub(super) deadline: Instant,
+    /// Whether another node has read the records, and counted them as delivered.
+    pub(crate) is_forwarded: bool,
     /// Set while other nodes lead some of the partitions.
     pub(super) fetches: Option<Box<Fetches>>,
     /// Set once a scan has found too little.
@@ -42,6 +44,7 @@ impl<O: Output> Read<O> {
                 false => FIRST_ANSWER_WAIT_MAX,
             },
             deadline,
+            is_forwarded: false,
             fetches: None,
             waiter: None,
         })

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::{NodeId, TopicId};
 use tokio::time::Instant;
 
-use super::Reading;
+use super::{Decoder, Read, Reading};
 use crate::api::{Poll, Polled, Positions, ReadRequest, Start};
 use crate::error::FetchError;
 use crate::topic::Topic;
@@ -35,6 +35,44 @@ impl Reading {
         matches!(error, FetchError::UnknownTopic(_))
             && topic.is_deleted()
             && self.topics.would_create(&topic.name)
+    }
+
+    /// Lets `node` serve a group member's read from its replicas. Returns false if this node must still run the read.
+    pub(crate) async fn read_at(
+        &self,
+        node: NodeId,
+        read: &mut Read<Decoder>,
+    ) -> Result<bool, FetchError> {
+        let Read { scan, .. } = read;
+        if node == self.node.id() {
+            scan.reads_copies = true;
+            return Ok(false);
+        }
+        // A reader without a group picks another one of two duplicate batches than a group does.
+        let has_duplicates = scan.topic.duplicates().is_some_and(|it| it.has_pairs());
+        if has_duplicates || scan.positions.is_empty() {
+            return Ok(false);
+        }
+        let poll = Poll {
+            topic: scan.topic.name.clone(),
+            partitions: Some(scan.positions.iter().map(|(index, _)| *index).collect()),
+            start: Start::Cursor(scan.cursor(None)),
+            max_records: scan.output.max_records,
+            wait: read.deadline.saturating_duration_since(Instant::now()),
+        };
+        // The node may have moved on to a successor, which the group must not enter yet.
+        let polled = self.remote.poll(node, poll).await.transpose()?;
+        let Some(polled) = polled.filter(|polled| polled.cursor.topic() == scan.topic.id) else {
+            return Ok(false);
+        };
+        for (index, next) in &mut scan.positions {
+            *next = polled.cursor.position(*index).unwrap_or(*next);
+        }
+        let found = &mut scan.output.found;
+        found.bytes = polled.records.iter().map(|it| it.record.size()).sum();
+        (found.records, found.gaps) = (polled.records, polled.gaps);
+        read.is_forwarded = true;
+        Ok(true)
     }
 
     /// Lets another node read from its copies. `None` if this node must read instead.

@@ -2,6 +2,9 @@
 
 mod ahead;
 mod apart;
+mod handover;
+mod late;
+mod looking;
 mod people;
 mod slow;
 mod trouble;
@@ -236,7 +239,7 @@ async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
     commit(&node, Some("two"), two.polled.cursor.clone())
         .await
         .unwrap();
-    // What one says now comes too late, whichever way it says it.
+    // Its commit has been overtaken. Its poll joins again, and moves nothing back.
     let late = commit(&node, Some("one"), zombie.clone())
         .await
         .unwrap_err();
@@ -248,15 +251,7 @@ async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
         done: Some(zombie),
         ..hasty("one")
     };
-    let late = node
-        .broker
-        .group_poll(late, None)
-        .await
-        .map(|polled| polled.polled.records.len());
-    assert!(
-        matches!(late, Err(GroupError::Rebalanced | GroupError::NotMember(_))),
-        "{late:?}"
-    );
+    assert_eq!(poll(&node, late).await.polled.records, []);
     let commits = node.broker.group("g").await.unwrap().commits;
     assert!(
         commits.iter().all(|commit| commit.lag == Some(0)),

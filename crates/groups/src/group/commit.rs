@@ -17,9 +17,20 @@ impl Group {
         if let Err(error) = self.check_committer(cx, fence) {
             return cx.out.refuse(token, error);
         }
-        let mut results = Vec::with_capacity(request.offsets.len());
+        self.store_commits(cx, token, fence, request.offsets);
+    }
+
+    /// Stores the offsets that pass their checks. With a fence, the member must own the partition.
+    pub(crate) fn store_commits(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: Token,
+        fence: Option<&Fence>,
+        offsets: Vec<(PartitionId, Commit)>,
+    ) {
+        let mut results = Vec::with_capacity(offsets.len());
         let mut records = Vec::new();
-        for (partition, commit) in request.offsets {
+        for (partition, commit) in offsets {
             let result = self.check_commit(fence, partition, &commit);
             if result.is_ok() {
                 self.commits.propose(partition);

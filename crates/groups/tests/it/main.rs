@@ -8,6 +8,7 @@
 )]
 
 mod assignor;
+mod deliveries;
 mod history;
 mod limits;
 mod records;

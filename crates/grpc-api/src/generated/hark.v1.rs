@@ -103,7 +103,7 @@ pub struct SubscribeRequest {
     /// How long a consumer keeps its partitions after its stream has ended; 10 seconds, unless set.
     #[prost(uint64, optional, tag = "7")]
     pub session_timeout_ms: ::core::option::Option<u64>,
-    /// Reads the copies of this node. Not in a group.
+    /// Reads the copies of this node.
     #[prost(uint32, optional, tag = "8")]
     pub prefer: ::core::option::Option<u32>,
     /// "partition", or "hlc" for the order of time across partitions. Not in a group.
@@ -112,6 +112,13 @@ pub struct SubscribeRequest {
     /// The same as `prefer`, with the name of the node.
     #[prost(string, tag = "10")]
     pub prefer_name: ::prost::alloc::string::String,
+    /// In a group: the stream pauses while this many of its records are not committed. No limit, unless set.
+    #[prost(uint32, optional, tag = "11")]
+    pub max_uncommitted: ::core::option::Option<u32>,
+    /// In a group: false if the consumer only looks at records. The stream then stores nothing in the group, and no
+    /// handover waits for its commits.
+    #[prost(bool, optional, tag = "12")]
+    pub commit: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {

@@ -379,6 +379,35 @@ async fn a_group_shares_partitions_and_continues_at_its_commits() {
     assert_eq!(Vec::from_iter(rest.iter().map(number)), [20]);
 }
 
+#[tokio::test]
+async fn members_read_without_committing_over_both_protocols() {
+    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let hark = Hark::of(&node);
+    hark.publish(message("t", "0")).await.unwrap();
+    let looking = SubscribeRequest {
+        commit: Some(false),
+        prefer: Some(0),
+        start: "latest".to_owned(),
+        ..member("t", "a")
+    };
+    let mut stream = hark.subscribe(looking).await;
+    while next(&mut stream).await.generation == 0 {}
+    hark.publish(message("t", "1")).await.unwrap();
+    assert_eq!(number(&records(&mut stream, 1).await.0[0]), 1);
+    drop(stream);
+
+    let mut poll = json!({"topic": "t", "group": "g", "consumer": "a", "max": 1, "commit": false, "prefer": 0});
+    for expected in ["0", "1"] {
+        let answer = node.post("/poll", Some(poll.clone())).await.unwrap();
+        assert_eq!(answer["records"][0]["message"], expected);
+        poll["cursor"] = answer["cursor"].clone();
+    }
+    assert_eq!(
+        node.get("/admin/groups/g").await.unwrap()["commits"],
+        json!([])
+    );
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streams_end_with_their_right_or_their_login() {
     let it = Secured::start(&[]).await;

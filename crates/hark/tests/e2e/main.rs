@@ -9,6 +9,7 @@
 
 mod cluster;
 mod connections;
+mod examples;
 mod full_disk;
 mod grpc;
 mod login;

@@ -11,8 +11,8 @@ use wire::{Batch, coded};
 use super::{Reader, Rpc, Writer};
 use crate::api::{
     Acks, Assignment, Commit, Condition, Delivered, Extent, FetchedPartition, Gap, GapReason,
-    GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe, NodeHealth,
-    Poll, Polled, Publisher, Start,
+    GroupCommit, GroupDescription, GroupMember, GroupPoll, GroupPolled, GroupSubscribe,
+    MemberOptions, NodeHealth, Poll, Polled, Publisher, Start,
 };
 use crate::remote::message::groups::Visit;
 use crate::remote::message::receipt::PeerReceipt;
@@ -42,6 +42,7 @@ coded! { Rpc:
     struct FetchedPartition { index, start, end, batches }
     struct GroupSubscribe { group, consumer, topics, session_timeout }
     struct GroupPoll { group, consumer, topic, done, start, auto_commit, max_records, wait, session_timeout }
+    struct MemberOptions { after, prefer, never_commits, max_uncommitted }
     struct Poll { topic, partitions, start, max_records, wait }
     struct Commit { group, consumer, cursor }
     struct Assignment { generation, partitions }

@@ -7,7 +7,8 @@ use model::{Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use crate::api::{
-    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, Start,
+    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
+    Start,
 };
 use crate::error::GroupError;
 use crate::remote::codec::Rpc;
@@ -49,6 +50,8 @@ pub(crate) enum GroupAsk {
     /// 8: a poll that reads on after this place instead of the group's commits, where the member still holds the
     /// partition.
     PollAfter(GroupPoll, Cursor),
+    /// 9, from version 10 on: a poll with options that the other two cannot carry.
+    PollWith(GroupPoll, MemberOptions),
 }
 
 /// What a coordinator answers.
@@ -65,11 +68,27 @@ pub(crate) enum GroupAnswer {
 }
 
 impl GroupAsk {
+    /// Returns the oldest form of a poll that carries these options.
+    pub(crate) fn poll(poll: GroupPoll, options: MemberOptions) -> Self {
+        match options {
+            MemberOptions {
+                after,
+                prefer: None,
+                never_commits: false,
+                max_uncommitted: None,
+            } => match after {
+                Some(after) => Self::PollAfter(poll, after),
+                None => Self::Poll(poll),
+            },
+            options => Self::PollWith(poll, options),
+        }
+    }
+
     /// The group that is spoken of.
     pub(crate) fn group(&self) -> &str {
         match self {
             Self::Subscribe(subscribe) => &subscribe.group,
-            Self::Poll(poll) | Self::PollAfter(poll, _) => &poll.group,
+            Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => &poll.group,
             Self::Commit(commit) => &commit.group,
             Self::Unsubscribe { group, .. }
             | Self::Describe { group }
@@ -81,7 +100,7 @@ impl GroupAsk {
     /// Whether it may make the group.
     pub(crate) const fn makes_group(&self) -> bool {
         match self {
-            Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) => true,
+            Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
             // A member has made it before.
             Self::Commit(commit) => commit.consumer.is_none(),
             _ => false,
@@ -107,7 +126,9 @@ impl GroupAsk {
     /// How long the answer may take by its nature.
     pub(crate) fn wait(&self) -> Duration {
         match self {
-            Self::Poll(poll) | Self::PollAfter(poll, _) => poll.wait.min(POLL_TIMEOUT_MAX),
+            Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
+                poll.wait.min(POLL_TIMEOUT_MAX)
+            }
             // The other members have as long to join again.
             Self::Subscribe(subscribe) => subscribe.session_timeout.min(SESSION_TIMEOUT_MAX),
             _ => Duration::ZERO,
@@ -159,6 +180,7 @@ wire::coded! { Rpc:
         6 => Reset { group, topic, start },
         7 => Delete { group },
         8 => PollAfter(poll, after),
+        9 => PollWith(poll, options),
     }
     enum GroupAnswer {
         1 => Done,

@@ -219,6 +219,23 @@ fn group_ask() -> impl Strategy<Value = GroupAsk> {
         (text(), text()).prop_map(|(group, consumer)| GroupAsk::Unsubscribe { group, consumer }),
         group_poll().prop_map(GroupAsk::Poll),
         (group_poll(), cursor()).prop_map(|(poll, after)| GroupAsk::PollAfter(poll, after)),
+        (
+            group_poll(),
+            of(cursor()),
+            any::<(Option<u16>, bool, Option<u32>)>()
+        )
+            .prop_map(|(poll, after, (prefer, never_commits, max_uncommitted))| {
+                let prefer = prefer.map(NodeId);
+                GroupAsk::PollWith(
+                    poll,
+                    MemberOptions {
+                        after,
+                        prefer,
+                        never_commits,
+                        max_uncommitted,
+                    },
+                )
+            }),
         (text(), of(text()), cursor()).prop_map(|(group, consumer, cursor)| GroupAsk::Commit(
             Commit {
                 group,

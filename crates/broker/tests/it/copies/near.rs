@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use broker::Start;
+use broker::{GroupPoll, MemberOptions, Start};
 use model::NodeId;
 
 use super::Copies;
 use crate::fetch::from_copy;
+use crate::groups::group_poll;
 use crate::node::{options, poll, texts};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,4 +39,40 @@ async fn a_reader_that_prefers_a_node_reads_its_copies() {
     let gone = NodeId(9);
     let polled = broker.poll(from_copy(gone, poll(&copies.name, Start::Earliest)));
     assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_prefers_a_node_reads_its_replicas() {
+    let copies = Copies::new(3, Some(3), options()).await;
+    let delivered = || {
+        let nodes = copies.nodes.iter();
+        Vec::from_iter(nodes.map(|node| node.broker.monitor().counters().delivered.records))
+    };
+    let mut poll = GroupPoll {
+        wait: Duration::from_secs(20),
+        ..group_poll(&copies.name, "one")
+    };
+    // The leader, the coordinator and the third node, and one that does not exist.
+    for node in [0_u16, 1, 2, 9] {
+        let (text, before) = (node.to_string(), delivered());
+        copies.say(copies.leader(), &text).await.unwrap();
+        let options = MemberOptions {
+            prefer: Some(NodeId(node)),
+            ..MemberOptions::default()
+        };
+        let answer = copies.nodes[0].broker.group_poll(poll.clone(), options);
+        let polled = answer.await.unwrap().polled;
+        assert_eq!(texts(&polled.records), [text]);
+        poll.done = Some(polled.cursor);
+        let served = delivered()
+            .into_iter()
+            .zip(before)
+            .map(|(now, before)| now - before);
+        let served = Vec::from_iter(served);
+        assert_eq!(served.iter().sum::<u64>(), 1, "{served:?}");
+        assert!(
+            served.get(usize::from(node)).is_none_or(|it| *it == 1),
+            "{served:?}"
+        );
+    }
 }

@@ -1,4 +1,4 @@
-//! Members that take their time: what they have finished counts as long as nobody else has begun with it.
+//! Members that take their time: what they have finished counts unless the group was reset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +43,9 @@ async fn a_lone_member_may_be_silent_for_longer_than_its_session(engine: Engine)
         };
         let polled = poll(&node, polling).await;
         assert_eq!(texts(&polled.polled.records), [text]);
+        if text == "c" {
+            break;
+        }
         until_empty(&node).await;
         match text {
             "b" => {
@@ -132,6 +135,8 @@ async fn a_member_that_only_commits_keeps_what_it_holds() {
     commit(&node, Some("one"), at(1 - lost, next(2)))
         .await
         .unwrap();
-    let refused = commit(&node, Some("one"), at(lost, next(2))).await;
-    assert_eq!(refused, Err(GroupError::Rebalanced));
+    // It has received those records too.
+    commit(&node, Some("one"), at(lost, next(2))).await.unwrap();
+    let commits = node.broker.group("g").await.unwrap().commits;
+    assert!(commits.iter().all(|it| it.lag == Some(0)), "{commits:?}");
 }

@@ -258,6 +258,7 @@ fn written(name: &str, cursor: &str) -> String {
         "cursor" => return format!("cursor={cursor}&group={GROUP}&consumer=c"),
         "auto_commit" => return format!("auto_commit=true&group={GROUP}&consumer=c"),
         // Joins, and takes partitions from the other member.
+        "commit" => return format!("commit=false&group={GROUP}&consumer=new"),
         "consumer" => return format!("consumer=new&group={GROUP}"),
         "acks" => "all",
         "lose_partitions" | "last" | "in_sync" => "true",

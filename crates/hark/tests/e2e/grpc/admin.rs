@@ -181,6 +181,20 @@ async fn bad_subscriptions_get_the_codes_of_http() {
             },
             "invalid_session_timeout",
         ),
+        (
+            SubscribeRequest {
+                max_uncommitted: Some(0),
+                ..member("t", "c")
+            },
+            "invalid_request",
+        ),
+        (
+            SubscribeRequest {
+                commit: Some(false),
+                ..follow("t", "")
+            },
+            "invalid_request",
+        ),
         (member("t", ""), "invalid_request"),
     ];
     for (request, expected) in subscriptions {

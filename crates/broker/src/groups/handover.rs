@@ -1,0 +1,148 @@
+//! Connects polls to the [`Deliveries`] of their group, so that a partition has one reader at a time.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ::groups::{
+    Answer, Claim, Deliveries, Delivery, Grant, GroupName, GroupState, InstanceId, Request,
+};
+use model::{Instant, Offset, PartitionId, TopicId};
+use parking_lot::Mutex;
+use tokio::sync::RwLock;
+
+use super::coordinator::Coordinator;
+use super::slot::Slot;
+use crate::api::Polled;
+
+/// The ledgers of a coordinator's groups.
+#[derive(Debug, Default)]
+pub(super) struct Ledgers(Mutex<BTreeMap<GroupName, Arc<Ledger>>>);
+
+/// The in-memory state of one group that outlives its members' sessions.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// Locked before the coordinator's machine, never after it.
+    deliveries: Mutex<Deliveries>,
+    /// A commit is invisible until it is stored. Owners share this lock, because their partitions differ. Late commits
+    /// and resets take it exclusively, so that none moves another back.
+    pub(super) commits: RwLock<()>,
+}
+
+/// The coordinator's view of one group, for the duration of a claim.
+struct View<'a> {
+    coordinator: &'a Coordinator,
+    group: &'a GroupName,
+    members: OnceCell<BTreeSet<InstanceId>>,
+}
+
+impl Ledgers {
+    /// Returns a group's ledger. For a group without one it is an empty ledger that is not kept.
+    pub(super) fn of(&self, group: &GroupName) -> Arc<Ledger> {
+        self.0.lock().get(group).cloned().unwrap_or_default()
+    }
+
+    /// Forgets silent consumers, deleted topics, and groups without consumers.
+    pub(super) fn prune(&self, now: Instant, is_deleted: impl Fn(TopicId) -> bool) {
+        self.0.lock().retain(|_, ledger| {
+            ledger.deliveries.lock().prune(now, &is_deleted) || Arc::strong_count(ledger) > 1
+        });
+    }
+}
+
+impl Ledger {
+    /// Forgets all deliveries. Cursors from before no longer commit late.
+    pub(super) fn clear(&self) {
+        *self.deliveries.lock() = Deliveries::default();
+    }
+}
+
+impl Coordinator {
+    /// Runs `change` on the deliveries of a consumer's group, and wakes the polls that it unblocks.
+    pub(super) fn with_deliveries<T>(
+        &self,
+        slot: &Slot,
+        change: impl FnOnce(&mut Deliveries, Instant) -> T,
+    ) -> T {
+        let ledger = self.ledgers.of(&slot.group);
+        let mut deliveries = ledger.deliveries.lock();
+        let result = change(&mut deliveries, self.node.now());
+        if deliveries.take_released() {
+            slot.changed.notify_waiters();
+        }
+        result
+    }
+
+    /// Decides what a member may read now.
+    pub(super) fn claim(&self, slot: &Slot, claim: &Claim<'_>) -> Grant {
+        // The clone keeps a new ledger from being pruned before it has its first consumer.
+        let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());
+        let view = View {
+            coordinator: self,
+            group: &slot.group,
+            members: OnceCell::new(),
+        };
+        self.with_deliveries(slot, |deliveries, now| deliveries.claim(now, claim, &view))
+    }
+
+    /// Records an answer, whose records the member holds if it `will_commit` them. Returns false if the answer must
+    /// not be sent.
+    ///
+    /// A member that reads ahead keeps reassigned partitions in its cursor until it has finished them, so that a commit
+    /// of any later cursor completes their handover.
+    pub(super) fn deliver(
+        &self,
+        slot: &Slot,
+        (claim, grant): (&Claim<'_>, &Grant),
+        polled: &mut Polled,
+        will_commit: bool,
+    ) -> bool {
+        let mut offsets = BTreeMap::new();
+        for record in polled.records.iter().filter(|_| will_commit) {
+            let end = record.offset.saturating_add(1);
+            offsets
+                .entry(record.partition)
+                .or_insert(record.offset..end)
+                .end = end;
+        }
+        self.with_deliveries(slot, |deliveries, now| {
+            if let Some(after) = claim.after {
+                for index in deliveries.held_by(claim.consumer, claim.topic) {
+                    if let (None, Some(at)) = (polled.cursor.position(index), after.position(index))
+                    {
+                        polled.cursor.set(index, at);
+                    }
+                }
+            }
+            let delivery = Delivery {
+                records: polled.records.len(),
+                offsets,
+                cursor: &polled.cursor,
+            };
+            deliveries.deliver(now, claim, grant, delivery)
+        })
+    }
+}
+
+impl GroupState for View<'_> {
+    fn is_member(&self, consumer: &InstanceId) -> bool {
+        let members = self.members.get_or_init(|| {
+            match self
+                .coordinator
+                .ask_now(Request::Describe(self.group.clone()))
+            {
+                Some(Ok(Answer::Description(group))) => {
+                    let members = group.members.into_iter();
+                    members.filter_map(|member| member.instance).collect()
+                }
+                _ => BTreeSet::new(),
+            }
+        });
+        members.contains(consumer)
+    }
+
+    fn commit(&self, partition: PartitionId) -> Option<Offset> {
+        let mut commits = self.coordinator.commits(self.group, Some(vec![partition]));
+        commits.remove(&partition)
+    }
+}

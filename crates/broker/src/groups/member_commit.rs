@@ -1,0 +1,165 @@
+//! Commits of consumers: in the partitions that they own, and late ones in partitions that they owned before.
+//!
+//! A cursor says that its consumer has processed everything from an earlier commit up to it. That stays true after a
+//! rebalance or a timeout, so a late commit is safe if it moves forward and the group was not reset meanwhile.
+
+use ::groups::Request;
+use model::{Offset, PartitionId};
+use wire::cursor::Cursor;
+
+use super::Groups;
+use super::commit::{Positions, positions_of};
+use super::coordinator::Coordinator;
+use super::slot::{Membership, Slot};
+use crate::error::GroupError;
+
+impl Groups {
+    /// Commits the cursor of a poll. It never moves a commit back.
+    pub(super) async fn commit_done(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        done: &Cursor,
+    ) -> Result<(), GroupError> {
+        let positions = positions_of(&*self.topic_of(done).await?, done);
+        let owned = self
+            .commit_owned(coordinator, slot, &positions, false)
+            .await;
+        if !is_incomplete(&owned) {
+            return self.finish_commit(coordinator, slot, &positions, owned.map(drop));
+        }
+        let result = match self.commit_late(coordinator, slot, &positions).await? {
+            Some(_) => Ok(()),
+            None => owned.map(drop),
+        };
+        self.finish_commit(coordinator, slot, &positions, result)
+    }
+
+    /// Commits on request, in owned partitions also backwards. Refuses a late commit that another member has overtaken.
+    pub(super) async fn commit_explicitly(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        cursor: &Cursor,
+    ) -> Result<(), GroupError> {
+        let positions = positions_of(&*self.topic_of(cursor).await?, cursor);
+        let name = &slot.consumer;
+        let (is_overtaken, is_displaced) = coordinator.with_deliveries(slot, |deliveries, now| {
+            deliveries.begin_commit(now, name, cursor);
+            (deliveries.is_overtaken(name), deliveries.is_displaced(name))
+        });
+        let owned = self
+            .commit_owned(coordinator, slot, &positions, !is_overtaken)
+            .await;
+        if !is_incomplete(&owned) {
+            return self.finish_commit(coordinator, slot, &positions, owned.map(drop));
+        }
+        let result = match self.commit_late(coordinator, slot, &positions).await? {
+            Some(has_advanced) if has_advanced || !is_displaced => Ok(()),
+            _ => owned.and(Err(GroupError::Rebalanced)),
+        };
+        self.finish_commit(coordinator, slot, &positions, result)
+    }
+
+    /// Commits the positions in the member's own partitions. Returns whether those were all.
+    async fn commit_owned(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        positions: &Positions,
+        may_rewind: bool,
+    ) -> Result<bool, GroupError> {
+        let _turn = slot.committing.lock().await;
+        let ledger = coordinator.ledgers.of(&slot.group);
+        let _shared = ledger.commits.read().await;
+        let commit = async |membership: &Membership, may_rewind: bool| {
+            let is_owned =
+                |(id, _): &(PartitionId, Offset)| membership.partitions.binary_search(id).is_ok();
+            let mut owned = positions.clone();
+            owned.retain(is_owned);
+            let is_all = owned.len() == positions.len();
+            if !may_rewind {
+                owned = advancing(coordinator, slot, owned);
+            }
+            let committed = self.commit_positions(coordinator, slot, membership, owned);
+            committed.await.map(|()| is_all)
+        };
+        let membership = coordinator.known_membership(slot)?;
+        match commit(&membership, may_rewind).await {
+            Err(GroupError::Rebalanced) => match coordinator.since_rebalanced(slot, &membership) {
+                Some(current) => {
+                    // The request is a heartbeat even if nothing is left to commit.
+                    let (group, fence) = (slot.group.clone(), slot.fence(&current));
+                    coordinator.ask_now(Request::Heartbeat { group, fence });
+                    // Another member may have read further in between.
+                    commit(&current, false).await
+                }
+                None => Err(GroupError::Rebalanced),
+            },
+            result => result,
+        }
+    }
+
+    /// Commits the positions that advance the group, whichever member owns them. Returns whether there were any, or
+    /// `None` if the consumer may not commit late.
+    async fn commit_late(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        positions: &Positions,
+    ) -> Result<Option<bool>, GroupError> {
+        let ledger = coordinator.ledgers.of(&slot.group);
+        let _exclusive = ledger.commits.write().await;
+        if !coordinator.with_deliveries(slot, |it, _| it.is_known(&slot.consumer)) {
+            return Ok(None);
+        }
+        let positions = advancing(coordinator, slot, positions.clone());
+        if positions.is_empty() {
+            return Ok(Some(false));
+        }
+        coordinator.with_deliveries(slot, |it, _| it.overtake(&slot.consumer, &positions));
+        let gossiped = self.in_gossiped(&positions);
+        let committed = coordinator.commit_late(&slot.group, positions).await;
+        committed.map_err(|error| slot.refused(&error))?;
+        self.progress.advance(&slot.group, &gossiped);
+        self.node.counts.commits.add(1);
+        Ok(Some(true))
+    }
+
+    /// Releases the records that a commit covers. In a gossiped topic even a refused commit counts, because the consumer
+    /// may have been a member on the other side of a network partition.
+    fn finish_commit(
+        &self,
+        coordinator: &Coordinator,
+        slot: &Slot,
+        positions: &Positions,
+        result: Result<(), GroupError>,
+    ) -> Result<(), GroupError> {
+        if let Err(error) = result {
+            let gossiped = self.in_gossiped(positions);
+            if gossiped.is_empty() || !is_fenced(&error) {
+                return Err(error);
+            }
+            self.progress.advance(&slot.group, &gossiped);
+        }
+        coordinator.with_deliveries(slot, |it, now| it.committed(now, &slot.consumer, positions));
+        Ok(())
+    }
+}
+
+/// Returns whether a commit of owned partitions has left positions for a late commit.
+fn is_incomplete(owned: &Result<bool, GroupError>) -> bool {
+    owned.as_ref().map_or_else(is_fenced, |is_all| !is_all)
+}
+
+const fn is_fenced(error: &GroupError) -> bool {
+    matches!(error, GroupError::NotMember(_) | GroupError::Rebalanced)
+}
+
+/// Keeps the positions that lie beyond the group's commits.
+fn advancing(coordinator: &Coordinator, slot: &Slot, mut positions: Positions) -> Positions {
+    let asked = positions.iter().map(|(partition, _)| *partition).collect();
+    let known = coordinator.commits(&slot.group, Some(asked));
+    positions.retain(|(partition, offset)| known.get(partition).is_none_or(|known| offset > known));
+    positions
+}

@@ -1,0 +1,64 @@
+//! The offsets at which a member's read starts.
+
+use std::collections::BTreeMap;
+
+use model::{Offset, PartitionIndex};
+
+use super::Attempt;
+use crate::api::{Start, is_to_come};
+use crate::error::GroupError;
+use crate::groups::Groups;
+
+impl Groups {
+    /// Returns the group's commits in the granted partitions, or the positions of `after` where those are further.
+    /// A partition without either starts at the earliest record, if the poll says so or it is newer than the group.
+    pub(super) async fn member_positions(
+        &self,
+        attempt: &Attempt<'_>,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, GroupError> {
+        let Attempt {
+            coordinator,
+            slot,
+            topic,
+            poll,
+            ..
+        } = attempt;
+        let (granted, after) = (&attempt.grant.partitions, attempt.claim.after);
+        let never_commits = attempt.options.never_commits;
+        let mut commits = coordinator.commits(&slot.group, Some(granted.clone()));
+        if poll.start != Start::Earliest && commits.len() < granted.len() && !never_commits {
+            let begun = self.begin_group(
+                coordinator,
+                slot,
+                attempt.membership,
+                topic,
+                granted,
+                &poll.start,
+            );
+            commits = Box::pin(begun).await?;
+        }
+        let commits = commits.into_iter().map(|(id, at)| (id.index, at));
+        let mut positions: BTreeMap<PartitionIndex, Offset> = commits.collect();
+        for id in granted {
+            if let Some(at) = after.and_then(|after| after.position(id.index))
+                && !is_to_come(at)
+            {
+                let next = positions.entry(id.index).or_insert(at);
+                *next = at.max(*next);
+            }
+        }
+
+        let unknown = granted.iter().map(|id| id.index);
+        let unknown: Vec<_> = unknown.filter(|it| !positions.contains_key(it)).collect();
+        let is_first_read = never_commits && after.is_none();
+        let start = match &poll.start {
+            start if is_first_read => start,
+            start if *start == Start::Earliest || topic.gains_partitions() => &Start::Earliest,
+            start if never_commits => start,
+            // Where that is will be known when the leader answers again.
+            _ => return Ok(positions.into_iter().collect()),
+        };
+        positions.extend(self.read.positions(topic, &unknown, start).await?);
+        Ok(positions.into_iter().collect())
+    }
+}

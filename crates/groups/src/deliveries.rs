@@ -1,0 +1,330 @@
+//! The records that each consumer of one group has received and not committed.
+//!
+//! - **Handover.** A rebalance assigns a partition at once, but its new owner gets no records while a live
+//!   member *holds* unfinished ones.
+//! - **Pace.** After a timeout, batches shrink and sessions grow until a batch fits into a session.
+//! - **Late commits.** A consumer that is known here has processed what its cursor covers, member or not.
+//!
+//! Nothing here is stored. After a failover, members that read ahead restore their holds with their next poll.
+
+mod consumer;
+mod pace;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use model::limits::{LATE_COMMIT_MAX, LATE_CONSUMERS_MAX, SESSION_TIMEOUT_MAX};
+use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use wire::cursor::Cursor;
+
+use self::consumer::{Consumer, Hold, partitions_of};
+use self::pace::{Batch, Pace};
+use crate::InstanceId;
+
+/// The deliveries of one group.
+#[derive(Debug, Default)]
+pub struct Deliveries {
+    consumers: BTreeMap<InstanceId, Consumer>,
+    /// The consumer that last claimed each partition. No other can have a hold on it.
+    readers: BTreeMap<PartitionId, InstanceId>,
+    /// The pace that changed last. New consumers start with it.
+    pace: Option<Pace>,
+    has_released: bool,
+}
+
+/// The facts about a group that only its coordinator has.
+pub trait GroupState {
+    /// Returns whether the consumer's session is alive.
+    fn is_member(&self, consumer: &InstanceId) -> bool;
+    /// Returns the group's commit in a partition.
+    fn commit(&self, partition: PartitionId) -> Option<Offset>;
+}
+
+/// A member's request to read its partitions of one topic.
+#[derive(Debug, Clone, Copy)]
+pub struct Claim<'a> {
+    /// The member.
+    pub consumer: &'a InstanceId,
+    /// The topic.
+    pub topic: TopicId,
+    /// Its assigned partitions of the topic.
+    pub assigned: &'a [PartitionId],
+    /// The end of the records that it is still processing, if it reads ahead.
+    pub after: Option<&'a Cursor>,
+    /// The batch size that it asks for.
+    pub max_records: usize,
+    /// The most records that it wants to have uncommitted.
+    pub max_uncommitted: Option<u32>,
+    /// The session timeout that it asks for.
+    pub requested_session: Duration,
+    /// The session timeout that it has joined with.
+    pub session: Duration,
+}
+
+/// The answer to a [`Claim`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Grant {
+    /// The assigned partitions that no other member holds, in the order of the claim.
+    pub partitions: Vec<PartitionId>,
+    /// The most records to deliver; 0 until the member has committed some.
+    pub max_records: usize,
+    is_paced: bool,
+}
+
+/// An answer that is about to be sent.
+#[derive(Debug)]
+pub struct Delivery<'a> {
+    /// The number of its records.
+    pub records: usize,
+    /// Their offsets in each partition; empty if no commit will follow.
+    pub offsets: BTreeMap<PartitionIndex, Range<Offset>>,
+    /// Its cursor.
+    pub cursor: &'a Cursor,
+}
+
+impl Deliveries {
+    /// Notes that a poll has arrived, which ends the previous batch. Returns the session timeout to join with.
+    pub fn begin_poll(&mut self, now: Instant, name: &InstanceId, requested: Duration) -> Duration {
+        let pace = match self.consumers.get_mut(name) {
+            Some(consumer) => {
+                self.pace = consumer.measure(now).or(self.pace);
+                consumer.batch = None;
+                consumer.pace
+            }
+            None => self.pace.map(Pace::inherited),
+        };
+        pace.map_or(requested, |pace| pace.session(now, requested))
+    }
+
+    /// Notes that a commit request has arrived.
+    pub fn begin_commit(&mut self, now: Instant, name: &InstanceId, cursor: &Cursor) {
+        if let Some(consumer) = self.consumers.get_mut(name) {
+            self.pace = consumer.measure(now).or(self.pace);
+            consumer.batch.take_if(|(_, end)| end == cursor);
+        }
+    }
+
+    /// Notes a heartbeat.
+    pub fn touch(&mut self, now: Instant, name: &InstanceId) {
+        if let Some(consumer) = self.consumers.get_mut(name) {
+            consumer.heard = now;
+        }
+    }
+
+    /// Gives up a consumer's unfinished records in a topic, except those before `after`. A poll does this before it joins, so
+    /// that the new owners find their partitions free when the rebalance ends.
+    pub fn give_up(&mut self, name: &InstanceId, topic: TopicId, after: Option<&Cursor>) {
+        if let Some(consumer) = self.consumers.get_mut(name) {
+            self.has_released |= consumer.keep_up_to(topic, after);
+        }
+    }
+
+    /// Decides what a member may read now. A poll repeats its claim while it waits.
+    pub fn claim(&mut self, now: Instant, claim: &Claim<'_>, group: &impl GroupState) -> Grant {
+        let known = self.consumers.remove(claim.consumer);
+        let mut consumer = known.unwrap_or_else(|| Consumer {
+            pace: self.pace.map(Pace::inherited),
+            ..Consumer::default()
+        });
+        consumer.heard = now;
+        consumer.requested_session = claim.requested_session;
+        consumer.session = claim.session;
+        consumer.is_displaced = false;
+        consumer.is_overtaken &= claim.after.is_some();
+        consumer.will_commit |= claim.max_uncommitted.is_some();
+        self.restore_holds(claim, &mut consumer, group);
+
+        let mut partitions = claim.assigned.to_vec();
+        partitions.retain(|id| self.acquire(now, *id, claim.consumer, &mut consumer, group));
+        // A lone member loses nothing by being slow.
+        let is_contended = |_: &Pace| self.consumers.values().any(|it| it.is_active(now));
+        let pace = consumer.pace.filter(is_contended);
+        let room = claim.max_uncommitted.map_or(usize::MAX, |max| {
+            let room = u64::from(max).saturating_sub(consumer.uncommitted(claim.topic));
+            usize::try_from(room).unwrap_or(usize::MAX)
+        });
+        consumer.is_throttled |= room == 0;
+        self.consumers.insert(claim.consumer.clone(), consumer);
+        let paced = pace.map_or(usize::MAX, |pace| pace.records_max);
+        let paced = if claim.after.is_some() {
+            usize::MAX
+        } else {
+            paced
+        };
+        Grant {
+            partitions,
+            max_records: claim.max_records.max(1).min(paced).min(room),
+            is_paced: pace.is_some(),
+        }
+    }
+
+    /// Records an answer. Returns false if it must not be sent, because another member has claimed a partition since.
+    pub fn deliver(
+        &mut self,
+        now: Instant,
+        claim: &Claim<'_>,
+        grant: &Grant,
+        delivery: Delivery<'_>,
+    ) -> bool {
+        let is_reader = |id| self.readers.get(id) == Some(claim.consumer);
+        let consumer = self.consumers.get_mut(claim.consumer);
+        let Some(consumer) = consumer.filter(|_| grant.partitions.iter().all(is_reader)) else {
+            return delivery.records == 0;
+        };
+        consumer.heard = now;
+        for (index, offsets) in delivery.offsets {
+            let topic = claim.topic;
+            let id = PartitionId { topic, index };
+            let start = consumer
+                .holds
+                .get(&id)
+                .map_or(offsets.start, |it| it.offsets.start);
+            let (offsets, wanted) = (start..offsets.end, None);
+            consumer.holds.insert(id, Hold { offsets, wanted });
+        }
+        if claim.after.is_none() && delivery.records > 0 {
+            let (records, is_paced) = (delivery.records, grant.is_paced);
+            consumer.batch = Some((Batch { records, is_paced }, delivery.cursor.clone()));
+        }
+        true
+    }
+
+    /// Returns the partitions of a topic in which a consumer has unfinished records.
+    #[must_use]
+    pub fn held_by(&self, name: &InstanceId, topic: TopicId) -> Vec<PartitionIndex> {
+        let consumer = self.consumers.get(name).into_iter();
+        let holds = consumer.flat_map(|it| it.holds.range(partitions_of(topic)));
+        holds.map(|(id, _)| id.index).collect()
+    }
+
+    /// Notes that the group's commits have reached the positions that a consumer sent.
+    pub fn committed(
+        &mut self,
+        now: Instant,
+        name: &InstanceId,
+        positions: &[(PartitionId, Offset)],
+    ) {
+        if let Some(consumer) = self.consumers.get_mut(name) {
+            consumer.will_commit = true;
+            for (partition, next) in positions {
+                self.has_released |= consumer.commit(now, *partition, *next);
+            }
+        }
+    }
+
+    /// Notes that a late commit is about to advance these partitions, so that their readers do not move them back.
+    pub fn overtake(&mut self, name: &InstanceId, positions: &[(PartitionId, Offset)]) {
+        let readers = positions.iter().filter_map(|(id, _)| self.readers.get(id));
+        for reader in readers.filter(|reader| *reader != name) {
+            if let Some(reader) = self.consumers.get_mut(reader) {
+                reader.is_overtaken = true;
+            }
+        }
+    }
+
+    /// Returns whether a consumer has polled since the group was last reset, and has not left. It may commit late.
+    #[must_use]
+    pub fn is_known(&self, name: &InstanceId) -> bool {
+        self.consumers.contains_key(name)
+    }
+
+    /// Returns whether another member has taken over the consumer's unfinished records.
+    #[must_use]
+    pub fn is_displaced(&self, name: &InstanceId) -> bool {
+        self.consumers.get(name).is_some_and(|it| it.is_displaced)
+    }
+
+    /// Returns whether the consumer's commits may lie behind a late commit of another.
+    #[must_use]
+    pub fn is_overtaken(&self, name: &InstanceId) -> bool {
+        self.consumers.get(name).is_some_and(|it| it.is_overtaken)
+    }
+
+    /// Returns whether waiting polls should repeat their claims, and resets that.
+    pub fn take_released(&mut self) -> bool {
+        core::mem::take(&mut self.has_released)
+    }
+
+    /// Forgets a consumer that has left, with its holds.
+    pub fn leave(&mut self, name: &InstanceId) {
+        self.consumers.remove(name);
+    }
+
+    /// Forgets silent consumers and deleted topics. Returns whether any consumer is left.
+    pub fn prune(&mut self, now: Instant, is_deleted: impl Fn(TopicId) -> bool) -> bool {
+        let silence = |consumer: &Consumer| now.since(consumer.heard);
+        let silences = self
+            .consumers
+            .values()
+            .filter(|it| it.batch.is_some())
+            .map(silence);
+        let mut silences: Vec<_> = silences.filter(|it| *it >= SESSION_TIMEOUT_MAX).collect();
+        silences.sort_unstable();
+        let longest = silences.get(LATE_CONSUMERS_MAX);
+        let longest = longest.map_or(LATE_COMMIT_MAX, |it| LATE_COMMIT_MAX.min(*it));
+        self.consumers.retain(|_, consumer| {
+            consumer.holds.retain(|id, _| !is_deleted(id.topic));
+            silence(consumer)
+                < consumer
+                    .batch
+                    .as_ref()
+                    .map_or(SESSION_TIMEOUT_MAX, |_| longest)
+        });
+        self.readers.retain(|id, _| !is_deleted(id.topic));
+        !self.consumers.is_empty()
+    }
+
+    /// Trusts `after` in partitions that were last read through an earlier coordinator.
+    fn restore_holds(
+        &mut self,
+        claim: &Claim<'_>,
+        consumer: &mut Consumer,
+        group: &impl GroupState,
+    ) {
+        for &(index, end) in claim.after.map(Cursor::positions).unwrap_or_default() {
+            let topic = claim.topic;
+            let id = PartitionId { topic, index };
+            if !self.readers.contains_key(&id)
+                && let Some(start) = group.commit(id).filter(|start| *start < end)
+            {
+                let (offsets, wanted) = (start..end, None);
+                consumer.holds.insert(id, Hold { offsets, wanted });
+                self.readers.insert(id, claim.consumer.clone());
+            }
+        }
+    }
+
+    /// Makes `consumer` the reader of a partition, unless a live member still holds it.
+    fn acquire(
+        &mut self,
+        now: Instant,
+        partition: PartitionId,
+        name: &InstanceId,
+        consumer: &mut Consumer,
+        group: &impl GroupState,
+    ) -> bool {
+        let reader = self
+            .readers
+            .entry(partition)
+            .or_insert_with(|| name.clone());
+        if reader == name {
+            return true;
+        }
+        let holder = self.consumers.get_mut(reader);
+        if let Some(holder) = holder.filter(|it| it.holds.contains_key(&partition)) {
+            if group.is_member(reader) && holder.defends(now, partition) {
+                return false;
+            }
+            holder.holds.remove(&partition);
+            holder.is_displaced = true;
+            if let Some((lost, _)) = holder.batch {
+                consumer.pace.get_or_insert_default().take_over(lost);
+                self.pace = consumer.pace;
+            }
+        }
+        reader.clone_from(name);
+        true
+    }
+}

@@ -1,0 +1,119 @@
+//! One consumer's unfinished records.
+
+use alloc::collections::BTreeMap;
+use core::ops::{Range, RangeInclusive};
+use core::time::Duration;
+
+use model::limits::HANDOVER_TIMEOUT;
+use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use wire::cursor::Cursor;
+
+use super::pace::{Batch, Pace};
+
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(super) struct Consumer {
+    pub(super) holds: BTreeMap<PartitionId, Hold>,
+    /// The last answer with records and its cursor, unless the consumer reads ahead.
+    pub(super) batch: Option<(Batch, Cursor)>,
+    /// Set once this consumer or its group has had a timeout.
+    pub(super) pace: Option<Pace>,
+    pub(super) heard: Instant,
+    /// When it last committed a part of a hold.
+    pub(super) progressed: Instant,
+    pub(super) requested_session: Duration,
+    /// The session timeout in effect.
+    pub(super) session: Duration,
+    /// Whether it has committed before, or limits its uncommitted records.
+    pub(super) will_commit: bool,
+    /// Whether another member has taken its unfinished records since its last poll.
+    pub(super) is_displaced: bool,
+    /// Whether a late commit has moved a partition that it is reading.
+    pub(super) is_overtaken: bool,
+    /// Whether its poll waits for its own commits.
+    pub(super) is_throttled: bool,
+}
+
+/// Records of one partition that were delivered and not committed.
+#[derive(Debug)]
+pub(super) struct Hold {
+    pub(super) offsets: Range<Offset>,
+    /// When the partition's new owner first asked for it.
+    pub(super) wanted: Option<Instant>,
+}
+
+impl Consumer {
+    /// Measures the time since the last request, if a batch was in progress. Returns the new pace.
+    pub(super) fn measure(&mut self, now: Instant) -> Option<Pace> {
+        let took = now.since(core::mem::replace(&mut self.heard, now));
+        let (batch, requested) = (self.batch.as_ref()?.0, self.requested_session);
+        if took > self.session {
+            let pace = self.pace.get_or_insert_default();
+            pace.time_out(now, batch, took, requested);
+        } else {
+            self.pace.as_mut()?.finish(now, batch, took, requested);
+        }
+        self.pace
+    }
+
+    /// Shortens the holds in a topic to what `after` covers. Returns whether an awaited hold has ended.
+    pub(super) fn keep_up_to(&mut self, topic: TopicId, after: Option<&Cursor>) -> bool {
+        let mut is_awaited = false;
+        let ended = self.holds.extract_if(partitions_of(topic), |id, hold| {
+            let next = after.and_then(|after| after.position(id.index));
+            hold.offsets.end = hold.offsets.end.min(next.unwrap_or(Offset::ZERO));
+            hold.offsets.is_empty()
+        });
+        ended.for_each(|(_, hold)| is_awaited |= hold.wanted.is_some());
+        is_awaited
+    }
+
+    /// Shortens a hold by a commit. Returns whether a poll was waiting for that.
+    pub(super) fn commit(&mut self, now: Instant, partition: PartitionId, next: Offset) -> bool {
+        let hold = self.holds.get_mut(&partition);
+        let Some(hold) = hold.filter(|hold| next > hold.offsets.start) else {
+            return false;
+        };
+        hold.offsets.start = next;
+        self.progressed = now;
+        let is_finished = hold.offsets.is_empty();
+        let is_awaited = is_finished && hold.wanted.is_some();
+        if is_finished {
+            self.holds.remove(&partition);
+        }
+        is_awaited | core::mem::take(&mut self.is_throttled)
+    }
+
+    /// Notes that another member wants a held partition. Returns whether that member must still wait.
+    pub(super) fn defends(&mut self, now: Instant, partition: PartitionId) -> bool {
+        // A consumer that has never committed may not intend to.
+        let timeout = match self.will_commit {
+            true => self.session.max(HANDOVER_TIMEOUT),
+            false => self.session,
+        };
+        self.holds.get_mut(&partition).is_some_and(|hold| {
+            let wanted = *hold.wanted.get_or_insert(now);
+            now.since(wanted.max(self.progressed)) < timeout
+        })
+    }
+
+    /// Counts the uncommitted offsets in a topic.
+    pub(super) fn uncommitted(&self, topic: TopicId) -> u64 {
+        let holds = self.holds.range(partitions_of(topic));
+        let counts = holds.map(|(_, hold)| hold.offsets.end.since(hold.offsets.start));
+        counts.fold(0, u64::saturating_add)
+    }
+
+    /// Returns whether the consumer may be processing records, or about to ask for some.
+    pub(super) fn is_active(&self, now: Instant) -> bool {
+        self.batch.is_some() || now.since(self.heard) < self.session
+    }
+}
+
+pub(super) fn partitions_of(topic: TopicId) -> RangeInclusive<PartitionId> {
+    let id = |index| PartitionId {
+        topic,
+        index: PartitionIndex(index),
+    };
+    id(0)..=id(u32::MAX)
+}

@@ -1,0 +1,130 @@
+//! Batch size and session timeout of a consumer that has been too slow for its session.
+//!
+//! Smaller batches help when the time grows with the number of records. They do not help when one record
+//! is slower than the session, or when the consumer pauses between polls. So the fastest limited batch
+//! counts as the fixed cost of a batch, and the session grows to cover it.
+
+use core::time::Duration;
+
+use model::Instant;
+use model::limits::{POLL_RECORDS_MAX, SESSION_TIMEOUT_MAX};
+
+/// The first batch of a member that takes over from one that timed out.
+const TAKEOVER_RECORDS: usize = 16;
+/// The factor by which the limit grows at most from one batch to the next.
+const GROWTH_MAX: usize = 8;
+/// An extended session stays in effect for this many times its length.
+const EXTENSION_LIFETIME: u32 = 10;
+
+/// A batch that a consumer is processing.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Batch {
+    pub(super) records: usize,
+    /// Whether a pace limited its size.
+    pub(super) is_paced: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Pace {
+    pub(super) records_max: usize,
+    /// The shortest time that a paced batch took.
+    fastest: Duration,
+    /// The expected processing time of the next batch.
+    expected: Duration,
+    /// A session that covers the longest recent batch, and when it stops applying.
+    extension: (Duration, Instant),
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self {
+            records_max: POLL_RECORDS_MAX,
+            fastest: Duration::MAX,
+            expected: Duration::ZERO,
+            extension: (Duration::ZERO, Instant::ZERO),
+        }
+    }
+}
+
+impl Pace {
+    /// Returns the session timeout for a consumer that asked for `requested`.
+    pub(super) fn session(&self, now: Instant, requested: Duration) -> Duration {
+        let needed = self.extended(now).max(2 * self.expected);
+        if needed <= requested {
+            return requested;
+        }
+        // Whole seconds, so that jitter does not change the membership at every poll.
+        Duration::from_secs(needed.as_secs() + 1).min(SESSION_TIMEOUT_MAX)
+    }
+
+    /// Returns the pace that a new member starts with. One long pause of another member does not extend its session.
+    pub(super) fn inherited(self) -> Self {
+        let extension = Self::default().extension;
+        Self { extension, ..self }
+    }
+
+    /// Starts small after another member did not finish `lost` within its session.
+    pub(super) fn take_over(&mut self, lost: Batch) {
+        let records = match lost.is_paced {
+            true => (lost.records / 4).clamp(1, TAKEOVER_RECORDS),
+            false => TAKEOVER_RECORDS,
+        };
+        self.records_max = self.records_max.min(records);
+    }
+
+    /// Adapts to a batch that outlasted the session. The next one is small, to measure the fixed cost.
+    pub(super) fn time_out(
+        &mut self,
+        now: Instant,
+        batch: Batch,
+        took: Duration,
+        requested: Duration,
+    ) {
+        self.extend(now, took);
+        self.records_max = fitting(batch.records, took, requested / 8);
+        self.fastest = Duration::MAX;
+        self.expected = took / u32::try_from(batch.records.max(1)).unwrap_or(u32::MAX);
+    }
+
+    /// Adapts to a batch that ended within the session.
+    pub(super) fn finish(
+        &mut self,
+        now: Instant,
+        batch: Batch,
+        took: Duration,
+        requested: Duration,
+    ) {
+        self.extend(now, took);
+        if !batch.is_paced {
+            return;
+        }
+        self.fastest = self.fastest.min(took);
+        let target = (requested / 3).max(2 * self.fastest);
+        let fitting = fitting(batch.records, took, target);
+        self.records_max = match took > target {
+            true => fitting,
+            // A batch that was small for lack of records is no reason to shrink.
+            false => fitting.clamp(self.records_max, GROWTH_MAX * self.records_max),
+        };
+        self.expected = target;
+    }
+
+    fn extend(&mut self, now: Instant, took: Duration) {
+        let session = (2 * took).min(SESSION_TIMEOUT_MAX);
+        if session >= self.extended(now) {
+            self.extension = (session, now.after(EXTENSION_LIFETIME * session));
+        }
+    }
+
+    fn extended(&self, now: Instant) -> Duration {
+        let (session, until) = self.extension;
+        if now < until { session } else { Duration::ZERO }
+    }
+}
+
+/// Returns how many records take `target` if `records` took `took`, rounded to the nearest.
+fn fitting(records: usize, took: Duration, target: Duration) -> usize {
+    let took = took.as_nanos().max(1);
+    let fitting = (records as u128 * target.as_nanos() + took / 2) / took;
+    usize::try_from(fitting).map_or(POLL_RECORDS_MAX, |it| it.clamp(1, POLL_RECORDS_MAX))
+}
