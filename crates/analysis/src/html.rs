@@ -18,7 +18,7 @@ impl Report {
         let class = match self.verdict {
             Verdict::Correct => "correct",
             Verdict::Wrong => "wrong",
-            Verdict::Unchecked => "unchecked",
+            Verdict::Partial | Verdict::Unchecked => "unchecked",
         };
         let topic = self.runs.first().map_or("", |run| &run.topic);
         let page = html! {

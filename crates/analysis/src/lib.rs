@@ -6,6 +6,8 @@
 //!
 //! Memory grows with senders, receivers, gaps and seconds, not with the number of messages.
 
+mod coverage;
+mod delivery;
 pub mod event;
 mod html;
 mod latency;

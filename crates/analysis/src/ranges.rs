@@ -35,6 +35,12 @@ impl Ranges {
         self.0.iter().map(|(first, past)| *first..*past)
     }
 
+    /// Returns the numbers below `end`.
+    pub(crate) fn below(&self, end: u64) -> Self {
+        let runs = self.0.range(..end);
+        Self(runs.map(|(first, past)| (*first, end.min(*past))).collect())
+    }
+
     /// From its first number to one past its last.
     pub(crate) fn span(&self) -> Option<Range<u64>> {
         Some(self.runs().next()?.start..self.runs().next_back()?.end)
@@ -63,6 +69,7 @@ mod tests {
                 let new = (first..first + count).filter(|number| set.insert(*number)).count();
                 prop_assert_eq!(ranges.insert(first..first + count), new as u64);
                 prop_assert_eq!(ranges.count(), set.len() as u64);
+                prop_assert_eq!(ranges.below(first).count(), set.range(..first).count() as u64);
                 prop_assert_eq!(Some(ranges.first_missing(first)), (first..).find(|it| !set.contains(it)));
             }
             prop_assert!(ranges.runs().flatten().eq(set.iter().copied()));

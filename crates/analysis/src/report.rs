@@ -1,13 +1,12 @@
 //! What the runs have shown. Its fields are the JSON of `hark analyze`; times count from the start of the first run.
 
-use std::collections::BTreeSet;
-
 use serde::Serialize;
 
 use crate::Ranges;
-use crate::event::{Duty, Strange};
+use crate::delivery::Delivery;
+use crate::event::Strange;
 use crate::latency::{Percentiles, Waits};
-use crate::tally::{Heard, Id, Receiver, Sender, Tally, add};
+use crate::tally::{Id, Receiver, Sender, Tally};
 use crate::timeline::Point;
 
 /// All figures.
@@ -19,7 +18,7 @@ pub struct Report {
     pub(crate) runs: Vec<RunRow>,
     pub(crate) acknowledged: u64,
     pub(crate) unacknowledged: u64,
-    /// Until the last acknowledgement.
+    /// Over the time in which some sender was active.
     pub(crate) per_second: f64,
     pub(crate) bytes_per_second: f64,
     pub(crate) acknowledgement_ms: Option<Percentiles>,
@@ -32,6 +31,8 @@ pub struct Report {
     pub(crate) receivers: Vec<ReceiverRow>,
     pub(crate) deliveries: Vec<Delivery>,
     pub(crate) problems: Vec<String>,
+    /// The parts of the runs that the logs cannot vouch for, in words.
+    pub(crate) unchecked: Vec<String>,
     pub(crate) strange: Vec<Strange>,
     pub(crate) step_ms: u64,
     pub(crate) timeline: Vec<Point>,
@@ -44,9 +45,11 @@ pub struct Report {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Each receiver got what it had to, once and in order.
+    /// Everything was checked: each receiver got what it had to, once and in order.
     Correct,
-    /// Something is missing, duplicated, reordered or corrupted.
+    /// No error was found, but some messages, senders or receivers could not be checked.
+    Partial,
+    /// Something is missing, duplicated, reordered or corrupted, or was never sent.
     Wrong,
     /// No receiver could be held against the log of a sender.
     Unchecked,
@@ -96,28 +99,6 @@ pub(crate) struct ReceiverRow {
     pub delivery_ms: Option<Percentiles>,
 }
 
-/// What one receiver got of one sender.
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct Delivery {
-    pub sender: String,
-    pub receiver: String,
-    pub correct: bool,
-    /// Different messages.
-    pub received: u64,
-    pub missing: u64,
-    pub duplicated: u64,
-    pub reordered: u64,
-    pub first_missing: Option<Number>,
-    /// Whether the logs say that the receiver had to get certain messages, or has got all. Otherwise only gaps show.
-    pub is_checked: bool,
-}
-
-#[derive(Debug, Clone, Copy, Serialize)]
-pub(crate) struct Number {
-    pub partition: u32,
-    pub number: u64,
-}
-
 impl Tally {
     /// The report of all that it has taken.
     pub fn report(&self) -> Report {
@@ -126,8 +107,11 @@ impl Tally {
         let millis = |time: u64| time.saturating_sub(began) / 1000;
         let senders = || self.senders.values();
         let sum = |of: fn(&Sender) -> u64| senders().map(of).fold(0, u64::saturating_add);
-        let sending = senders().map(|it| it.last.saturating_sub(began)).max();
-        let seconds = sending.unwrap_or(0).max(1) as f64 / 1e6;
+        let mut sending = Ranges::default();
+        for active in senders().filter_map(|it| it.active.clone()) {
+            sending.insert(active);
+        }
+        let seconds = sending.count().max(1) as f64 / 1e6;
         let mut waits = [Waits::default(), Waits::default()];
         let [acknowledgements, deliveries] = &mut waits;
         senders().for_each(|it| acknowledgements.add(&it.waits));
@@ -142,9 +126,9 @@ impl Tally {
             from_ms: millis(it.start),
             to_ms: millis(it.end),
         };
-        let pairs = self.deliveries();
+        let (pairs, unchecked) = (self.deliveries(), self.unchecked());
         Report {
-            verdict: self.verdict(&pairs),
+            verdict: self.verdict(&pairs, &unchecked),
             duration_ms: millis(ended),
             runs: self.run_rows(),
             acknowledged: sum(|it| it.acknowledged),
@@ -168,6 +152,7 @@ impl Tally {
                 .collect(),
             deliveries: pairs,
             problems: self.problems.clone(),
+            unchecked,
             strange: self
                 .strange
                 .iter()
@@ -179,67 +164,16 @@ impl Tally {
         }
     }
 
-    fn verdict(&self, deliveries: &[Delivery]) -> Verdict {
+    fn verdict(&self, deliveries: &[Delivery], unchecked: &[String]) -> Verdict {
         let is_wrong = deliveries.iter().any(|it| !it.correct)
             || self.receivers.values().any(|it| it.corrupted > 0)
             || !self.problems.is_empty();
         match (is_wrong, deliveries.iter().any(|it| it.is_checked)) {
             (true, _) => Verdict::Wrong,
-            (false, true) => Verdict::Correct,
+            (false, true) if unchecked.is_empty() => Verdict::Correct,
+            (false, true) => Verdict::Partial,
             (false, false) => Verdict::Unchecked,
         }
-    }
-
-    /// Of all pairs that had something to do with each other.
-    fn deliveries(&self) -> Vec<Delivery> {
-        let mut deliveries = Vec::new();
-        for (id, receiver) in &self.receivers {
-            let topic = |(run, _): &Id| self.runs.get(run).map(|it| &it.start.topic);
-            let of_topic = self.senders.keys().filter(|it| topic(it) == topic(id));
-            let senders: BTreeSet<&Id> = of_topic.chain(receiver.heard.keys()).collect();
-            let all = senders
-                .into_iter()
-                .map(|it| self.delivery(*it, *id, receiver));
-            deliveries.extend(all.filter(|it| it.is_checked || it.received > 0));
-        }
-        deliveries
-    }
-
-    fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
-        let (nothing, none) = (Heard::default(), Ranges::default());
-        let heard = receiver.heard.get(&sender).unwrap_or(&nothing);
-        let series = self.senders.get(&sender).map(|it| &it.series);
-        let mut delivery = Delivery {
-            sender: self.name(sender, "sender", ""),
-            receiver: self.name(id, "receiver", &receiver.name),
-            duplicated: heard.duplicated,
-            reordered: heard.reordered,
-            ..Delivery::default()
-        };
-        let partitions = series.into_iter().flat_map(|it| it.keys());
-        for &partition in BTreeSet::from_iter(partitions.chain(heard.numbers.keys())) {
-            let numbers = heard.numbers.get(&partition).unwrap_or(&none);
-            let owed = series.and_then(|it| receiver.owed(it.get(&partition)?, sender.0 == id.0));
-            let owed = owed.filter(|it| !it.is_empty());
-            let sent = series.and_then(|it| it.get(&partition)).map(|it| it.end);
-            let has_all = sent.is_some_and(|end| numbers.first_missing(0) >= end);
-            delivery.is_checked |= owed.is_some() || has_all;
-            // Whatever lies between two messages that came is owed too, and all before them if it began at the first.
-            let beginning = (receiver.duty == Duty::All).then_some(0..0);
-            let spans = owed.into_iter().chain(numbers.span()).chain(beginning);
-            let Some(all) = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) else {
-                continue;
-            };
-            let missing = all.end - all.start - numbers.count();
-            add(&mut delivery.received, numbers.count());
-            add(&mut delivery.missing, missing);
-            let number = numbers.first_missing(all.start);
-            let first = (missing > 0).then_some(Number { partition, number });
-            delivery.first_missing = delivery.first_missing.or(first);
-        }
-        let is_in_order = heard.duplicated == 0 && heard.reordered == 0;
-        delivery.correct = delivery.missing == 0 && (is_in_order || receiver.duty == Duty::Group);
-        delivery
     }
 
     fn run_rows(&self) -> Vec<RunRow> {
@@ -294,7 +228,7 @@ impl Tally {
     }
 
     /// Among several runs a name also says which one is meant.
-    fn name(&self, (run, number): Id, role: &str, detail: &str) -> String {
+    pub(crate) fn name(&self, (run, number): Id, role: &str, detail: &str) -> String {
         let name = match detail {
             "" => format!("{role} {number}"),
             _ => format!("{role} {number} ({detail})"),

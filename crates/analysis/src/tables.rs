@@ -1,9 +1,8 @@
 //! A report in words and tables: the same for a terminal and for a page.
 
-use std::collections::BTreeSet;
-
+use crate::delivery::Delivery;
 use crate::latency::Percentiles;
-use crate::report::{Delivery, Report, Verdict};
+use crate::report::{Report, Verdict};
 use crate::timeline::Point;
 
 /// Characters of the line that shows throughput over time.
@@ -24,23 +23,10 @@ impl Report {
     /// The verdict as a sentence.
     pub fn headline(&self) -> String {
         match self.verdict {
-            Verdict::Correct => format!("Correct: no message is missing, duplicated, reordered or corrupted.{}", self.unchecked()),
+            Verdict::Correct => "Correct: no message is missing, duplicated, reordered or corrupted.".to_owned(),
+            Verdict::Partial => format!("Partly checked: no error was found, but {}.", self.unchecked.join("; ")),
             Verdict::Unchecked => "Not checked: the logs have no receiver that ended in order and had to get a message of their senders.".to_owned(),
             Verdict::Wrong => format!("WRONG: {}.", self.wrongs().join(", ")),
-        }
-    }
-
-    /// A sentence about senders whose messages no receiver had to get.
-    fn unchecked(&self) -> String {
-        let checked = self.deliveries.iter().filter(|it| it.is_checked);
-        let checked = BTreeSet::from_iter(checked.map(|it| &it.sender));
-        let senders = self.senders.iter().filter(|it| it.acknowledged > 0);
-        match senders.filter(|it| !checked.contains(&it.name)).count() {
-            0 => String::new(),
-            count => format!(
-                " But no receiver has checked {count} of the {} senders.",
-                self.senders.len()
-            ),
         }
     }
 
@@ -52,6 +38,7 @@ impl Report {
             (sum(|it| it.missing), "missing"),
             (sum(|it| it.duplicated), "duplicated"),
             (sum(|it| it.reordered), "reordered"),
+            (sum(|it| it.never_sent), "delivered but never sent"),
             (corrupted.fold(0, u64::saturating_add), "corrupted"),
         ];
         let counts = counts.into_iter().filter(|(count, _)| *count > 0);
@@ -147,7 +134,7 @@ impl Report {
 
     fn delivery_table(&self) -> Section {
         let mut deliveries = Vec::from_iter(&self.deliveries);
-        deliveries.sort_by_key(|it| it.correct);
+        deliveries.sort_by_key(|it| (it.correct, it.is_checked));
         let header = [
             "sender",
             "receiver",
@@ -163,6 +150,9 @@ impl Report {
                 (true, _) => "no gaps".to_owned(),
                 (false, Some(first)) => {
                     format!("WRONG from p{} n{}", first.partition, first.number)
+                }
+                (false, None) if it.never_sent > 0 => {
+                    format!("WRONG: {} never sent", grouped(it.never_sent))
                 }
                 (false, None) => "WRONG".to_owned(),
             };

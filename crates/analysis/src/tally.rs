@@ -51,8 +51,8 @@ pub(crate) struct Sender {
     pub acknowledged: u64,
     pub unacknowledged: u64,
     pub bytes: u64,
-    /// When its last acknowledgement came.
-    pub last: u64,
+    /// From the creation of its first acknowledged message to its last acknowledgement.
+    pub active: Option<Range<u64>>,
     pub waits: Waits,
     pub series: BTreeMap<u32, Series>,
 }
@@ -62,6 +62,8 @@ pub(crate) struct Sender {
 pub(crate) struct Series {
     /// One past the last that is acknowledged.
     pub end: u64,
+    /// Messages after `end` that were made and got no answer.
+    pub unacknowledged: u64,
     /// Some of its batches, in the order of their answers.
     marks: Vec<Mark>,
 }
@@ -78,7 +80,7 @@ pub(crate) struct Receiver {
     pub name: String,
     pub duty: Duty,
     began: u64,
-    stopped: Option<u64>,
+    pub stopped: Option<u64>,
     pub corrupted: u64,
     pub foreign: u64,
     pub waits: Waits,
@@ -152,10 +154,11 @@ impl Tally {
                 at,
                 since,
                 sender,
+                partition,
                 count,
-                ..
             } => {
-                add(&mut self.sender(run, *sender).unacknowledged, *count);
+                self.sender(run, *sender)
+                    .on_unacknowledged(*partition, *count);
                 self.timeline.at(*at);
                 self.waited(*since..*at);
                 return Some(*at);
@@ -178,7 +181,10 @@ impl Tally {
         let (sender, count) = (self.sender(run, batch.sender), batch.waits.len() as u64);
         sender.acknowledged += count;
         add(&mut sender.bytes, batch.bytes);
-        sender.last = sender.last.max(batch.at);
+        let longest_wait = batch.waits.iter().copied().max().unwrap_or(0);
+        let made = batch.since.min(batch.at.saturating_sub(longest_wait));
+        let active = sender.active.get_or_insert(made..batch.at);
+        *active = active.start.min(made)..active.end.max(batch.at);
         sender.waits.note(&batch.waits);
         let series = sender.series.entry(batch.partition).or_default();
         let numbers = batch.first..batch.first.saturating_add(count);
@@ -246,6 +252,16 @@ impl Tally {
     fn receiver(&mut self, run: u32, number: u32) -> &mut Receiver {
         let unknown = || Receiver::new("", Duty::Own, 0);
         self.receivers.entry((run, number)).or_insert_with(unknown)
+    }
+}
+
+impl Sender {
+    fn on_unacknowledged(&mut self, partition: u32, count: u64) {
+        add(&mut self.unacknowledged, count);
+        add(
+            &mut self.series.entry(partition).or_default().unacknowledged,
+            count,
+        );
     }
 }
 

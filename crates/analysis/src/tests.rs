@@ -43,8 +43,15 @@ fn batch(second: u64, wait: u64) -> Event {
     })
 }
 
-/// Run 1 sends the numbers 0 to 99 in ten seconds.
+/// Run 1 sends the numbers 0 to 99 in ten seconds, and ends.
 fn sending() -> Vec<Event> {
+    let end = Event::End {
+        at: T + 10 * SECOND,
+    };
+    killed_sender().into_iter().chain([end]).collect()
+}
+
+fn killed_sender() -> Vec<Event> {
     let batches = (0..10).map(|second| batch(second, 2000));
     [start(1, "t")].into_iter().chain(batches).collect()
 }
@@ -106,8 +113,8 @@ fn each_way_to_go_wrong_is_found_and_counted() {
         (Duty::Own, &[(0, 0, 40), (0, 42, 100)], (Wrong, [2, 0, 0])),
         (Duty::Own, &[(0, 0, 40), (0, 35, 100)], (Wrong, [0, 5, 0])),
         (Duty::Own, &[(0, 10, 100), (0, 0, 12)], (Wrong, [0, 2, 10])),
-        // Not acknowledged, and there nevertheless.
-        (Duty::Own, &[(0, 0, 110)], (Correct, [0, 0, 0])),
+        // The numbers before a message that was never sent are not missing.
+        (Duty::Own, &[(0, 0, 100), (0, 120, 121)], (Wrong, [0, 0, 0])),
         // The logs of a gossiped topic have no order between them.
         (Duty::Own, &[(1, 50, 100), (0, 0, 50)], (Correct, [0, 0, 0])),
         (
@@ -127,10 +134,10 @@ fn each_way_to_go_wrong_is_found_and_counted() {
 
 #[test]
 fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
-    use Verdict::{Correct, Unchecked, Wrong};
+    use Verdict::{Correct, Partial, Unchecked, Wrong};
     // Topic, duty, when it began and stopped, what came.
     let cases: [(_, _, _, _, Came, _); 11] = [
-        ("t", Duty::New, 3, Some(8), &[(0, 30, 80)], (Correct, 0)),
+        ("t", Duty::New, 3, Some(8), &[(0, 30, 80)], (Partial, 0)),
         ("t", Duty::New, 3, Some(8), &[(0, 45, 60)], (Wrong, 15)),
         ("t", Duty::All, 3, Some(20), &[(0, 30, 100)], (Wrong, 30)),
         ("t", Duty::All, 30, Some(31), &[], (Wrong, 100)),
@@ -160,6 +167,73 @@ fn a_receiver_of_another_run_is_owed_what_was_sent_while_it_read() {
             assert_eq!((verdict, missing), expected, "{duty:?} {began} {came:?}");
         }
     }
+}
+
+/// The log of a receiver that reads the whole topic.
+fn reading(run: u32, came: Came, end: Option<u64>) -> Vec<Event> {
+    let events = came.iter().map(received).chain(end.map(stopped));
+    let beginning = [start(run, "t"), receiver(Duty::All, 0)];
+    beginning.into_iter().chain(events).collect()
+}
+
+#[test]
+fn only_what_was_checked_is_called_correct() {
+    let whole = || reading(2, &[(0, 0, 100)], Some(20));
+    let too_many = || reading(2, &[(0, 0, 110)], Some(20));
+    let mut gave_up = sending();
+    gave_up.push(Event::Unacknowledged {
+        at: T,
+        since: T,
+        sender: 0,
+        partition: 0,
+        count: 10,
+    });
+    let mut with_stranger = whole();
+    with_stranger.push(received(&(0, 0, 5)));
+    if let Some(Event::Received(messages)) = with_stranger.last_mut() {
+        messages.run = 9;
+    }
+    let unread = vec![start(3, "other"), batch(0, 1), Event::End { at: T }];
+    let cases = [
+        vec![sending(), whole()],
+        vec![gave_up, too_many()],
+        vec![sending(), whole(), reading(3, &[(0, 0, 100)], None)],
+        vec![sending(), whole(), reading(3, &[(0, 0, 50)], None)],
+        vec![sending(), whole(), reading(3, &[], None)],
+        vec![sending(), whole(), unread],
+        vec![sending(), with_stranger],
+        vec![killed_sender(), too_many()],
+        vec![sending(), too_many()],
+        vec![vec![start(1, "t"), Event::End { at: T }], whole()],
+    ];
+    let headline = |logs: Vec<Vec<Event>>| {
+        report(&Vec::from_iter(logs.iter().map(Vec::as_slice))).headline() + "\n"
+    };
+    expect![[r#"
+        Correct: no message is missing, duplicated, reordered or corrupted.
+        Correct: no message is missing, duplicated, reordered or corrupted.
+        Correct: no message is missing, duplicated, reordered or corrupted.
+        Partly checked: no error was found, but 1 of 2 receivers ended early and could not be checked.
+        Partly checked: no error was found, but 1 of 2 receivers ended early and could not be checked.
+        Partly checked: no error was found, but 10 acknowledged messages reached no receiver in these logs.
+        Partly checked: no error was found, but 5 deliveries came from senders that are not in these logs.
+        Partly checked: no error was found, but 1 of 1 senders ended early, and their logs may lack messages.
+        WRONG: 10 delivered but never sent.
+        WRONG: 100 delivered but never sent.
+    "#]]
+    .assert_eq(&cases.map(headline).concat());
+}
+
+#[test]
+fn the_rate_counts_only_the_time_in_which_senders_were_active() {
+    let run = |run, seconds: std::ops::Range<u64>| {
+        let batches = seconds.map(|second| batch(second, SECOND));
+        Vec::from_iter([start(run, "t")].into_iter().chain(batches))
+    };
+    let waiting = reading(9, &[], Some(500));
+    let rate = |a: &[Event], b: &[Event]| report(&[a, b, &waiting]).per_second;
+    assert_eq!(rate(&run(1, 50..60), &run(2, 50..60)), 20.0);
+    assert_eq!(rate(&run(1, 50..60), &run(2, 300..310)), 10.0);
 }
 
 #[test]
@@ -226,7 +300,7 @@ fn a_long_run_has_long_steps_and_loses_no_message_in_them() {
 
 #[test]
 fn a_log_is_read_or_refused_with_its_cause() {
-    let log = text(&sending());
+    let log = text(&killed_sender());
     let read = |logs: &[&str]| {
         let mut tally = Tally::default();
         let read = logs

@@ -35,6 +35,9 @@ pub fn run(args: &AnalyzeArgs, format: Format) -> Outcome {
     }
     let report = read(&args.logs)?.report();
     if let Some(page) = &args.html {
+        if let Some(folder) = page.parent() {
+            std::fs::create_dir_all(folder).while_doing(format!("create {}", folder.display()))?;
+        }
         std::fs::write(page, report.html()).while_doing(format!("write {}", page.display()))?;
         note(&format!("hark: wrote {}", page.display()));
     }
@@ -106,6 +109,6 @@ pub(crate) fn show(report: &Report, out: &mut Out) -> Outcome {
 pub(crate) fn judge(report: &Report) -> Outcome {
     match report.verdict {
         Verdict::Wrong => Err(Failure::failed("")),
-        Verdict::Correct | Verdict::Unchecked => Ok(()),
+        Verdict::Correct | Verdict::Partial | Verdict::Unchecked => Ok(()),
     }
 }

@@ -57,7 +57,7 @@ pub fn run(args: LoadArgs, settings: &Settings) -> Outcome {
 }
 
 async fn load(args: LoadArgs, mut context: Context) -> Outcome {
-    let nodes = routes(&context.client).await?;
+    let nodes = routes(&context.client, args.no_spread).await?;
     let log = Log::create(args.log.as_deref())?;
     let run = Run::begin(args, log, &context.client).await?;
     let mut stop = StopSignal::new()?;
@@ -88,12 +88,12 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
 }
 
 /// Where messages go in and come out. A user who may not see the nodes uses the server that is named.
-async fn routes(client: &Client) -> Outcome<Vec<Node>> {
+async fn routes(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
     let named = nodes::named(client);
-    if named.len() > 1 {
+    if named.len() > 1 || no_spread {
         return Ok(named);
     }
-    match nodes::find(client).await {
+    match nodes::find_named_first(client).await {
         Err(failure) if failure.exit == Exit::Denied => Ok(named),
         found => found,
     }

@@ -62,6 +62,25 @@ fn senders_at_all_nodes_send_the_count_in_both_modes_and_the_log_tells_the_same(
 }
 
 #[test]
+fn messages_go_through_the_named_node() {
+    let (dir, nodes) = cluster();
+    nodes[0].ok(&["topic", "create", "t", "--mode", "gossip"]);
+    let told = report(&nodes[1], dir.path(), "load t -n 2 -s 2", 0);
+    assert_eq!(column(&told, "senders", "node"), ["node 1", "node 2"]);
+    for (topic, options) in [("one", ""), ("all", "-s 3 --no-spread")] {
+        nodes[2].ok(&["topic", "create", topic, "--mode", "gossip"]);
+        report(
+            &nodes[2],
+            dir.path(),
+            &format!("load {topic} -n 9 {options}"),
+            0,
+        );
+        let described = nodes[2].json(&["topic", "describe", topic]);
+        assert_eq!(column(&described, "partitions", "leader"), [2], "{topic}");
+    }
+}
+
+#[test]
 fn the_rate_and_the_duration_limit_a_run() {
     let (dir, node) = node();
     let told = report(&node, dir.path(), "load -d 1s -r 100 -s 2 --receivers 0", 0);
@@ -83,7 +102,8 @@ fn logs_of_several_processes_are_held_against_each_other() {
     node.ok(&["pub", "t", "from somebody else"]);
     report(&node, dir, "load t -n 300 --receivers 0 --log sent", 0);
     finish(receiver).exits(0);
-    let both = report(&node, dir, "analyze live sent", 0);
+    let both = report(&node, dir, "analyze live sent --html new/folder/a.html", 0);
+    assert!(dir.join("new/folder/a.html").is_file());
     assert_eq!(column(&both, "deliveries", "received"), [300]);
     assert_eq!(column(&both, "strange", "message"), ["from somebody else"]);
     assert_eq!(both["verdict"], "correct");

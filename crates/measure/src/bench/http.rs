@@ -173,8 +173,8 @@ async fn address_of(server: &UrlText) -> Outcome<std::net::SocketAddr> {
         .trim_matches(['[', ']'])
         .to_owned();
     let port = url.port_or_known_default().ok_or_else(wrong)?;
-    let mut found = tokio::net::lookup_host((host, port))
-        .await
-        .while_doing("find the server")?;
-    found.next().ok_or_else(wrong)
+    // Of the addresses of a name, the node may listen on only one.
+    let connected = tokio::net::TcpStream::connect((host, port)).await;
+    let address = connected.and_then(|stream| stream.peer_addr());
+    address.while_doing(format!("connect to {server}"))
 }

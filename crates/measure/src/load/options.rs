@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::NonEmptyStringValueParser;
+use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum, value_parser};
 use client::producer::Acks;
 use model::TopicName;
@@ -30,11 +30,14 @@ pub struct LoadArgs {
     /// Stop after this time.
     #[arg(long, short, env = "HARK_LOAD_DURATION", value_name = "DURATION")]
     pub(super) duration: Option<Span>,
-    /// Senders at once. They are spread over the servers that --server names, or over all nodes if
-    /// it names one. With 0 the command only receives.
+    /// Senders at once. The first uses the first server of --server; the others are spread over the
+    /// rest, or over all nodes if it names one. With 0 the command only receives.
     #[arg(long, short, env = "HARK_LOAD_SENDERS", value_name = "N", default_value_t = 1,
           value_parser = value_parser!(u32).range(..=i64::from(SENDERS_MAX)))]
     pub(super) senders: u32,
+    /// Let all senders and receivers use the server of --server, also if it names only one.
+    #[arg(long, env = "HARK_LOAD_NO_SPREAD", value_parser = BoolishValueParser::new())]
+    pub(super) no_spread: bool,
     /// Receivers at once, each of which reads all messages.
     #[arg(long, env = "HARK_LOAD_RECEIVERS", value_name = "N", default_value_t = 1,
           value_parser = value_parser!(u32).range(..=RECEIVERS_MAX))]

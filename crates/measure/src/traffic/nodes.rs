@@ -57,6 +57,23 @@ pub(crate) async fn find(client: &Client) -> Outcome<Vec<Node>> {
     Ok(nodes)
 }
 
+/// Returns the one named server, at the address that the user gave, and then the other nodes that can be reached.
+pub(crate) async fn find_named_first(client: &Client) -> Outcome<Vec<Node>> {
+    let status: StatusAnswer = client.call(&Request::get(&["status"])).await?;
+    let cluster = &status.cluster;
+    let named = client.named().into_iter().take(1);
+    let named = named.map(|url| Node::new(format!("node {}", cluster.id), url, client));
+    // Runs on several machines begin with different nodes.
+    let (before, after): (Vec<_>, _) = cluster.nodes.iter().partition(|it| it.id < cluster.id);
+    let others = after.into_iter().chain(before);
+    let others = others.filter(|node| node.id != cluster.id && node.liveness == "alive");
+    let found = others
+        .take(NODES_MAX - 1)
+        .map(|node| reach(client, node, &status));
+    let found = join_all(found).await.into_iter().flatten();
+    Ok(named.chain(found).collect())
+}
+
 async fn reach(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Option<Node> {
     let mut first_obstacle = None;
     for url in client.url_of(&node.http).into_iter().chain(client.named()) {

@@ -1,0 +1,74 @@
+//! Finds the parts of the runs that the logs cannot vouch for.
+
+use crate::Ranges;
+use crate::tables::grouped;
+use crate::tally::{Id, Receiver, Tally, add};
+
+impl Tally {
+    /// Returns one clause for each kind of thing that was not checked.
+    pub(crate) fn unchecked(&self) -> Vec<String> {
+        let (receivers, senders) = (self.receivers.len(), self.senders.len());
+        let clauses = [
+            (
+                self.unfinished_receivers(),
+                format!("of {receivers} receivers ended early and could not be checked"),
+            ),
+            (
+                self.unfinished_senders(),
+                format!("of {senders} senders ended early, and their logs may lack messages"),
+            ),
+            (
+                self.unread_messages(),
+                "acknowledged messages reached no receiver in these logs".to_owned(),
+            ),
+            (
+                self.deliveries_without_sender(),
+                "deliveries came from senders that are not in these logs".to_owned(),
+            ),
+        ];
+        let found = clauses.into_iter().filter(|(count, _)| *count > 0);
+        found
+            .map(|(count, what)| format!("{} {what}", grouped(count)))
+            .collect()
+    }
+
+    /// Counts receivers that lack messages and never stopped: they may only have been behind.
+    fn unfinished_receivers(&self) -> u64 {
+        let is_unfinished = |(id, receiver): &(&Id, &Receiver)| {
+            let mut senders = self.senders_in_topic_of(**id);
+            receiver.stopped.is_none() && senders.any(|it| !self.has_received_all(receiver, it))
+        };
+        self.receivers.iter().filter(is_unfinished).count() as u64
+    }
+
+    fn unfinished_senders(&self) -> u64 {
+        let runs = self
+            .senders
+            .keys()
+            .filter_map(|(run, _)| self.runs.get(run));
+        runs.filter(|run| !run.has_ended).count() as u64
+    }
+
+    fn unread_messages(&self) -> u64 {
+        let mut unread = 0;
+        for (id, sender) in &self.senders {
+            let heard = Vec::from_iter(self.receivers.values().filter_map(|it| it.heard.get(id)));
+            for (partition, series) in &sender.series {
+                let mut read = Ranges::default();
+                let numbers = heard.iter().filter_map(|it| it.numbers.get(partition));
+                for run in numbers.flat_map(Ranges::runs) {
+                    read.insert(run.start..run.end.min(series.end));
+                }
+                add(&mut unread, series.end - read.count());
+            }
+        }
+        unread
+    }
+
+    fn deliveries_without_sender(&self) -> u64 {
+        let heard = self.receivers.values().flat_map(|it| &it.heard);
+        let unknown = heard.filter(|(sender, _)| !self.senders.contains_key(sender));
+        let numbers = unknown.flat_map(|(_, it)| it.numbers.values());
+        numbers.map(Ranges::count).fold(0, u64::saturating_add)
+    }
+}

@@ -1,0 +1,120 @@
+//! Compares the messages that one receiver got with those that one sender sent.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::Ranges;
+use crate::event::Duty;
+use crate::tally::{Heard, Id, Receiver, Tally, add};
+
+/// The result for one sender and one receiver.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Delivery {
+    pub sender: String,
+    pub receiver: String,
+    pub correct: bool,
+    /// Different messages.
+    pub received: u64,
+    pub missing: u64,
+    pub duplicated: u64,
+    pub reordered: u64,
+    /// Received messages that the sender's complete log does not have.
+    pub never_sent: u64,
+    pub first_missing: Option<Number>,
+    /// Whether the logs say that the receiver had to get certain messages, or has got all. Otherwise only gaps show.
+    pub is_checked: bool,
+}
+
+#[derive(Debug, Clone, Copy, Serialize)]
+pub(crate) struct Number {
+    pub partition: u32,
+    pub number: u64,
+}
+
+impl Tally {
+    /// Returns the results of all pairs in which messages were due or received.
+    pub(crate) fn deliveries(&self) -> Vec<Delivery> {
+        let mut deliveries = Vec::new();
+        for (id, receiver) in &self.receivers {
+            let heard = receiver.heard.keys().copied();
+            let senders = BTreeSet::from_iter(self.senders_in_topic_of(*id).chain(heard));
+            let all = senders
+                .into_iter()
+                .map(|it| self.delivery(it, *id, receiver));
+            deliveries.extend(all.filter(|it| it.is_checked || it.received > 0));
+        }
+        deliveries
+    }
+
+    pub(crate) fn senders_in_topic_of(&self, receiver: Id) -> impl Iterator<Item = Id> {
+        let topic = |(run, _): Id| self.runs.get(&run).map(|it| &it.start.topic);
+        let senders = self.senders.keys().copied();
+        senders.filter(move |sender| topic(*sender) == topic(receiver))
+    }
+
+    /// Checks whether a receiver got every acknowledged message of a sender whose log is known.
+    pub(crate) fn has_received_all(&self, receiver: &Receiver, sender: Id) -> bool {
+        let has = |partition, end| {
+            let numbers = receiver
+                .heard
+                .get(&sender)
+                .and_then(|it| it.numbers.get(&partition));
+            numbers.map_or(0, |it| it.first_missing(0)) >= end
+        };
+        let sender = self.senders.get(&sender);
+        sender.is_some_and(|it| {
+            it.series
+                .iter()
+                .all(|(partition, it)| has(*partition, it.end))
+        })
+    }
+
+    fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
+        let (nothing, none) = (Heard::default(), Ranges::default());
+        let heard = receiver.heard.get(&sender).unwrap_or(&nothing);
+        let all_series = self.senders.get(&sender).map(|it| &it.series);
+        let has_acknowledged = self
+            .senders
+            .get(&sender)
+            .is_some_and(|it| it.acknowledged > 0);
+        let is_log_complete = self.runs.get(&sender.0).is_some_and(|run| run.has_ended);
+        let mut delivery = Delivery {
+            sender: self.name(sender, "sender", ""),
+            receiver: self.name(id, "receiver", &receiver.name),
+            duplicated: heard.duplicated,
+            reordered: heard.reordered,
+            is_checked: has_acknowledged && self.has_received_all(receiver, sender),
+            ..Delivery::default()
+        };
+        let partitions = all_series.into_iter().flat_map(|it| it.keys());
+        for &partition in BTreeSet::from_iter(partitions.chain(heard.numbers.keys())) {
+            let series = all_series.and_then(|it| it.get(&partition));
+            let received = heard.numbers.get(&partition).unwrap_or(&none);
+            let made = series.map_or(0, |it| it.end.saturating_add(it.unacknowledged));
+            let numbers = received.below(if is_log_complete { made } else { u64::MAX });
+            add(&mut delivery.received, received.count());
+            add(&mut delivery.never_sent, received.count() - numbers.count());
+
+            let owed = series.and_then(|it| receiver.owed(it, sender.0 == id.0));
+            let owed = owed.filter(|it| !it.is_empty());
+            delivery.is_checked |= owed.is_some();
+            // Messages between two received ones are owed too, and all before them if the receiver began at the first.
+            let beginning = (receiver.duty == Duty::All).then_some(0..0);
+            let spans = owed.into_iter().chain(numbers.span()).chain(beginning);
+            let Some(all) = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) else {
+                continue;
+            };
+            let missing = all.end - all.start - numbers.count();
+            add(&mut delivery.missing, missing);
+            let number = numbers.first_missing(all.start);
+            let first = (missing > 0).then_some(Number { partition, number });
+            delivery.first_missing = delivery.first_missing.or(first);
+        }
+        let is_in_order = heard.duplicated == 0 && heard.reordered == 0;
+        delivery.correct = delivery.missing == 0
+            && delivery.never_sent == 0
+            && (is_in_order || receiver.duty == Duty::Group);
+        delivery
+    }
+}
