@@ -14,6 +14,8 @@ pub struct Access {
     pub login: Option<Login>,
     /// A file with the authorities that sign the servers' certificates.
     pub authorities: Option<PathBuf>,
+    /// Whether the servers' certificates go unverified. Only for a port whose owner is known by other means.
+    pub accepts_any_certificate: bool,
     /// The client's certificate and key.
     pub identity: Option<Identity>,
 }
@@ -41,10 +43,11 @@ impl Access {
         if !uses_tls {
             return Ok(plain_http());
         }
-        let trust = self
-            .authorities
-            .as_deref()
-            .map_or(Trust::System, Trust::File);
+        let trust = match &self.authorities {
+            _ if self.accepts_any_certificate => Trust::Anybody,
+            Some(file) => Trust::File(file),
+            None => Trust::System,
+        };
         let config = tls::client_config(trust, self.identity.as_ref())?;
         Ok(builder().tls_backend_preconfigured(config))
     }

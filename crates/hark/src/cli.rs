@@ -2,6 +2,7 @@
 //!
 //! Every option has a variable of the environment, `HARK_…`, written beside it; an empty one is like none. Only `--yes`,
 //! `--lose-partitions`, `--last` and `--admin` have none: a confirmation that was given yesterday is no confirmation.
+//! Neither has `serve --check`, which would keep every node from starting.
 
 mod empty;
 #[cfg(test)]
@@ -195,7 +196,16 @@ mod tests {
         for option in command.get_arguments() {
             let long = option.get_long().unwrap_or_default();
             let exempt = option.is_positional()
-                || ["help", "version", "yes", "lose-partitions", "last", "admin"].contains(&long);
+                || [
+                    "help",
+                    "version",
+                    "yes",
+                    "lose-partitions",
+                    "last",
+                    "admin",
+                    "check",
+                ]
+                .contains(&long);
             let named = option
                 .get_env()
                 .is_some_and(|name| name.to_str().unwrap().starts_with("HARK_"));

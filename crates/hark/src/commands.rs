@@ -45,7 +45,7 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOpti
         Command::Acl(command) => with_client(&settings, |context| acl::run(command, context)),
         Command::Export(args) => export::run(args, &settings, serve),
         Command::Status => with_client(&settings, status::run),
-        Command::Ready(args) => ready::run(&args, &settings, serve.http),
+        Command::Ready(args) => ready::run(&args, &settings, serve.http.as_ref()),
         Command::Local(command) => local::run(command, &settings),
         Command::Fleet(args) => fleet::run(&args, settings.format),
         Command::Load(args) => load::run(*args, &settings),

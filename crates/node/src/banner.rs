@@ -78,7 +78,11 @@ impl Banner {
             node: plan.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             address: own.http,
-            http: local_url(own.http, plan.access.tls.is_some()),
+            // A certificate is valid for the name. Without TLS, logins are sent only to an IP address of this machine.
+            http: match plan.access.tls {
+                Some(_) => plan.http.with_port(own.http.port()).local_url(true),
+                None => local_url(own.http, false),
+            },
             tls: Tls::mode(plan.access.tls.as_ref()).to_owned(),
             login: String::new(),
             data: std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone()),

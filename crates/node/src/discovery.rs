@@ -19,17 +19,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use door_http::{HostName, Registry as _};
+use futures_util::future::join_all;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::stop::StopSignal;
-use tokio::net::TcpListener;
 
 pub(crate) use self::client::Client;
 use self::push::push;
 use self::registry::FileRegistry;
+use crate::listen::{BoundPort, ListenAddress};
 
 /// Runs the service until a signal stops it. `ready` gets its address and the number of brokers in its map.
 pub fn serve(
-    listen: SocketAddr,
+    listen: &ListenAddress,
     file: &Path,
     hosts: &[HostName],
     ready: &dyn Fn(SocketAddr, usize) -> Outcome,
@@ -40,18 +41,25 @@ pub fn serve(
         .while_doing("start the runtime")?;
     runtime.block_on(async {
         let stop = StopSignal::new()?;
-        let listener = TcpListener::bind(listen).await.map_err(|error| {
-            let why = format!("cannot listen on --listen {listen}: {error}");
-            Failure::new(Exit::Refused, why)
-        })?;
+        let refused = |failure: Failure| Failure::new(Exit::Refused, failure.message);
+        let port = BoundPort::bind("listen", listen).await.map_err(refused)?;
+        let (local, listeners) = (port.local, port.listen()?);
         let registry = Arc::new(FileRegistry::open(file.to_owned())?);
-        ready(listener.local_addr()?, registry.map().brokers.len())?;
+        ready(local, registry.map().brokers.len())?;
         let http = ::client::plain_http()
             .redirect(reqwest::redirect::Policy::none())
             .build()
             .while_doing("start the HTTP client")?;
         let pushing = tokio::spawn(push(registry.changes(), http));
-        door_http::serve_discovery(listener, registry, hosts, stop.received()).await;
+        let own_name = listen.name().and_then(|name| name.parse().ok());
+        let hosts = Vec::from_iter(hosts.iter().cloned().chain(own_name));
+        let serve = |listener| {
+            door_http::serve_discovery(listener, registry.clone(), &hosts, std::future::pending())
+        };
+        tokio::select! {
+            _ = join_all(listeners.into_iter().map(serve)) => {}
+            () = stop.received() => {}
+        }
         pushing.abort();
         Ok(())
     })

@@ -9,11 +9,13 @@
 mod access;
 mod allocator;
 mod banner;
+mod check;
 mod cluster;
 pub mod discovery;
 pub mod files;
 pub mod hand_written;
 mod join;
+mod listen;
 mod logging;
 pub mod majority;
 mod membership;
@@ -21,6 +23,7 @@ mod node;
 mod options;
 mod plan;
 mod ports;
+mod process;
 mod serve;
 mod storage;
 mod transport;
@@ -28,9 +31,11 @@ mod transport;
 pub use access::ADMIN_TOKEN;
 pub use allocator::limit_malloc_arenas;
 pub use banner::{Banner, local_url};
-pub use options::{ServeOptions, http_address};
-pub use plan::peers_file::PeersFile;
+pub use listen::ListenAddress;
+pub use options::ServeOptions;
+pub use plan::peers_file::{PeersFile, check_name as check_node_name};
 pub use plan::{KEY_VARIABLE, read_keys};
+pub use process::ProcessPorts;
 pub use serve::serve;
 pub use storage::{
     Engine, is_data_directory, lock as lock_directory, open_stopped, standalone_broker,

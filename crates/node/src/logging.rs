@@ -28,8 +28,7 @@ const LINES_WAITING_MAX: usize = 4096;
 /// Sends log lines to standard error and to `logs/<node>.log` under `data`. The guard writes the
 /// last lines when it is dropped.
 pub(crate) fn start(data: &Path, node: &str, level: &str) -> Outcome<WorkerGuard> {
-    let filter = || filter(level);
-    let wrong = |error| Failure::config(format!("log-level '{level}': {error}"));
+    let filter = parse_level(level)?;
     let directory = data.join("logs");
     fs::create_dir_all(&directory).while_doing(format_args!("make {}", directory.display()))?;
     let path = directory.join(format!("{node}.log"));
@@ -40,11 +39,16 @@ pub(crate) fn start(data: &Path, node: &str, level: &str) -> Outcome<WorkerGuard
         .thread_name("log-file")
         .finish(file);
     tracing_subscriber::registry()
-        .with(layer(file, false).with_filter(filter().map_err(wrong)?))
-        .with(layer(io::stderr, io::stderr().is_terminal()).with_filter(filter().map_err(wrong)?))
+        .with(layer(file, false).with_filter(filter.clone()))
+        .with(layer(io::stderr, io::stderr().is_terminal()).with_filter(filter))
         .try_init()
         .while_doing("start the log")?;
     Ok(guard)
+}
+
+/// Parses the value of `--log-level`.
+pub(crate) fn parse_level(level: &str) -> Outcome<Targets> {
+    filter(level).map_err(|error| Failure::config(format!("log-level '{level}': {error}")))
 }
 
 /// Writes each event as one line.

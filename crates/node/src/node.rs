@@ -8,9 +8,9 @@ use broker::{Broker, Client};
 use control::{Control, Loaded, Seams};
 use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
-use futures_util::future::{BoxFuture, FutureExt as _, Shared};
+use futures_util::future::{BoxFuture, FutureExt as _, Shared, join_all};
 use http_api::BrokerMap;
-use listener::{Handler, Limits, Listener};
+use listener::{Handler, Limits, Listener, Reuse};
 use model::NodeId;
 use peer::membership::Gossip;
 use system::{OsEntropy, SystemClock};
@@ -47,7 +47,8 @@ pub(crate) struct Node {
     control: Control,
     registered: Registered,
     broker: Broker,
-    port: TcpListener,
+    /// One for each address of `--http`.
+    listeners: Vec<TcpListener>,
     door: Door,
     handler: Arc<dyn Handler>,
     banner: Banner,
@@ -107,7 +108,7 @@ impl Node {
         // The door, and what runs in the background.
         let door = door(&plan, own.http, &broker);
         let hear = hearing(&control, &links);
-        let port = http.listen()?;
+        let listeners = http.listen()?;
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, hear.clone()));
@@ -129,7 +130,7 @@ impl Node {
             control,
             registered,
             broker,
-            port,
+            listeners,
             tasks,
         })
     }
@@ -162,7 +163,7 @@ impl Node {
                 Err(failure) = announced => outcome = Err(failure),
             }
         };
-        self.door.serve(self.port, self.handler, until).await;
+        serve_clients(self.door, self.listeners, self.handler, until).await;
         control.hand_over(HAND_OVER_TIMEOUT).await;
         broker.close().await;
         links.close().await;
@@ -170,6 +171,25 @@ impl Node {
         self.tasks.shutdown().await;
         outcome
     }
+}
+
+/// Serves all listeners through one door, so that they share its limits and its shutdown.
+async fn serve_clients(
+    door: Door,
+    mut listeners: Vec<TcpListener>,
+    handler: Arc<dyn Handler>,
+    shutdown: impl Future<Output = ()>,
+) {
+    let Some(last) = listeners.pop() else { return };
+    let (shared, shared_handler) = (door.listener().clone(), Arc::clone(&handler));
+    let until = async move {
+        let accept = |port| shared.accept(port, Arc::clone(&shared_handler), Reuse::KeepAlive);
+        tokio::select! {
+            _ = join_all(listeners.iter().map(accept)), if !listeners.is_empty() => {}
+            () = shutdown => {}
+        }
+    };
+    door.serve(last, handler, until).await;
 }
 
 async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Outcome<Control> {

@@ -1,6 +1,5 @@
 //! The options of a node, from the command line, the environment and the settings file.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -12,8 +11,8 @@ use serde::{Deserialize, Deserializer};
 use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
 
-use crate::Engine;
 use crate::join::PeerAddress;
+use crate::{Engine, ListenAddress};
 
 /// Over the options that protect the port for clients.
 const SECURITY: &str = "TLS and users";
@@ -31,8 +30,8 @@ pub struct ServeOptions {
     #[arg(long, env = "HARK_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Address for clients (HTTP and gRPC); port 0 chooses a free port [default: 127.0.0.1:7070].
-    #[arg(long, env = "HARK_HTTP", value_name = "ADDR", value_parser = http_address)]
-    pub http: Option<SocketAddr>,
+    #[arg(long, env = "HARK_HTTP", value_name = "HOST:PORT")]
+    pub http: Option<ListenAddress>,
     /// Host name that clients may use for this node besides names without a dot, IP addresses and
     /// --advertise; `*.example.com` allows all names below, `*` every name. Can be repeated.
     #[arg(
@@ -143,8 +142,8 @@ pub struct ServeOptions {
     pub bootstrap: bool,
     /// Address for other nodes, TCP and UDP; port 0 chooses a free port [default: 127.0.0.1:7946,
     /// or a free port if that is taken].
-    #[arg(help_heading = CLUSTER, long, env = "HARK_PEER_ADDRESS", value_name = "ADDR", value_parser = peer_address)]
-    pub peer_address: Option<SocketAddr>,
+    #[arg(help_heading = CLUSTER, long, env = "HARK_PEER_ADDRESS", value_name = "HOST:PORT")]
+    pub peer_address: Option<ListenAddress>,
     /// Host name or address at which other nodes and clients reach this node [default: the address
     /// it listens on].
     #[arg(help_heading = CLUSTER, long, env = "HARK_ADVERTISE", value_name = "HOST")]
@@ -164,6 +163,11 @@ pub struct ServeOptions {
     /// [default: info].
     #[arg(long, env = "HARK_LOG_LEVEL", value_name = "FILTER")]
     pub log_level: Option<String>,
+    /// Check the settings, the files that they name and the addresses, and exit. The ports of the
+    /// running node with this process id count as free.
+    #[arg(long, value_name = "PID")]
+    #[serde(skip)]
+    pub check: Option<Option<u32>>,
 }
 
 impl ServeOptions {
@@ -220,22 +224,9 @@ impl ServeOptions {
             rack: self.rack.or(below.rack),
             cluster_dir: self.cluster_dir.or(below.cluster_dir),
             log_level: self.log_level.or(below.log_level),
+            check: self.check,
         }
     }
-}
-
-/// An address to serve clients on.
-pub fn http_address(text: &str) -> Result<SocketAddr, String> {
-    address(text, "127.0.0.1:7070", "0.0.0.0:7070")
-}
-
-fn peer_address(text: &str) -> Result<SocketAddr, String> {
-    address(text, "10.0.0.3:7946", "0.0.0.0:7946")
-}
-
-fn address(text: &str, one: &str, every: &str) -> Result<SocketAddr, String> {
-    let told = || format!("write IP:PORT, as in {one}, or {every} for every address");
-    text.parse().map_err(|_| told())
 }
 
 /// In a file a name that is a number needs no quotes.

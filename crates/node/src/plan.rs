@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 pub(crate) use self::cluster::ClusterPlan;
 use crate::access::AccessPlan;
 use crate::join::PeerAddress;
-use crate::{Engine, ServeOptions};
+use crate::{Engine, ListenAddress, ServeOptions};
 
 /// Copies of each partition, as far as there are nodes.
 const COPIES_DEFAULT: u16 = 3;
@@ -40,7 +40,7 @@ pub(crate) struct NodePlan {
     /// Where all its files are.
     pub data: PathBuf,
     /// Where the HTTP door is.
-    pub http: SocketAddr,
+    pub http: ListenAddress,
     /// Where clients are told that it is, unless that follows from where it listens.
     pub advertised_http: Option<PeerAddress>,
     /// Names by which clients may call it.
@@ -84,17 +84,19 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     check_copies(copies)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
+    let default_http = ListenAddress::Ip(SocketAddr::from(([127, 0, 0, 1], 7070)));
+    let http = options.http.unwrap_or(default_http);
     let advertised = [
+        http.name(),
+        cluster.bind.name(),
         cluster.advertise.as_deref(),
         advertised_http.as_ref().map(PeerAddress::host),
     ];
     let advertised = advertised.into_iter().filter_map(|it| it?.parse().ok());
     Ok(NodePlan {
         data: options.data.unwrap_or_else(|| PathBuf::from("hark-data")),
-        http: options
-            .http
-            .unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7070))),
         hosts: options.allow_host.into_iter().chain(advertised).collect(),
+        http,
         advertised_http,
         origins: options.allow_origin,
         access,

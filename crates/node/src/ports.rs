@@ -1,19 +1,19 @@
 //! Where a node listens, and where it says that it is.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use catalog::Addresses;
-use terminal::exit::{Exit, Failure, Outcome};
-use tokio::net::{TcpListener, TcpSocket, UdpSocket};
+use futures_util::future::join_all;
+use terminal::exit::{Failure, Outcome};
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
 
 use crate::join::PeerAddress;
+use crate::listen::{BoundPort, is_not_local};
 use crate::plan::{ClusterPlan, NodePlan};
 
-/// Connections that may wait to be accepted.
-const BACKLOG: u32 = 1024;
 /// A node that finds its cluster within this time does not listen for clients before its broker is open.
 const QUIET: Duration = Duration::from_secs(3);
 
@@ -33,8 +33,8 @@ pub(crate) struct Ports {
 #[derive(Debug)]
 pub(crate) enum HttpPort {
     /// The system refuses connections, so that clients try another node instead of waiting.
-    Bound(TcpSocket, SocketAddr),
-    Listening(TcpListener),
+    Bound(BoundPort),
+    Listening(Vec<TcpListener>),
 }
 
 /// Where others find this node.
@@ -54,13 +54,13 @@ impl Ports {
     /// Opens them all.
     ///
     /// # Errors
-    /// When an address is in use, or is none of this machine's.
+    /// When an address is in use or is none of this machine's, or a name cannot be resolved.
     pub(crate) async fn bind(plan: &NodePlan) -> Outcome<Self> {
-        let http = take(plan.http).map_err(|error| taken("http", plan.http, &error))?;
+        let http = BoundPort::bind("http", &plan.http).await?;
         let (peer, gossip) = bind_peer(&plan.cluster).await?;
-        let own = Own::of(plan, http.local_addr()?, peer.local_addr()?)?;
+        let own = Own::of(plan, http.local, peer.local_addr()?)?;
         Ok(Self {
-            http: HttpPort::Bound(http, own.http),
+            http: HttpPort::Bound(http),
             peer,
             gossip,
             own,
@@ -80,82 +80,58 @@ impl HttpPort {
         if let Ok(done) = timeout(QUIET, &mut ready).await {
             return Ok((done, self));
         }
-        let listener = self.listen()?;
-        let (tls, origins) = (plan.access.tls.clone(), plan.origins.clone());
+        let listeners = self.listen()?;
+        let answer_on = |listener| {
+            let (tls, origins) = (plan.access.tls.clone(), plan.origins.clone());
+            door_http::serve_waiting(listener, tls, origins, waits_for.clone())
+        };
         let done = tokio::select! {
             done = &mut ready => done,
-            () = door_http::serve_waiting(&listener, tls, origins, waits_for) => ready.await,
+            _ = join_all(listeners.iter().map(answer_on)) => ready.await,
         };
-        Ok((done, Self::Listening(listener)))
+        Ok((done, Self::Listening(listeners)))
     }
 
     /// Listens, if it does not yet. Fails when another process has bound the same address and listened first.
-    pub(crate) fn listen(self) -> Outcome<TcpListener> {
+    pub(crate) fn listen(self) -> Outcome<Vec<TcpListener>> {
         match self {
-            Self::Bound(socket, address) => socket
-                .listen(BACKLOG)
-                .map_err(|error| taken("http", address, &error)),
-            Self::Listening(listener) => Ok(listener),
+            Self::Bound(port) => port.listen(),
+            Self::Listening(listeners) => Ok(listeners),
         }
     }
-}
-
-/// An address of this machine that nobody listens on.
-fn take(address: SocketAddr) -> io::Result<TcpSocket> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    // Or a node could not come back while connections of its last run are closing.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
 }
 
 async fn bind_peer(plan: &ClusterPlan) -> Outcome<(TcpListener, UdpSocket)> {
-    match peer::bind(plan.bind).await {
+    let mut addresses = plan.bind.resolve("peer-address").await?;
+    let bound = match bind_peer_port(&addresses).await {
         Err(error) if plan.takes_any_port && error.kind() == ErrorKind::AddrInUse => {
-            let any = SocketAddr::new(plan.bind.ip(), 0);
-            let bound = peer::bind(any).await;
-            bound.map_err(|error| taken("peer-address", any, &error))
+            addresses.iter_mut().for_each(|address| address.set_port(0));
+            bind_peer_port(&addresses).await
         }
-        bound => bound.map_err(|error| taken("peer-address", plan.bind, &error)),
-    }
+        bound => bound,
+    };
+    bound.map_err(|error| plan.bind.bind_failure("peer-address", &error))
 }
 
-fn taken(option: &str, address: SocketAddr, error: &io::Error) -> Failure {
-    let (ip, port) = (address.ip(), address.port());
-    match error.kind() {
-        ErrorKind::AddrInUse => Failure::new(
-            Exit::Refused,
-            format!(
-                "{address} is in use: stop what listens there, or choose another port, as in --{option} {}",
-                SocketAddr::new(ip, port.checked_add(10).unwrap_or(0))
-            ),
-        ),
-        ErrorKind::AddrNotAvailable => Failure::config(format!(
-            "--{option} {address}: {ip} is no address of this machine; {} means all that it has",
-            SocketAddr::new(every(ip), port)
-        )),
-        ErrorKind::PermissionDenied => Failure::config(format!(
-            "--{option} {address}: this user may not listen on port {port}; choose one from 1024 on"
-        )),
-        _ => Failure::config(format!("--{option} {address}: {error}")),
+/// Binds the first local address: gossip identifies a node by one. Other nodes prefer IPv4 for a name, so this does too.
+pub(crate) async fn bind_peer_port(
+    addresses: &[SocketAddr],
+) -> io::Result<(TcpListener, UdpSocket)> {
+    let has_ipv4 = addresses.iter().any(SocketAddr::is_ipv4);
+    for address in addresses.iter().filter(|it| it.is_ipv4() == has_ipv4) {
+        match peer::bind(*address).await {
+            Err(error) if is_not_local(&error) => {}
+            bound => return bound,
+        }
     }
-}
-
-/// The address that stands for all of its kind.
-const fn every(ip: IpAddr) -> IpAddr {
-    match ip {
-        IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-    }
+    Err(ErrorKind::AddrNotAvailable.into())
 }
 
 impl Own {
     fn of(plan: &NodePlan, http: SocketAddr, listens: SocketAddr) -> Outcome<Self> {
-        let host = plan.cluster.advertise.clone();
-        let host = host.unwrap_or_else(|| listens.ip().to_string());
+        let advertise = plan.cluster.advertise.as_deref();
+        let host = advertise.or_else(|| plan.cluster.bind.name());
+        let host = host.map_or_else(|| listens.ip().to_string(), str::to_owned);
         let own = PeerAddress::new(&host, listens.port());
         let own =
             own.ok_or_else(|| Failure::config(format!("advertise '{host}': it is no host")))?;
@@ -163,7 +139,9 @@ impl Own {
             peer: own.to_string(),
             http: match &plan.advertised_http {
                 Some(advertised) => advertised.to_string(),
-                None => http_for_others(http, &host),
+                None if http.ip().is_unspecified() => http_for_others(http, None, &host),
+                // The name of the peer port may stand for another interface.
+                None => http_for_others(http, plan.http.name(), advertise.unwrap_or_default()),
             },
         };
         Ok(Self {
@@ -175,35 +153,20 @@ impl Own {
     }
 }
 
-/// A door that listens on one address is there and nowhere else; one that listens on all is where the
-/// node is.
-fn http_for_others(http: SocketAddr, host: &str) -> String {
-    let is_here_only = !http.ip().is_unspecified();
-    let is_named = host.parse::<IpAddr>().is_err() && !http.ip().is_loopback();
-    match PeerAddress::new(host, http.port()) {
-        Some(named) if !is_here_only || is_named => named.to_string(),
-        _ => http.to_string(),
+/// Returns the address for clients. `name` is the host name in `--http`, and `advertised` the node's host, or empty.
+/// A port that is bound to one address is announced under the node's host only if that is a name.
+fn http_for_others(http: SocketAddr, name: Option<&str>, advertised: &str) -> String {
+    let is_named = advertised.parse::<IpAddr>().is_err() && !http.ip().is_loopback();
+    match (PeerAddress::new(advertised, http.port()), name) {
+        (Some(address), _) if http.ip().is_unspecified() || is_named => address.to_string(),
+        (_, Some(name)) => format!("{name}:{}", http.port()),
+        (_, None) => http.to_string(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn an_address_that_is_taken_is_not_listened_on_yet() {
-        let socket = take("127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = socket.local_addr().unwrap();
-        let early = tokio::net::TcpStream::connect(address).await;
-        assert_eq!(early.unwrap_err().kind(), ErrorKind::ConnectionRefused);
-        let waits_too = take(address).unwrap();
-        let listener = HttpPort::Bound(socket, address).listen().unwrap();
-        tokio::net::TcpStream::connect(address).await.unwrap();
-        let late = HttpPort::Bound(waits_too, address).listen().unwrap_err();
-        assert_eq!(late.exit, Exit::Refused);
-        assert_eq!(take(address).unwrap_err().kind(), ErrorKind::AddrInUse);
-        drop(listener);
-    }
 
     #[test]
     fn clients_are_told_where_the_door_is() {
@@ -217,8 +180,12 @@ mod tests {
             ("[::]:7070", "2001:db8::1", "[2001:db8::1]:7070"),
         ];
         for (http, host, expected) in cases {
-            let told = http_for_others(http.parse().unwrap(), host);
+            let told = http_for_others(http.parse().unwrap(), None, host);
             assert_eq!(told, expected, "{http} {host}");
+        }
+        for (host, expected) in [("", "own:1"), ("10.0.0.3", "own:1"), ("public", "public:1")] {
+            let told = http_for_others("10.0.0.3:1".parse().unwrap(), Some("own"), host);
+            assert_eq!(told, expected, "{host}");
         }
     }
 }

@@ -24,7 +24,12 @@ pub fn serve(options: ServeOptions, format: Format) -> Outcome {
     let level = options.log_level.as_deref().unwrap_or("info").to_owned();
     let key_text = std::env::var(KEY_VARIABLE).ok();
     let key_file = options.encryption_key_file.clone();
+    let check = options.check;
     let plan = plan(options, key_text)?;
+    if let Some(running) = check {
+        logging::parse_level(&level)?;
+        return node_runtime()?.block_on(crate::check::check(plan, running, format));
+    }
     let data = plan.data.clone();
     storage::make_directory(&data)?;
     files::check(files::raise_limit())?;

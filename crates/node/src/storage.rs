@@ -24,7 +24,7 @@ use crate::files::Shares;
 use crate::plan::{NodePlan, plan};
 
 /// Names the engine in the data directory: with the other one it would look empty.
-const MARKER: &str = "ENGINE";
+pub(crate) const MARKER: &str = "ENGINE";
 /// Held for as long as the process lives.
 const NODE_LOCK: &str = "NODE.LOCK";
 
@@ -212,7 +212,7 @@ fn refused(error: &StoreError) -> Failure {
     Failure::new(exit, error.to_string())
 }
 
-fn check_marker(engine: Engine, data: &Path) -> Outcome {
+pub(crate) fn check_marker(engine: Engine, data: &Path) -> Outcome {
     match read_marker(data)?.as_deref().map(str::trim) {
         // Each engine refuses the files of the other one, too.
         None => Ok(()),

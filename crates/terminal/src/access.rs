@@ -89,6 +89,7 @@ impl AccessOptions {
         Ok(Access {
             login: self.login()?,
             authorities: self.ca.clone(),
+            accepts_any_certificate: false,
             identity,
         })
     }

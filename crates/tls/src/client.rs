@@ -8,7 +8,7 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
 
 use crate::files::{about, authorities, certificates};
-use crate::verifier::{Verifier, reason};
+use crate::verifier::{AnyCertificate, Verifier, reason};
 use crate::{Identity, TlsError, provider};
 
 /// Whose certificates a client accepts.
@@ -20,6 +20,8 @@ pub enum Trust<'a> {
     System,
     /// Those that the authorities in this file have signed.
     File(&'a Path),
+    /// Every certificate: the server is not authenticated.
+    Anybody,
 }
 
 /// The configuration of a client, which shows `identity` to servers that ask for a certificate.
@@ -41,6 +43,9 @@ pub fn client_config(
         Trust::File(path) => builder
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier(path)?)),
+        Trust::Anybody => builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider()))),
     };
     let Some(identity) = identity else {
         return Ok(builder.with_no_client_auth());

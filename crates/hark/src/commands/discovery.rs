@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use door_http::HostName;
-use node::http_address;
+use node::ListenAddress;
 use serde_json::json;
 use terminal::context::Settings;
 use terminal::exit::Outcome;
@@ -18,11 +18,10 @@ pub(crate) struct DiscoveryArgs {
     #[arg(
         long,
         env = "HARK_DISCOVERY_LISTEN",
-        value_name = "ADDR",
-        default_value = "127.0.0.1:7900",
-        value_parser = http_address
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:7900"
     )]
-    pub listen: SocketAddr,
+    pub listen: ListenAddress,
     /// Host name by which nodes call the service, if it has a dot and is not an IP address; can be repeated.
     #[arg(
         long,
@@ -44,14 +43,15 @@ pub(crate) struct DiscoveryArgs {
 /// Serves until it is told to stop.
 pub(crate) fn run(args: DiscoveryArgs, settings: &Settings) -> Outcome {
     let ready = |address, brokers| say(&args, address, brokers, settings.format);
-    node::discovery::serve(args.listen, &args.file, &args.allow_host, &ready)
+    node::discovery::serve(&args.listen, &args.file, &args.allow_host, &ready)
 }
 
 /// The command that starts a node. That the service listens on every address does not say where others find it.
-fn start(address: SocketAddr) -> String {
-    let host = match address.ip().is_unspecified() {
-        true => format!("HOST:{}", address.port()),
-        false => address.to_string(),
+fn start(listen: &ListenAddress, address: SocketAddr) -> String {
+    let host = match (listen.name(), address.ip().is_unspecified()) {
+        (Some(name), _) => format!("{name}:{}", address.port()),
+        (None, true) => format!("HOST:{}", address.port()),
+        (None, false) => address.to_string(),
     };
     format!("hark serve --discovery http://{host}")
 }
@@ -68,7 +68,7 @@ fn say(args: &DiscoveryArgs, address: SocketAddr, brokers: usize, format: Format
             "Hark discovery on http://{address}, map in {} ({brokers} brokers)\n\n\
              Start nodes with\n  {}",
             args.file.display(),
-            start(address)
+            start(&args.listen, address)
         ))?,
     }
     out.flush()
@@ -87,7 +87,7 @@ mod tests {
             ("10.0.0.1:7900", "10.0.0.1:7900"),
         ];
         for (address, expected) in cases {
-            let line = start(address.parse().unwrap());
+            let line = start(&address.parse().unwrap(), address.parse().unwrap());
             assert!(line.ends_with(&format!("http://{expected}")), "{line}");
             assert_works(&line);
         }

@@ -1,12 +1,12 @@
 //! `hark ready`: whether one node serves, for health checks and for scripts that restart nodes.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use client::{Access, CallError, Client, Request};
 use http_api::HealthAnswer;
+use node::{ListenAddress, ProcessPorts};
 use terminal::access::AccessOptions;
 use terminal::context::{Settings, block_on};
 use terminal::exit::{Exit, Failure, Outcome};
@@ -28,21 +28,40 @@ pub(crate) struct ReadyArgs {
     timeout: Option<Span>,
     /// Ask the node that listens on this address, unless --server names another [default: that of
     /// `hark serve` with the same settings].
-    #[arg(long, env = "HARK_HTTP", value_name = "ADDR", value_parser = node::http_address)]
-    http: Option<SocketAddr>,
+    #[arg(long, env = "HARK_HTTP", value_name = "HOST:PORT")]
+    http: Option<ListenAddress>,
+    /// Ask the node with this process id, whatever its port and certificate are (Linux; as its user
+    /// or as root).
+    #[arg(long, env = "HARK_READY_PID", value_name = "PID")]
+    pid: Option<u32>,
+}
+
+/// The node to ask.
+enum Target {
+    Server(Client),
+    Process(u32),
 }
 
 /// Asks, and answers with the exit code. `http` is the address in the settings file.
-pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<SocketAddr>) -> Outcome {
+pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<&ListenAddress>) -> Outcome {
     // Servers that are named for all commands may be other nodes.
-    let server = match (&settings.server_on_command_line, args.http.or(http)) {
-        (None, Some(own)) => node::local_url(own, settings.access.prefers_tls()).into(),
+    let server = match (
+        &settings.server_on_command_line,
+        args.http.as_ref().or(http),
+    ) {
+        (None, Some(own)) => own.local_url(settings.access.prefers_tls()).into(),
         _ => settings.server.clone(),
     };
-    let client = Client::with_access(&server, without_login(&settings.access))?;
+    let target = match args.pid {
+        Some(pid) => Target::Process(pid),
+        None => Target::Server(Client::with_access(
+            &server,
+            without_login(&settings.access),
+        )?),
+    };
     let mut out = Out::new(settings.format)?;
     block_on(Box::pin(async {
-        let answer = wait(&client, args).await?;
+        let answer = wait(&target, args).await?;
         match (out.format, &*answer.status) {
             (Format::Json, _) => out.json(&answer)?,
             (Format::Table, "ok") => out.line("ready")?,
@@ -60,10 +79,14 @@ fn without_login(options: &AccessOptions) -> Access {
     }
 }
 
-async fn wait(client: &Client, args: &ReadyArgs) -> Outcome<HealthAnswer> {
+async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
     let begun = Instant::now();
     loop {
-        let error = match ask(client, args.in_sync).await {
+        let answer = match target {
+            Target::Server(client) => ask(client, args.in_sync).await,
+            Target::Process(pid) => ask_process(*pid, args.in_sync).await?,
+        };
+        let error = match answer {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
@@ -76,6 +99,30 @@ async fn wait(client: &Client, args: &ReadyArgs) -> Outcome<HealthAnswer> {
             _ => return Err(error.into()),
         }
     }
+}
+
+/// Fails if the process is no node; the inner result is the node's answer.
+async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, CallError>> {
+    let ports = ProcessPorts::of(pid).map_err(|error| {
+        let why = format!("cannot find the ports of process {pid}: {error}");
+        Failure::new(Exit::NotFound, why)
+    })?;
+    let Some(&address) = ports.clients.first() else {
+        let why = format!("process {pid} does not listen for clients yet");
+        return Ok(Err(CallError::Unreachable(why)));
+    };
+    let client = |has_tls| {
+        // The kernel has confirmed whose port this is, and the request holds no secret.
+        let access = Access {
+            accepts_any_certificate: true,
+            ..Access::default()
+        };
+        Client::with_access(&node::local_url(address, has_tls).into(), access)
+    };
+    Ok(match ask(&client(false)?, in_sync).await {
+        Err(error) if error.code() == Some("tls_required") => ask(&client(true)?, in_sync).await,
+        answer => answer,
+    })
 }
 
 async fn ask(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError> {

@@ -78,7 +78,7 @@ fn a_wrong_command_line_ends_with_2() {
 
 #[test]
 fn an_address_that_cannot_be_read_is_answered_with_one_that_can() {
-    let answer = run(&mut hark(&["serve", "--http", "localhost:7070"]));
+    let answer = run(&mut hark(&["serve", "--http", "7070"]));
     answer.warns("127.0.0.1:7070");
 }
 

@@ -7,6 +7,7 @@
     reason = "a test fails so"
 )]
 
+mod addresses;
 mod advice;
 mod allocator;
 mod bench;

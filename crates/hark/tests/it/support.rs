@@ -234,6 +234,10 @@ impl Node {
         serde_json::from_str(&self.ok(&[&["--output", "json"], args].concat())).unwrap()
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.0.id()
+    }
+
     /// Sends it a signal by name.
     pub(crate) fn signal(&self, name: &str) {
         signal(&self.process.0, name);

@@ -9,8 +9,8 @@ use peer::Security;
 use terminal::exit::{Exit, Failure, Outcome};
 
 use super::peers_file::PeersFile;
-use crate::ServeOptions;
 use crate::join::{PEER_PORT_DEFAULT, PeerAddress};
+use crate::{ListenAddress, ServeOptions};
 
 /// Longest name of a rack.
 const RACK_BYTES_MAX: usize = 64;
@@ -29,7 +29,7 @@ pub(crate) struct ClusterPlan {
     /// Whether it founds a cluster without waiting for silent peers.
     pub bootstrap: bool,
     /// Where it listens for others.
-    pub bind: SocketAddr,
+    pub bind: ListenAddress,
     /// Whether another port will do when that one is taken: nobody chose it.
     pub takes_any_port: bool,
     /// The host under which it is reached, unless that is where it listens.
@@ -45,22 +45,23 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
     let file = options.peers_file.as_deref().map(PeersFile::read);
     let file = file.transpose()?;
     let me = Me::find(options.id.as_deref(), file.as_ref())?;
-    let bind = options.peer_address.or_else(|| me.bind());
+    let bind = options.peer_address.clone();
+    let bind = bind.or_else(|| me.bind().map(ListenAddress::Ip));
     let advertise = options.advertise.clone().or_else(|| me.host());
-    check_advertised(advertise.as_deref(), bind)?;
+    check_advertised(advertise.as_deref(), bind.as_ref())?;
     check_rack(options.rack.as_deref())?;
     check_site(options.site, me.id)?;
     let of_file = file.iter().flat_map(PeersFile::addresses);
     let others = of_file.filter(|address| Some(*address) != me.address.as_ref());
+    let default_bind = SocketAddr::from((Ipv4Addr::LOCALHOST, PEER_PORT_DEFAULT));
     Ok(ClusterPlan {
         wanted: me.id,
         site: options.site.unwrap_or(Site::EVERYWHERE),
         peers: options.peers.iter().chain(others).cloned().collect(),
         discovery: options.discovery.clone(),
         bootstrap: options.bootstrap,
-        bind: bind
-            .unwrap_or_else(|| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PEER_PORT_DEFAULT)),
         takes_any_port: bind.is_none(),
+        bind: bind.unwrap_or(ListenAddress::Ip(default_bind)),
         advertise,
         rack: options.rack.clone(),
         directory: options.cluster_dir.clone(),
@@ -159,12 +160,12 @@ impl Me {
     }
 }
 
-fn check_advertised(advertise: Option<&str>, bind: Option<SocketAddr>) -> Outcome {
+fn check_advertised(advertise: Option<&str>, bind: Option<&ListenAddress>) -> Outcome {
     match (advertise, bind) {
         (Some(host), _) if PeerAddress::new(host, 1).is_none() => Err(Failure::config(format!(
             "advertise '{host}': write a name or an IP address, without a port"
         ))),
-        (None, Some(bind)) if bind.ip().is_unspecified() => Err(Failure::config(format!(
+        (None, Some(bind)) if bind.is_unspecified() => Err(Failure::config(format!(
             "peer-address {bind} means every address of this machine; say with --advertise HOST \
              under which of them other nodes reach it"
         ))),

@@ -33,6 +33,11 @@ impl PeersFile {
             .map_err(|why| Failure::config(format!("peers file {}: {why}", path.display())))
     }
 
+    /// Parses the text of a file.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        http_api::read_json(text.as_bytes())
+    }
+
     /// The addresses, in the order of the names.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = &PeerAddress> {
         self.nodes.values()
@@ -158,7 +163,8 @@ fn address(written: &Value) -> Option<PeerAddress> {
     PeerAddress::new(host, port.filter(|port| *port > 0)?)
 }
 
-fn check_name(name: &str) -> Result<(), String> {
+/// Checks the name of a node.
+pub fn check_name(name: &str) -> Result<(), String> {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(allowed) {
         return Ok(());

@@ -1,0 +1,89 @@
+//! `hark serve --check`: finds mistakes in the settings while the node still runs with its previous ones.
+
+use std::io::{self, ErrorKind};
+
+use rustix::fs::{Access, access};
+use seglog::seal::KEY_CHECK_FILE;
+use serde_json::json;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::{Format, Out};
+
+use crate::listen::{ListenAddress, bind_all};
+use crate::plan::NodePlan;
+use crate::ports::bind_peer_port;
+use crate::{ProcessPorts, storage};
+
+/// Checks what planning has not: the data directory, the cluster's keys and the addresses. Writes nothing.
+/// `running` is the process id of the node that the new one would replace.
+pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Format) -> Outcome {
+    check_directory(&plan)?;
+    // Without an id in the settings, only the data directory knows which certificate is the node's.
+    let directory = plan.cluster.directory.as_ref();
+    let needs_id =
+        directory.is_some_and(|it| !it.join("node.crt").exists() && it.join("ca.crt").exists());
+    if plan.cluster.wanted.is_some() || !needs_id {
+        plan.cluster.load_security(None)?;
+    }
+    // If the process cannot be inspected, any port may be its own.
+    let ports = running.map(ProcessPorts::of);
+    let is_released = |port| match &ports {
+        Some(Ok(ports)) => ports.has_port(port),
+        Some(Err(_)) => true,
+        None => false,
+    };
+    let http = plan.http.resolve("http").await?;
+    let bound = bind_all(&http).map(drop);
+    check_bound("http", &plan.http, bound, is_released)?;
+    if !plan.cluster.takes_any_port {
+        let bind = &plan.cluster.bind;
+        let addresses = bind.resolve("peer-address").await?;
+        let bound = bind_peer_port(&addresses).await.map(drop);
+        check_bound("peer-address", bind, bound, is_released)?;
+        let is_local = addresses
+            .iter()
+            .any(|it| it.ip().to_canonical().is_loopback());
+        if !is_local && plan.cluster.directory.is_none() {
+            return Err(Failure::config(format!(
+                "--peer-address {bind} can be reached from other machines, which needs --cluster-dir (see `hark init`)"
+            )));
+        }
+    }
+    let mut out = Out::new(format)?;
+    match format {
+        Format::Json => out.json(&json!({ "valid": true }))?,
+        Format::Table => out.line("The settings are valid.")?,
+    }
+    out.flush()
+}
+
+/// Checks the directory from outside: a running node has its lock.
+fn check_directory(plan: &NodePlan) -> Outcome {
+    let data = std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone());
+    let wrong = |why: String| Failure::config(format!("--data {}: {why}", data.display()));
+    if let Some(existing) = data.ancestors().find(|path| path.exists()) {
+        access(existing.join("."), Access::WRITE_OK)
+            .map_err(|error| wrong(format!("cannot write to {}: {error}", existing.display())))?;
+    }
+    storage::check_marker(plan.engine, &data)?;
+    let why = match (plan.sealer.is_some(), data.join(KEY_CHECK_FILE).exists()) {
+        (false, true) => "its records are encrypted; give the key with --encryption-key-file",
+        (true, false) if data.join(storage::MARKER).exists() => {
+            "its records are not encrypted; start without the key"
+        }
+        _ => return Ok(()),
+    };
+    Err(wrong(why.to_owned()))
+}
+
+/// Fails if an address could not be bound, unless the running node will release its port.
+fn check_bound(
+    option: &str,
+    address: &ListenAddress,
+    bound: io::Result<()>,
+    is_released: impl Fn(u16) -> bool,
+) -> Outcome {
+    match bound {
+        Err(error) if error.kind() == ErrorKind::AddrInUse && is_released(address.port()) => Ok(()),
+        bound => bound.map_err(|error| address.bind_failure(option, &error)),
+    }
+}

@@ -1,0 +1,293 @@
+//! Addresses to listen on: an IP address or a host name, and a port.
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::str::FromStr;
+
+use serde::Deserialize;
+use terminal::exit::{Exit, Failure, Outcome};
+use tokio::net::{TcpListener, TcpSocket};
+
+use crate::banner::local_url;
+use crate::join::PeerAddress;
+
+/// Connections that may wait to be accepted.
+const BACKLOG: u32 = 1024;
+/// Attempts to find a port that is free on all addresses of a name.
+const FREE_PORT_ATTEMPTS: usize = 32;
+
+/// The value of `--http`, `--peer-address` and `--listen`. Port 0 chooses a free port.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub enum ListenAddress {
+    /// An IP address and a port.
+    Ip(SocketAddr),
+    /// A host name in lower case, which is resolved once, and a port.
+    Name(String, u16),
+}
+
+/// TCP sockets that are bound to one port on all local addresses of a [`ListenAddress`], and do not listen yet.
+#[derive(Debug)]
+pub(crate) struct BoundPort {
+    option: &'static str,
+    configured: ListenAddress,
+    sockets: Vec<TcpSocket>,
+    /// The address of the first socket.
+    pub local: SocketAddr,
+}
+
+impl ListenAddress {
+    /// Returns the host name, unless the host is an IP address.
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Ip(_) => None,
+            Self::Name(name, _) => Some(name),
+        }
+    }
+
+    /// Returns the URL at which a program on this machine reaches the listener.
+    pub fn local_url(&self, has_tls: bool) -> String {
+        match (self, has_tls) {
+            (Self::Ip(address), _) => local_url(*address, has_tls),
+            (Self::Name(..), true) => format!("https://{self}"),
+            (Self::Name(..), false) => format!("http://{self}"),
+        }
+    }
+
+    /// Returns the same host with another port.
+    pub(crate) fn with_port(&self, port: u16) -> Self {
+        let mut changed = self.clone();
+        match &mut changed {
+            Self::Ip(address) => address.set_port(port),
+            Self::Name(_, old) => *old = port,
+        }
+        changed
+    }
+
+    pub(crate) const fn port(&self) -> u16 {
+        match self {
+            Self::Ip(address) => address.port(),
+            Self::Name(_, port) => *port,
+        }
+    }
+
+    pub(crate) const fn is_unspecified(&self) -> bool {
+        matches!(self, Self::Ip(address) if address.ip().is_unspecified())
+    }
+
+    /// Returns its addresses, at least one, IPv4 first. `option` names the setting in messages.
+    pub(crate) async fn resolve(&self, option: &str) -> Outcome<Vec<SocketAddr>> {
+        let name = match self {
+            Self::Ip(address) => return Ok(vec![*address]),
+            Self::Name(name, _) => name,
+        };
+        let found = peer::names::look_up(&self.to_string()).await;
+        let mut found = found.map_err(|error| {
+            let why = format!("--{option} {self}: cannot resolve the host name {name}: {error}");
+            Failure::new(Exit::Busy, why)
+        })?;
+        // /etc/hosts may list an address twice.
+        found.sort_unstable();
+        found.dedup();
+        if name != "localhost" && found.iter().all(|address| address.ip().is_loopback()) {
+            tracing::warn!(
+                "--{option} {self}: {name} resolves only to loopback here (see /etc/hosts), so other machines cannot connect"
+            );
+        }
+        Ok(found)
+    }
+
+    /// Explains why a socket cannot be bound to this address.
+    pub(crate) fn bind_failure(&self, option: &str, error: &io::Error) -> Failure {
+        let port = self.port();
+        let (host, every) = match self {
+            Self::Ip(SocketAddr::V6(it)) => (it.ip().to_string(), Ipv6Addr::UNSPECIFIED.into()),
+            Self::Ip(it) => (it.ip().to_string(), IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+            Self::Name(name, _) => (name.clone(), Ipv4Addr::UNSPECIFIED.into()),
+        };
+        // systemd restarts a node after every exit code but that of `Failure::config`.
+        match error.kind() {
+            ErrorKind::AddrInUse => Failure::new(
+                Exit::Refused,
+                format!(
+                    "{self} is in use: stop what listens there, or choose another port, as in --{option} {}",
+                    self.with_port(port.checked_add(10).unwrap_or(0))
+                ),
+            ),
+            ErrorKind::PermissionDenied => Failure::config(format!(
+                "--{option} {self}: this user may not listen on port {port}; choose one from 1024 on"
+            )),
+            _ if is_not_local(error) => Failure::new(
+                Exit::Busy,
+                format!(
+                    "--{option} {self}: {host} is no address of this machine; {} means all that it has",
+                    SocketAddr::new(every, port)
+                ),
+            ),
+            // Such as the scope of an interface that is not up yet.
+            _ => Failure::new(Exit::Busy, format!("--{option} {self}: {error}")),
+        }
+    }
+}
+
+impl FromStr for ListenAddress {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let address = text.parse().ok().map(Self::Ip).or_else(|| parse_name(text));
+        address.ok_or_else(|| {
+            "write HOST:PORT, as in localhost:7070, 127.0.0.1:7070 or [::1]:7070; the host 0.0.0.0 means every address"
+                .to_owned()
+        })
+    }
+}
+
+impl TryFrom<String> for ListenAddress {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl fmt::Display for ListenAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ip(address) => address.fmt(f),
+            Self::Name(name, port) => write!(f, "{name}:{port}"),
+        }
+    }
+}
+
+fn parse_name(text: &str) -> Option<ListenAddress> {
+    let (name, port) = text.split_once(':')?;
+    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    let port = port.parse().ok().filter(|_| is_number(port))?;
+    // The resolver would take "0" for 0.0.0.0, and "10.1" for 10.0.0.1.
+    let last_label = name.trim_end_matches('.').rsplit('.').next()?;
+    let is_name = PeerAddress::new(name, port).is_some() && !is_number(last_label);
+    is_name.then(|| ListenAddress::Name(name.to_ascii_lowercase(), port))
+}
+
+impl BoundPort {
+    /// Binds every local address of the host: some clients try only one address of `localhost`.
+    pub(crate) async fn bind(option: &'static str, configured: &ListenAddress) -> Outcome<Self> {
+        let addresses = configured.resolve(option).await?;
+        let is_taken = |error: &io::Error| error.kind() == ErrorKind::AddrInUse;
+        let mut bound = bind_all(&addresses);
+        for _ in 1..FREE_PORT_ATTEMPTS {
+            if configured.port() == 0 && bound.as_ref().is_err_and(is_taken) {
+                bound = bind_all(&addresses);
+            }
+        }
+        let (local, sockets) = bound.map_err(|error| configured.bind_failure(option, &error))?;
+        Ok(Self {
+            option,
+            configured: configured.with_port(local.port()),
+            sockets,
+            local,
+        })
+    }
+
+    /// Starts to listen. Fails when another process has bound the same address and listened first.
+    pub(crate) fn listen(self) -> Outcome<Vec<TcpListener>> {
+        let listeners = self.sockets.into_iter().map(|it| it.listen(BACKLOG));
+        let listeners = listeners.collect::<io::Result<_>>();
+        listeners.map_err(|error| self.configured.bind_failure(self.option, &error))
+    }
+}
+
+/// Binds the addresses that this machine has, all to the port of the first. Returns that address and the sockets.
+pub(crate) fn bind_all(addresses: &[SocketAddr]) -> io::Result<(SocketAddr, Vec<TcpSocket>)> {
+    let (mut first, mut sockets) = (None::<SocketAddr>, Vec::new());
+    for mut address in addresses.iter().copied() {
+        address.set_port(first.unwrap_or(address).port());
+        match bind(address) {
+            Ok(socket) => {
+                first.get_or_insert(socket.local_addr()?);
+                sockets.push(socket);
+            }
+            Err(error) if is_not_local(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((first.ok_or(ErrorKind::AddrNotAvailable)?, sockets))
+}
+
+fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    // Without it a node could not restart while connections of its last run are closing.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
+}
+
+/// Checks whether an error means that the address belongs to another machine, or that IPv6 is disabled.
+pub(crate) fn is_not_local(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::AddrNotAvailable
+        || error.raw_os_error() == Some(rustix::io::Errno::AFNOSUPPORT.raw_os_error())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    #[test]
+    fn a_host_and_a_port_are_required() {
+        let cases = [
+            ("127.0.0.1:0", Some("127.0.0.1:0")),
+            ("[::1]:80", Some("[::1]:80")),
+            ("[fe80::1%2]:80", Some("[fe80::1%2]:80")),
+            ("LocalHost:0", Some("localhost:0")),
+            ("3-a.example.:7070", Some("3-a.example.:7070")),
+            ("localhost", None),
+            ("localhost:", None),
+            ("localhost:+1", None),
+            ("localhost:65536", None),
+            (":7070", None),
+            ("0:7070", None),
+            ("10.0.0.256:7070", None),
+            ("::1:7070", None),
+            ("http://localhost:7070", None),
+            ("user@localhost:7070", None),
+        ];
+        for (text, expected) in cases {
+            let parsed = text.parse::<ListenAddress>().ok();
+            let shown = parsed.map(|address| address.to_string());
+            assert_eq!(shown.as_deref(), expected, "{text}");
+        }
+    }
+
+    #[tokio::test]
+    async fn all_local_addresses_share_one_port() {
+        let addresses = ["203.0.113.1:0", "127.0.0.1:0", "[::1]:0"].map(|it| it.parse().unwrap());
+        let (first, sockets) = bind_all(&addresses).unwrap();
+        assert_eq!(first.ip(), Ipv4Addr::LOCALHOST);
+        assert_eq!(sockets.len(), 1 + usize::from(bind(addresses[2]).is_ok()));
+        for socket in sockets {
+            assert_eq!(socket.local_addr().unwrap().port(), first.port());
+        }
+        assert!(is_not_local(&bind_all(&addresses[..1]).unwrap_err()));
+    }
+
+    #[tokio::test]
+    async fn a_bound_port_refuses_connections_until_it_listens() {
+        let any_port = "127.0.0.1:0".parse().unwrap();
+        let first = BoundPort::bind("http", &any_port).await.unwrap();
+        let (local, same) = (first.local, ListenAddress::Ip(first.local));
+        let early = TcpStream::connect(local).await;
+        assert_eq!(early.unwrap_err().kind(), ErrorKind::ConnectionRefused);
+        let second = BoundPort::bind("http", &same).await.unwrap();
+        let _listeners = first.listen().unwrap();
+        TcpStream::connect(local).await.unwrap();
+        assert_eq!(second.listen().unwrap_err().exit, Exit::Refused);
+        let late = BoundPort::bind("http", &same).await;
+        assert_eq!(late.unwrap_err().exit, Exit::Refused);
+    }
+}

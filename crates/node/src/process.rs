@@ -1,0 +1,103 @@
+//! The ports of a running node, read from Linux's `/proc`. They may differ from those in its settings file.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+
+/// Socket states in `/proc/net`: `TCP_LISTEN`, and `TCP_CLOSE` for a UDP socket that is not connected.
+const LISTENING: &str = "0A";
+const UNCONNECTED: &str = "07";
+
+/// The addresses on which a node's process listens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProcessPorts {
+    /// For clients; empty early in the start.
+    pub clients: Vec<SocketAddr>,
+    /// For other nodes.
+    pub peer: SocketAddr,
+}
+
+impl ProcessPorts {
+    /// Reads the ports of a process of any release.
+    ///
+    /// # Errors
+    /// When the process does not exist, may not be inspected by this user, or has no port for other nodes.
+    pub fn of(pid: u32) -> io::Result<Self> {
+        let files = fs::read_dir(format!("/proc/{pid}/fd"))?;
+        let targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
+        let inodes = BTreeSet::from_iter(targets.filter_map(|target| {
+            let inode = target.to_str()?.strip_prefix("socket:[")?;
+            inode.strip_suffix(']')?.parse::<u64>().ok()
+        }));
+        let sockets = |tables: [&str; 2], state| {
+            // A kernel without IPv6 has no table for it.
+            let tables = tables.map(|table| File::open(format!("/proc/{pid}/net/{table}")));
+            let lines = tables.into_iter().flatten();
+            let lines = lines.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
+            let rows = lines.filter_map(|line| parse_row(&line, state));
+            let own = rows.filter(|(_, inode)| inodes.contains(inode));
+            Vec::from_iter(own.map(|(address, _)| address))
+        };
+        // Only the port for other nodes is open for both protocols.
+        let udp = sockets(["udp", "udp6"], UNCONNECTED);
+        let tcp = sockets(["tcp", "tcp6"], LISTENING).into_iter();
+        let (peer, clients): (Vec<_>, _) = tcp.partition(|address| udp.contains(address));
+        match peer.first() {
+            Some(&peer) => Ok(Self { clients, peer }),
+            None => Err(io::Error::new(
+                ErrorKind::NotFound,
+                "it is no node, or belongs to another user",
+            )),
+        }
+    }
+
+    pub(crate) fn has_port(&self, port: u16) -> bool {
+        self.peer.port() == port || self.clients.iter().any(|it| it.port() == port)
+    }
+}
+
+/// Returns the local address and the inode of a socket in this state. See proc_net(5).
+fn parse_row(line: &str, state: &str) -> Option<(SocketAddr, u64)> {
+    let mut fields = line.split_whitespace();
+    let (ip, port) = fields.nth(1)?.split_once(':')?;
+    fields.nth(1).filter(|found| *found == state)?;
+    let inode = fields.nth(5)?.parse().ok()?;
+    // The kernel prints each four bytes as a number in the machine's byte order.
+    let mut bytes = Vec::new();
+    for start in (0..ip.len()).step_by(8) {
+        let word = u32::from_str_radix(ip.get(start..start + 8)?, 16).ok()?;
+        bytes.extend(word.to_ne_bytes());
+    }
+    let ip = match <[u8; 4]>::try_from(bytes.as_slice()) {
+        Ok(octets) => IpAddr::from(octets),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    };
+    let port = u16::from_str_radix(port, 16).ok()?;
+    Some((SocketAddr::new(ip, port), inode))
+}
+
+#[cfg(all(test, target_endian = "little"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_of_both_families_are_parsed() {
+        let cases = [
+            ("0100007F:1B9E", "0A", Some("127.0.0.1:7070")),
+            (
+                "00000000000000000000000001000000:0050",
+                "0A",
+                Some("[::1]:80"),
+            ),
+            ("0100007F:1B9E", "01", None),
+            ("0100007:1B9E", "0A", None),
+            ("local_address", "st", None),
+        ];
+        for (local, state, expected) in cases {
+            let line = format!("  0: {local} 00000000:0000 {state} 0:0 00:0 0  1000  0 4711 1");
+            let expected = expected.map(|address| (address.parse().unwrap(), 4711));
+            assert_eq!(parse_row(&line, LISTENING), expected, "{line}");
+        }
+    }
+}
