@@ -3,19 +3,23 @@
 use std::fs::File;
 use std::io::{IsTerminal as _, Read as _, stderr, stdin};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::note;
 use terminal::prompt::prompt;
 use terminal::text::counted;
 use terminal::units::Span;
 
-use crate::file::Host;
-use crate::session::{Session, judge, names};
-use crate::step::{Step, Upload};
+use crate::answer::{Answer, judge};
+use crate::file::{Host, names};
+use crate::session::Session;
+use crate::step::{DPKG_LOCKED, Step, Upload};
 
-/// How long the others have to be whole before a node is stopped.
-const CHECK_PATIENCE: Duration = Duration::from_secs(10);
+/// How long all nodes have to become ready before one is stopped.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a running node's machine waits for dpkg's lock before all nodes are checked again.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) fn start(session: &mut Session<'_>) -> Outcome {
     bring_up(session, &Step::Start)
@@ -28,50 +32,75 @@ pub(crate) fn restart(session: &mut Session<'_>) -> Outcome {
 /// No node is ready without others, so all start before any is waited for.
 fn bring_up(session: &mut Session<'_>, step: &Step) -> Outcome {
     let hosts = session.chosen.clone();
-    let answers = session.visit(&hosts, step, |answer| answer.code != 0)?;
-    let has_failed = |at: &usize| answers.get(*at).is_some_and(|answer| answer.code != 0);
-    let started = hosts.iter().enumerate().filter(|(at, _)| !has_failed(at));
-    let started = Vec::from_iter(started.map(|(_, host)| *host));
+    let answers = session.visit(&hosts, step, |answer| !answer.is_ok())?;
+    let started = answers.iter().filter(|answer| answer.is_ok());
+    let started = match session.is_dry {
+        true => hosts,
+        false => Vec::from_iter(started.map(|answer| answer.host)),
+    };
     let waited = session.tell(&started, &Step::Wait(session.timeout));
-    judge(&hosts, &answers).and(waited)
+    judge(&answers).and(waited)
 }
 
 /// Takes one host after the other through a step that restarts its node. The first failure ends it.
 pub(crate) fn roll(session: &mut Session<'_>, step: &Step) -> Outcome {
-    let (hosts, all) = (session.chosen.clone(), session.all.clone());
-    let check = Step::Wait(Span(session.timeout.0.min(CHECK_PATIENCE)));
+    let hosts = session.chosen.clone();
     for (at, host) in hosts.iter().enumerate() {
         let untouched = |from: usize| match hosts.get(from..).unwrap_or_default() {
             [] => String::new(),
             rest => format!("; not touched: {}", names(rest.iter().copied())),
         };
-        if at == 0 || !session.is_dry {
-            session.require(&all, &check).map_err(|failure| {
-                let why = format!(
-                    "the check {failure}, and no node is stopped while another is not ready"
-                );
-                Failure::new(failure.exit, why + &untouched(at))
-            })?;
-        }
-        let done = session.require(&[host], step);
-        let done = done.and_then(|_| session.tell(&[host], &Step::Wait(session.timeout)));
-        done.map_err(|failure| Failure::new(failure.exit, failure.message + &untouched(at + 1)))?;
+        let stopped_at = |from, it: Failure| Failure::new(it.exit, it.message + &untouched(from));
+        let begun = Instant::now();
+        let mut is_first_attempt = true;
+        let answers = loop {
+            if at == 0 || !session.is_dry {
+                require_all_ready(session).map_err(|failure| stopped_at(at, failure))?;
+            }
+            let has_time = begun.elapsed() < session.timeout.0;
+            let is_retried = |answer: &Answer<'_>| answer.code == DPKG_LOCKED && has_time;
+            let answers = session.visit(&[host], step, |it| !it.is_ok() && !is_retried(it))?;
+            if !answers.iter().any(is_retried) {
+                break answers;
+            }
+            if std::mem::take(&mut is_first_attempt) {
+                let (label, timeout) = (session.label(host), session.timeout);
+                note(&format!("{label}dpkg is locked; waiting up to {timeout}"));
+            }
+        };
+        let done =
+            judge(&answers).and_then(|()| session.tell(&[host], &Step::Wait(session.timeout)));
+        done.map_err(|failure| stopped_at(at + 1, failure))?;
     }
     Ok(())
+}
+
+fn require_all_ready(session: &mut Session<'_>) -> Outcome {
+    let check = Step::Wait(Span(session.timeout.0.min(CHECK_TIMEOUT)));
+    let checked = session.require(&session.all.clone(), &check);
+    checked.map(drop).map_err(|failure| {
+        let why = format!("the check {failure}, and no node is stopped while another is not ready");
+        Failure::new(failure.exit, why)
+    })
 }
 
 /// All machines have and can run the program before any is changed.
 pub(crate) fn upgrade(session: &mut Session<'_>, program: &Path) -> Outcome {
     let hosts = session.chosen.clone();
+    let timeout = session.timeout;
+    let install = |lock_wait: Duration| Step::Install {
+        lock_wait: Span(lock_wait.min(timeout.0)),
+        timeout,
+    };
     let installed = match session.require(&hosts, &Step::Upload(upload(program)?)) {
         Err(it) => Err(Failure::new(
             it.exit,
             format!("the upload {it}; nothing was changed"),
         )),
-        Ok(answers) if !session.is_dry && answers.iter().all(|it| it.result() == "stopped") => {
-            session.tell(&hosts, &Step::Install)
+        Ok(answers) if !session.is_dry && answers.iter().all(|it| it.summary() == "stopped") => {
+            session.tell(&hosts, &install(timeout.0))
         }
-        Ok(_) => roll(session, &Step::Install),
+        Ok(_) => roll(session, &install(LOCK_WAIT)),
     };
     if installed.is_err() {
         session.visit(&hosts, &Step::Discard, |_| false)?;

@@ -1,15 +1,12 @@
 //! The hosts of a fleet, from a fleet file or from a peers file.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
-use node::{PeersFile, hand_written};
+use node::{PeersFile, check_node_name, hand_written};
 use serde::Deserialize;
 use terminal::exit::{Failure, Outcome};
 
 use crate::FleetArgs;
-
-const NAME_BYTES_MAX: usize = 64;
 
 /// One node and its machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,15 +54,7 @@ enum Text {
 /// The hosts in the order of their names.
 pub(crate) fn read(args: &FleetArgs) -> Outcome<Vec<Host>> {
     let wrong = |why| Failure::config(format!("fleet file {}: {why}", args.file.display()));
-    let text = hand_written::read(&args.file, |text| Ok::<_, String>(text.to_owned()));
-    let text = text.map_err(wrong)?;
-    let (file, peers) = match text.trim_start().starts_with('{') {
-        true => (of_peers(&args.file)?, Some(text)),
-        false => (
-            hand_written::read(&args.file, |text| toml::from_str(text)).map_err(wrong)?,
-            None,
-        ),
-    };
+    let (file, peers) = hand_written::read(&args.file, parse).map_err(wrong)?;
     let hosts = file.hosts.iter().map(|(name, entry)| Host {
         peers: peers.clone(),
         ..file.host(name, entry, args)
@@ -75,7 +64,21 @@ pub(crate) fn read(args: &FleetArgs) -> Outcome<Vec<Host>> {
     Ok(hosts)
 }
 
-fn of_peers(path: &Path) -> Outcome<FleetFile> {
+/// Returns the names of these hosts, for a message.
+pub(crate) fn names<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> String {
+    Vec::from_iter(hosts.into_iter().map(|host| host.name.as_str())).join(", ")
+}
+
+/// Parses either kind of file. Also returns the text of a peers file.
+fn parse(text: &str) -> Result<(FleetFile, Option<String>), String> {
+    if !text.trim_start().starts_with('{') {
+        return Ok((toml::from_str(text).map_err(|it| it.to_string())?, None));
+    }
+    let peers = PeersFile::parse(text).map_err(|why| format!("as a peers file: {why}"))?;
+    Ok((of_peers(&peers), Some(text.to_owned())))
+}
+
+fn of_peers(peers: &PeersFile) -> FleetFile {
     let entry = |(name, host): (&str, &str)| {
         let entry = Entry {
             ssh: Some(host.to_owned()),
@@ -83,10 +86,10 @@ fn of_peers(path: &Path) -> Outcome<FleetFile> {
         };
         (name.to_owned(), entry)
     };
-    Ok(FleetFile {
-        hosts: PeersFile::read(path)?.hosts().map(entry).collect(),
+    FleetFile {
+        hosts: peers.hosts().map(entry).collect(),
         ..FleetFile::default()
-    })
+    }
 }
 
 impl FleetFile {
@@ -154,11 +157,8 @@ impl Host {
             it.split_once(['=', ' '])
                 .is_some_and(|(name, _)| is_word(name, b""))
         };
-        if !is_word(&self.name, b"._-") || self.name.len() > NAME_BYTES_MAX {
-            Err(format!(
-                "a name has 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-'"
-            ))
-        } else if !is_word(&self.destination, b"._-@:/[]%+") || self.destination.starts_with('-') {
+        check_node_name(&self.name)?;
+        if !is_word(&self.destination, b"._-@:/[]%+") || self.destination.starts_with('-') {
             Err("write ssh = \"HOST\", \"USER@HOST\" or \"ssh://USER@HOST:PORT\"".to_owned())
         } else if let Some(name) = self.env.keys().find(|name| !is_variable(name)) {
             Err(format!("'{name}' is no name of a variable"))
@@ -166,6 +166,13 @@ impl Host {
             Err(format!(
                 "ssh option '{option}': write NAME=VALUE, as in IdentityFile=key.pem"
             ))
+        } else if self
+            .env
+            .values()
+            .chain(&self.dir)
+            .any(|it| it.contains('\0'))
+        {
+            Err("env and dir cannot hold a zero byte".to_owned())
         } else if self.dir.as_ref().is_some_and(String::is_empty) {
             Err("dir is empty".to_owned())
         } else {

@@ -7,6 +7,7 @@
 //! A machine needs only a shell. It asks its own node whether that is ready, so no port of a node and no login is needed
 //! here.
 
+mod answer;
 mod args;
 mod changes;
 mod file;

@@ -1,7 +1,10 @@
 //! The commands that show what machines say: `status`, `logs` and `run`.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::{self, File};
 use std::io::{BufWriter, Write as _};
+use std::mem::take;
 use std::path::Path;
 
 use serde_json::json;
@@ -9,9 +12,11 @@ use terminal::exit::{Failure, Outcome, While as _};
 use terminal::output::{Format, Table, note};
 use terminal::text::quoted;
 
+use crate::answer::judge;
 use crate::args::LogsArgs;
-use crate::session::{Answer, Session, judge, names};
-use crate::ssh::{self, News, UNREACHABLE};
+use crate::file::{Host, names};
+use crate::session::Session;
+use crate::ssh::{self, Event, Stream};
 use crate::step::Step;
 
 const LINES_DEFAULT: u32 = 20;
@@ -22,8 +27,8 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
     let answers = session.visit(&hosts, &Step::Status, |_| false)?;
     let mut table = Table::new(&["HOST", "MACHINE", "STATE", "RELEASE", "PID", "NOTE"]);
     let mut unready = Vec::new();
-    for (host, answer) in hosts.iter().zip(&answers) {
-        let said = answer.said();
+    for answer in &answers {
+        let (host, said) = (answer.host, answer.summary());
         let mut fields = said.split('\t');
         let [state, release, pid, why] = match (answer.code, said.split_once(": ")) {
             (0, _) => std::array::from_fn(|_| fields.next().unwrap_or_default()),
@@ -31,7 +36,7 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
             (_, None) => ["failed", "", "", &said],
         };
         let is_ready = state == "ready";
-        unready.extend((!is_ready).then_some(*host));
+        unready.extend((!is_ready).then_some(host));
         table.row([&host.name, &host.destination, state, release, pid, why]);
         session.rows.push(json!({
             "host": host.name,
@@ -45,7 +50,7 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
     if session.out.format == Format::Table && !session.is_dry {
         session.out.line(&table.text())?;
     }
-    judge(&hosts, &answers)?;
+    judge(&answers)?;
     match unready.is_empty() {
         true => Ok(()),
         false => Err(Failure::failed(format!("not ready: {}", names(unready)))),
@@ -102,42 +107,39 @@ pub(crate) fn run(
 fn show(session: &mut Session<'_>, step: &Step, is_live: bool) -> Outcome {
     let hosts = session.chosen.clone();
     let is_json = session.out.format == Format::Json;
-    let mut answers = vec![Answer::default(); hosts.len()];
-    ssh::visit(&hosts, step, session.at_once, |at, news| {
-        let (Some(host), Some(answer)) = (hosts.get(at), answers.get_mut(at)) else {
-            return Ok(());
-        };
-        let label = session.label(host);
-        match &news {
-            News::Out(line) if is_live && !is_json => return print(session, &label, line),
-            News::Err(line) if !is_json => note(&format!(
-                "{label}{}",
-                String::from_utf8_lossy(line).trim_end()
-            )),
-            _ if !answer.hear(&news) => {}
-            _ if is_json => session.rows.push(json!({
-                "host": host.name,
-                "ok": answer.code == 0,
+    let answers = ssh::visit(&hosts, step, session.at_once, |event| {
+        match event {
+            Event::Line(host, Stream::Out, line) if is_live && !is_json => {
+                print(session, host, &take(line))?;
+            }
+            Event::Line(host, Stream::Err, line) if !is_json => {
+                let (label, line) = (session.label(host), take(line));
+                note(&(label + String::from_utf8_lossy(&line).trim_end()));
+            }
+            Event::Line(..) => {}
+            Event::Ended(answer) if is_json => session.rows.push(json!({
+                "host": answer.host.name,
+                "ok": answer.is_ok(),
                 "exit_code": answer.code,
                 "stdout": answer.out,
                 "stderr": answer.err,
             })),
-            _ => {
-                answer
-                    .out
-                    .lines()
-                    .try_for_each(|line| print(session, &label, line.as_bytes()))?;
-                if !matches!(answer.code, 0 | UNREACHABLE) {
-                    note(&format!("{label}{}", answer.said()));
+            Event::Ended(answer) => {
+                for line in answer.out.lines() {
+                    print(session, answer.host, line.as_bytes())?;
+                }
+                if !answer.is_ok() {
+                    note(&(session.label(answer.host) + &answer.summary()));
                 }
             }
         }
         Ok(())
     })?;
-    judge(&hosts, &answers)
+    judge(&answers)
 }
 
-fn print(session: &mut Session<'_>, label: &str, line: &[u8]) -> Outcome {
+fn print(session: &mut Session<'_>, host: &Host, line: &[u8]) -> Outcome {
+    let label = session.label(host);
     session.out.bytes(label.as_bytes())?;
     session
         .out
@@ -146,37 +148,35 @@ fn print(session: &mut Session<'_>, label: &str, line: &[u8]) -> Outcome {
     session.out.flush()
 }
 
-/// A file from before stays as it is if its machine says nothing.
+/// Saves the output of each host. An existing file stays as it is if its machine prints nothing.
 fn save(session: &mut Session<'_>, step: &Step, dir: &Path) -> Outcome {
     fs::create_dir_all(dir).while_doing(format!("create {}", dir.display()))?;
     let hosts = session.chosen.clone();
-    let mut answers = vec![Answer::default(); hosts.len()];
-    let mut files = Vec::from_iter(hosts.iter().map(|_| None::<BufWriter<File>>));
-    ssh::visit(&hosts, step, session.at_once, |at, news| {
-        let (Some(host), Some(answer), Some(file)) =
-            (hosts.get(at), answers.get_mut(at), files.get_mut(at))
-        else {
-            return Ok(());
-        };
-        let path = dir.join(format!("{}.log", host.name));
-        let doing = || format!("write {}", path.display());
-        match (&news, file) {
-            (News::Out(line), Some(file)) => file.write_all(line).while_doing(doing()),
-            (News::Out(line), none) => {
-                let file = none.insert(BufWriter::new(File::create(&path).while_doing(doing())?));
-                file.write_all(line).while_doing(doing())
-            }
-            _ if !answer.hear(&news) => Ok(()),
-            (_, file) => {
-                let saved = file.take().map(|mut file| file.flush()).transpose();
-                let said = match (saved.while_doing(doing())?, answer.code) {
-                    (Some(()), 0) => format!("saved {}", path.display()),
-                    (None, 0) => "the log is empty".to_owned(),
-                    _ => answer.said(),
-                };
-                session.line(host, answer.code == 0, &said)
-            }
+    let path = |host: &Host| dir.join(format!("{}.log", host.name));
+    let doing = |host: &Host| format!("write {}", path(host).display());
+    let mut files = BTreeMap::<String, BufWriter<File>>::new();
+    let answers = ssh::visit(&hosts, step, session.at_once, |event| match event {
+        Event::Line(host, Stream::Out, line) => {
+            let file = match files.entry(host.name.clone()) {
+                Entry::Occupied(open) => open.into_mut(),
+                Entry::Vacant(new) => {
+                    let file = File::create(path(host)).while_doing(doing(host))?;
+                    new.insert(BufWriter::new(file))
+                }
+            };
+            file.write_all(&take(line)).while_doing(doing(host))
+        }
+        Event::Line(_, Stream::Err, _) => Ok(()),
+        Event::Ended(answer) => {
+            let host = answer.host;
+            let saved = files.remove(&host.name).map(|mut file| file.flush());
+            let said = match (saved.transpose().while_doing(doing(host))?, answer.code) {
+                (Some(()), 0) => format!("saved {}", path(host).display()),
+                (None, 0) => "the log is empty".to_owned(),
+                _ => answer.summary(),
+            };
+            session.line(host, answer.is_ok(), &said)
         }
     })?;
-    judge(&hosts, &answers)
+    judge(&answers)
 }

@@ -1,17 +1,15 @@
 //! One command on a fleet: which hosts it is for, and what is said of each.
 
 use serde_json::{Value, json};
-use terminal::exit::{Exit, Failure, Outcome};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
 use terminal::units::Span;
 
 use crate::FleetArgs;
-use crate::file::Host;
-use crate::ssh::{self, News, UNREACHABLE};
+use crate::answer::{Answer, judge};
+use crate::file::{Host, names};
+use crate::ssh::{self, Event};
 use crate::step::Step;
-
-/// Of what a machine prints, this much is kept.
-const KEPT_BYTES_MAX: usize = 16 << 20;
 
 /// The hosts, and the output.
 #[derive(Debug)]
@@ -25,14 +23,6 @@ pub(crate) struct Session<'a> {
     pub out: Out,
     /// For JSON, which is printed at the end.
     pub rows: Vec<Value>,
-}
-
-/// What became of a step on one machine.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Answer {
-    pub code: i32,
-    pub out: String,
-    pub err: String,
 }
 
 impl<'a> Session<'a> {
@@ -64,23 +54,22 @@ impl<'a> Session<'a> {
 
     /// Runs a step, and prints a line for each host when it is done.
     pub(crate) fn tell(&mut self, hosts: &[&'a Host], step: &Step) -> Outcome {
-        let answers = self.visit(hosts, step, |_| true)?;
-        judge(hosts, &answers)
+        judge(&self.visit(hosts, step, |_| true)?)
     }
 
     /// Runs a step, and prints a line only for hosts where it fails.
-    pub(crate) fn require(&mut self, hosts: &[&'a Host], step: &Step) -> Outcome<Vec<Answer>> {
-        let answers = self.visit(hosts, step, |answer| answer.code != 0)?;
-        judge(hosts, &answers).map(|()| answers)
+    pub(crate) fn require(&mut self, hosts: &[&'a Host], step: &Step) -> Outcome<Vec<Answer<'a>>> {
+        let answers = self.visit(hosts, step, |answer| !answer.is_ok())?;
+        judge(&answers).map(|()| answers)
     }
 
-    /// Runs a step, and prints the answers that `is_news` chooses. A dry run prints the step, and has no answers.
+    /// Runs a step, and prints the answers that `is_shown` chooses. A dry run prints the step, and has no answers.
     pub(crate) fn visit(
         &mut self,
         hosts: &[&'a Host],
         step: &Step,
-        is_news: fn(&Answer) -> bool,
-    ) -> Outcome<Vec<Answer>> {
+        is_shown: impl Fn(&Answer<'_>) -> bool,
+    ) -> Outcome<Vec<Answer<'a>>> {
         if self.is_dry {
             for host in hosts {
                 self.line(
@@ -91,18 +80,15 @@ impl<'a> Session<'a> {
             }
             return Ok(Vec::new());
         }
-        let mut answers = vec![Answer::default(); hosts.len()];
-        ssh::visit(hosts, step, self.at_once, |at, news| {
-            let (Some(host), Some(answer)) = (hosts.get(at), answers.get_mut(at)) else {
-                return Ok(());
-            };
-            if answer.hear(&news) && is_news(answer) {
-                // A change goes on when nobody reads its output any more.
-                let _ = self.line(host, answer.code == 0, &answer.said());
+        ssh::visit(hosts, step, self.at_once, |event| {
+            if let Event::Ended(answer) = event
+                && is_shown(answer)
+            {
+                // A change continues when its output is closed.
+                let _ = self.line(answer.host, answer.is_ok(), &answer.summary());
             }
             Ok(())
-        })?;
-        Ok(answers)
+        })
     }
 
     /// Says something of a host.
@@ -133,63 +119,4 @@ impl<'a> Session<'a> {
         }
         self.out.flush()
     }
-}
-
-impl Answer {
-    /// Whether that was the last news.
-    pub(crate) fn hear(&mut self, news: &News) -> bool {
-        let (text, line) = match news {
-            News::Out(line) => (&mut self.out, line),
-            News::Err(line) => (&mut self.err, line),
-            News::Ended(code) => {
-                self.code = *code;
-                return true;
-            }
-        };
-        if text.len() < KEPT_BYTES_MAX {
-            text.push_str(&String::from_utf8_lossy(line));
-        }
-        false
-    }
-
-    /// The line of a step.
-    pub(crate) fn result(&self) -> &str {
-        self.out.trim_end()
-    }
-
-    /// In one line.
-    pub(crate) fn said(&self) -> String {
-        let why = Vec::from_iter(self.err.split_whitespace()).join(" ");
-        match self.code {
-            0 => self.result().to_owned(),
-            UNREACHABLE if why.contains("Host key verification failed") => {
-                format!(
-                    "unreachable: {why} For new machines, add -o StrictHostKeyChecking=accept-new"
-                )
-            }
-            UNREACHABLE if why.is_empty() => "unreachable: its login runs no commands".to_owned(),
-            UNREACHABLE => format!("unreachable: {why}"),
-            code if why.is_empty() => format!("failed with exit code {code}"),
-            _ => format!("failed: {why}"),
-        }
-    }
-}
-
-/// Fails if the step has failed anywhere.
-pub(crate) fn judge(hosts: &[&Host], answers: &[Answer]) -> Outcome {
-    let failed = hosts
-        .iter()
-        .zip(answers)
-        .filter(|(_, answer)| answer.code != 0);
-    let (failed, codes): (Vec<&Host>, Vec<i32>) = failed.map(|(host, it)| (*host, it.code)).unzip();
-    let exit = match codes.iter().all(|code| *code == UNREACHABLE) {
-        _ if failed.is_empty() => return Ok(()),
-        true => Exit::Unreachable,
-        false => Exit::Failed,
-    };
-    Err(Failure::new(exit, format!("failed on {}", names(failed))))
-}
-
-pub(crate) fn names<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> String {
-    Vec::from_iter(hosts.into_iter().map(|host| host.name.as_str())).join(", ")
 }

@@ -3,15 +3,15 @@
 //! A script is some variables, the functions of `scripts/service.sh` or `scripts/process.sh`, those of `scripts/steps.sh`,
 //! and one call. Text from a user gets into it only quoted.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use terminal::text::quoted;
 use terminal::units::{Size, Span};
 
 use crate::file::Host;
 
-/// The first line that a script prints. What comes before it is from the login.
-pub(crate) const BEGINNING: &str = "hark-fleet-step-begins";
+/// The exit code of [`Step::Install`] when another process holds the lock of dpkg (`EX_TEMPFAIL`). Nothing has changed.
+pub(crate) const DPKG_LOCKED: i32 = 75;
 
 const SERVICE: &str = include_str!("scripts/service.sh");
 const PROCESS: &str = include_str!("scripts/process.sh");
@@ -28,8 +28,12 @@ pub(crate) enum Step {
     Restart,
     /// Copies a program there, and tries it.
     Upload(Upload),
-    /// Puts that program in place, and restarts a node that runs.
-    Install,
+    /// Puts that program in place, and restarts a node that runs. If the node exits before it is ready, the previous
+    /// program is started again.
+    Install {
+        lock_wait: Span,
+        timeout: Span,
+    },
     /// Removes it instead.
     Discard,
     Logs {
@@ -52,7 +56,7 @@ pub(crate) struct Upload {
 
 impl Step {
     pub(crate) fn script(&self, host: &Host) -> String {
-        let mut script = format!("printf '%s\\n' {BEGINNING}\n");
+        let mut script = String::new();
         // A service does not get them, so they must not change what is asked about it.
         let has_env = host.dir.is_some() || matches!(self, Self::Run { .. });
         for (name, value) in host.env.iter().filter(|_| has_env) {
@@ -64,7 +68,7 @@ impl Step {
                 let peers = host
                     .peers
                     .as_ref()
-                    .filter(|_| matches!(self, Self::Start | Self::Restart | Self::Install));
+                    .filter(|_| matches!(self, Self::Start | Self::Restart | Self::Install { .. }));
                 format!(
                     "dir={}\npeers={}\n{PROCESS}",
                     quoted(dir),
@@ -73,7 +77,17 @@ impl Step {
             }
             None => SERVICE.to_owned(),
         };
-        script + STEPS + &self.call()
+        // The shell runs nothing of a group that a lost connection has cut short.
+        format!("{{\n{script}{STEPS}{}\n}}", self.call())
+    }
+
+    /// Returns the file that is the step's standard input.
+    pub(crate) fn input(&self) -> Option<&Path> {
+        match self {
+            Self::Upload(upload) => Some(&upload.file),
+            Self::Run { input, .. } => input.as_deref(),
+            _ => None,
+        }
     }
 
     fn call(&self) -> String {
@@ -91,7 +105,13 @@ impl Step {
                 };
                 format!("step_upload {kind} {}", upload.bytes)
             }
-            Self::Install => "step_install".to_owned(),
+            Self::Install { lock_wait, timeout } => {
+                format!(
+                    "step_install {} {}",
+                    lock_wait.0.as_secs(),
+                    timeout.0.as_secs()
+                )
+            }
             Self::Logs { lines, follow } => {
                 let lines = lines.map_or_else(|| "all".to_owned(), |lines| lines.to_string());
                 format!("show_log {lines}{}", if *follow { " follow" } else { "" })
@@ -117,7 +137,7 @@ impl Step {
             Self::Upload(Upload { file, bytes, .. }) => {
                 format!("upload {} ({})", file.display(), Size(*bytes))
             }
-            Self::Install => format!("install it, and restart {node} if it runs"),
+            Self::Install { .. } => format!("install it, and restart {node} if it runs"),
             Self::Discard => "remove the upload".to_owned(),
             Self::Logs { .. } => format!("read the log of {node}"),
             Self::Clean => format!("stop {node}, and delete its data"),

@@ -3,11 +3,19 @@
 case $dir in /*) ;; *) dir=$HOME/$dir ;; esac
 config=${HARK_CONFIG:-$dir/hark.toml}
 uploads=$dir
-program=$dir/hark
-[ -f "$program" ] || program=$(command -v hark)
+
+find_program() {
+    program=$dir/hark
+    [ -f "$program" ] || program=$(command -v hark)
+}
 
 as_owner() {
     "$@"
+}
+
+# COMMAND…; prints both outputs.
+capture() {
+    "$@" 2>&1
 }
 
 # [create]
@@ -40,15 +48,31 @@ stop_node() {
 }
 
 start_node() {
-    set -- serve
-    [ ! -f "$config" ] || set -- "$@" --config "$config"
+    serve "$program" </dev/null >>hark.log 2>&1 &
+    echo $! >hark.pid
+    tenths=0
+    until node_pid >/dev/null || [ ! -e "/proc/$!/cwd" ] || [ $tenths = 100 ]; do
+        tenths=$((tenths + 1))
+        sleep 0.1
+    done
+}
+
+# PROGRAM PID
+try_settings() {
+    serve "$1" --check "$2" </dev/null 2>&1
+}
+
+# PROGRAM [OPTION…]; replaces the shell.
+serve() {
+    server=$1
+    shift
+    [ ! -f "$config" ] || set -- --config "$config" "$@"
     [ ! -d keys ] || export HARK_CLUSTER_DIR="${HARK_CLUSTER_DIR:-keys}"
     if [ -n "$peers" ]; then
         printf %s "$peers" >peers.json || exit 1
-        set -- "$@" --peers-file peers.json --id="$HARK_HOST"
+        set -- --peers-file peers.json --id="$HARK_HOST" "$@"
     fi
-    nohup "$program" "$@" </dev/null >>hark.log 2>&1 &
-    echo $! >hark.pid
+    exec nohup "$server" serve "$@"
 }
 
 # LINES|all [follow]
@@ -64,6 +88,10 @@ check_kind() {
 }
 
 install_upload() {
-    program=$dir/hark
-    mv -f "$uploads/upload" "$program" || exit 1
+    replace_program "$uploads/upload"
+}
+
+# FILE
+replace_program() {
+    mv -f "$1" "$dir/hark"
 }

@@ -1,16 +1,28 @@
-# shellcheck shell=sh disable=SC2034
+# shellcheck shell=sh disable=SC2016,SC2034
 # A node that systemd runs, as the Debian package sets it up.
 config=/etc/hark/hark.toml
 uploads=$HOME/.cache/hark
-program=$(command -v hark)
+# A login without a terminal often has a shorter path.
+PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
+
+find_program() {
+    program=$(command -v hark)
+}
 
 as_owner() {
     if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n -- "$@"; fi
 }
 
+# COMMAND…; runs as root, who may read the service's files, and without the variables of the user's profile. Prints both
+# outputs, but no warnings of sudo.
+capture() {
+    as_owner env -i PATH="$PATH" sh -c 'exec "$@" 2>&1' sh "$@" 2>/dev/null
+}
+
 enter() {
+    cd / || exit 1
     [ -d /run/systemd/system ] || fail "systemd does not run here; with --dir the node is a plain process"
-    as_owner true || fail "the user must be root, or have sudo without a password"
+    said=$(as_owner true 2>&1) || fail "the user must be root, or have sudo without a password and a terminal: $said"
 }
 
 node_pid() {
@@ -26,6 +38,24 @@ start_node() {
     as_owner systemctl start hark
 }
 
+# PROGRAM PID; runs as the service's user, and with the running node's view of the file system.
+try_settings() {
+    # Under a unit that grants more, the check could refuse valid settings.
+    grants=Environment,EnvironmentFiles,SupplementaryGroups,AmbientCapabilities
+    if as_owner systemctl show --property $grants hark | grep -q '=.' || [ -d /run/credentials/hark.service ]; then
+        return 0
+    fi
+    server=$1 running=$2
+    user=$(as_owner systemctl show --property User hark | sed -n 's/^User=//p')
+    # That user may not enter the directory of an upload, so root opens the program.
+    set -- /proc/self/fd/0 serve --config "$config" --check "$running"
+    if [ -n "$user" ]; then
+        set -- runuser -u "$user" -- "$@"
+        ! capture nsenter -t "$running" -m true >/dev/null || set -- nsenter -t "$running" -m "$@"
+    fi
+    capture sh -c 'exec "$@" <"$0"' "$server" "$@"
+}
+
 # LINES|all [follow]
 show_log() {
     enter
@@ -39,11 +69,21 @@ check_kind() {
     fi
 }
 
+# SECONDS to wait for the lock of dpkg. The node runs on until the package's own script restarts it.
 install_upload() {
-    if [ -f "$uploads/upload.deb" ]; then
-        said=$(as_owner dpkg --force-confold --install "$uploads/upload.deb" 2>&1) || fail "$said"
-    else
-        as_owner install -m 755 "$uploads/upload" "$program" || exit 1
+    if [ ! -f "$uploads/upload.deb" ]; then
+        replace_program "$uploads/upload"
+        return
     fi
-    program=$(command -v hark)
+    end=$(($(date +%s) + $1))
+    until said=$(capture dpkg --force-confold --install "$uploads/upload.deb"); do
+        case $said in *"locked by another process"*) ;; *) fail "$said" ;; esac
+        [ "$(date +%s)" -lt $end ] || fail "dpkg is locked by another process; try again, or raise --timeout" 75
+        sleep 1
+    done
+}
+
+# FILE; a full disk leaves the program as it is.
+replace_program() {
+    as_owner install -m 755 "$1" "$program.new" && as_owner mv -f "$program.new" "$program"
 }

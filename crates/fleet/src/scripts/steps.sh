@@ -1,22 +1,43 @@
 # shellcheck shell=sh disable=SC2154
 # The steps, for both kinds of node. Each prints one line, or fails with its reason.
 
+find_program
+
+# REASON [EXIT_CODE]
 fail() {
     printf '%s\n' "$1" >&2
-    exit 1
+    exit "${2:-1}"
 }
 
 version() {
     "$program" --version | cut -d' ' -f2
 }
 
-# A program that was just uploaded can also ask a node whose own program has no such command. The server is the
-# one of a node whose settings name no address.
+# PID [OPTION…]; asks the process itself, because its settings may have changed since it started. An upload can also ask a
+# node whose own program cannot.
 ask() {
     asker=$program
     [ ! -x "$uploads/upload" ] || asker=$uploads/upload
-    [ ! -f "$config" ] || set -- "$@" --config "$config"
-    HARK_SERVER=127.0.0.1 "$asker" ready --in-sync --output table "$@" 2>&1
+    asked=$1
+    shift
+    set -- "$asker" ready --in-sync --output table "$@"
+    answer=$(capture env -u HARK_CONFIG -u HARK_HTTP "$@" --pid "$asked")
+    code=$?
+    # An earlier release has no --pid (2), and a wrapper script has no ports (4). The settings name the address then.
+    if [ $code = 2 ] || [ $code = 4 ]; then
+        [ ! -f "$config" ] || set -- "$@" --config "$config"
+        capture env HARK_SERVER=127.0.0.1 "$@"
+    else
+        printf '%s\n' "$answer"
+        return $code
+    fi
+}
+
+# PROGRAM; fails if the node runs, and this program would not start in its place with the settings as they are now.
+check_settings() {
+    running=$(node_pid) || return 0
+    "$1" serve --help 2>/dev/null | grep -q -e --check || return 0
+    said=$(try_settings "$1" "$running") || fail "nothing was changed, because the node would not start: ${said#hark: }"
 }
 
 step_status() {
@@ -25,7 +46,7 @@ step_status() {
         echo "not installed"
     elif ! pid=$(node_pid); then
         printf 'stopped\t%s\n' "$(version)"
-    elif said=$(ask); then
+    elif said=$(ask "$pid"); then
         printf '%s\t%s\t%s\n' "$said" "$(version)" "$pid"
     else
         printf 'not ready\t%s\t%s\t%s\n' "$(version)" "$pid" "${said#hark: }"
@@ -45,19 +66,19 @@ step_start() {
     fi
 }
 
-# SECONDS
+# SECONDS; exits with 2 if the node does not run.
 step_wait() {
     enter
     end=$(($(date +%s) + $1))
-    while node_pid >/dev/null; do
-        if said=$(ask --timeout 1s); then
+    while pid=$(node_pid); do
+        if said=$(ask "$pid" --timeout 1s); then
             printf '%s, release %s\n' "$said" "$(version)"
             return
         fi
         [ "$(date +%s)" -lt $end ] || fail "not ready after $1 s: ${said#hark: not ready after 1s: }"
         sleep 0.1
     done
-    fail "the node does not run; its last lines: $(show_log 3 2>&1)"
+    fail "the node does not run; its last lines: $(show_log 3 2>&1)" 2
 }
 
 step_stop() {
@@ -67,6 +88,8 @@ step_stop() {
 }
 
 step_restart() {
+    enter
+    check_settings "$program"
     step_stop >/dev/null && step_start
 }
 
@@ -91,19 +114,46 @@ step_upload() {
     if node_pid >/dev/null; then echo running; else echo stopped; fi
 }
 
+# LOCK_SECONDS READY_SECONDS
 step_install() {
     enter
     [ -f "$uploads/upload" ] || fail "the upload is gone"
-    was_running=$(node_pid)
-    stop_node || exit 1
-    install_upload
+    if before=$(node_pid); then
+        upgrade_running "$@"
+    else
+        install_upload "$1" || exit 1
+    fi
     step_discard
-    [ -z "$was_running" ] || step_start >/dev/null || exit 1
+    find_program
     echo "installed release $(version)"
 }
 
+# LOCK_SECONDS READY_SECONDS; the program is replaced while the node runs, so a failure costs no downtime.
+upgrade_running() {
+    check_settings "$uploads/upload"
+    rm -f "$uploads/previous"
+    ln -L "$program" "$uploads/previous" 2>/dev/null || cp "$program" "$uploads/previous" || exit 1
+    why=$(install_upload "$1" 2>&1) || {
+        code=$?
+        node_pid >/dev/null || roll_back "$why"
+        fail "$why; the node still runs" $code
+    }
+    find_program
+    [ "$(node_pid)" != "$before" ] || stop_node || exit 1
+    why=$(step_start 2>&1) || roll_back "$why"
+    why=$(step_wait "$2" 2>&1) || case $? in 2) roll_back "$why" ;; *) fail "$why" ;; esac
+}
+
+# REASON
+roll_back() {
+    stop_node
+    replace_program "$uploads/previous" && find_program && step_start >/dev/null && node_pid >/dev/null &&
+        fail "$1; the previous program, release $(version), was put back and started"
+    fail "$1; the previous program does not start either"
+}
+
 step_discard() {
-    rm -f "$uploads/upload" "$uploads/upload.deb"
+    rm -f "$uploads/upload" "$uploads/upload.deb" "$uploads/previous"
 }
 
 step_clean() {

@@ -15,11 +15,7 @@ struct Fleet {
 
 /// Its directories have names that a shell would split and expand, and each login prints a line without an end.
 fn fleet() -> Option<Fleet> {
-    let mut shell = Shell::with(
-        "ssh and sshd",
-        "command -v ssh sshd && { test -d /run/sshd || mkdir /run/sshd || test $UID != 0; }",
-    )?;
-    shell.ok("ssh-keygen -q -t ed25519 -N '' -f key; ssh-keygen -q -t ed25519 -N '' -f host-key");
+    let mut shell = Shell::with_sshd()?;
     let here = shell.ok("pwd");
     let ports = NAMES.map(|_| [(); 3].map(|()| free_port().unwrap()));
     let peers = ports
@@ -31,11 +27,8 @@ fn fleet() -> Option<Fleet> {
     );
     let mut servers = Vec::new();
     for (name, [ssh, http, peer]) in NAMES.into_iter().zip(ports) {
-        servers.push(shell.begin(&format!(
-            "$(command -v sshd) -D -f /dev/null -p {ssh} -h $PWD/host-key -E sshd.log -o ListenAddress=127.0.0.1 \
-             -o AuthorizedKeysFile=$PWD/key.pub -o StrictModes=no -o PidFile=none -o UsePAM=yes -o SetEnv=HOME=$PWD \
-             -o 'ForceCommand=printf \"Welcome\\nhere\"; eval \"$SSH_ORIGINAL_COMMAND\"'"
-        )));
+        let profile = r#"-o 'ForceCommand=printf "Welcome\nhere"; eval "$SSH_ORIGINAL_COMMAND"'"#;
+        servers.push(shell.begin_sshd(ssh, profile));
         file += &format!(
             "[hosts.{name}]\nssh = 'ssh://127.0.0.1:{ssh}'\n\
              env = {{ HARK_HTTP = '127.0.0.1:{http}', HARK_PEER_ADDRESS = '127.0.0.1:{peer}' }}\n"
@@ -123,6 +116,54 @@ fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
 }
 
 #[test]
+fn a_rolling_restart_applies_new_settings_and_a_failed_step_leaves_the_node_running() {
+    let Some(Fleet { shell, .. }) = &fleet() else {
+        return;
+    };
+    let pids = || column(shell, "status", "pid");
+    shell.ok(r#"hark fleet run "ln -s '$PROGRAM' hark"; hark fleet start; hark pub kept one"#);
+    let settings = |text: &str| {
+        shell.write("settings", text);
+        shell.ok("hark fleet run --input settings 'cat >hark.toml'");
+    };
+    let tls = |authority: &str| {
+        shell.ok(&format!("hark init --dir {authority} --hosts elsewhere"));
+        let files = format!("../{authority}/server-elsewhere/server");
+        format!("[serve]\ntls-only = true\ntls-cert = '{files}.crt'\ntls-key = '{files}.key'")
+    };
+
+    let before = pids();
+    for (text, cause) in [
+        ("[serve]\nhtpp = 1", "htpp"),
+        ("[serve]\ntls-only = true", "--tls-cert"),
+    ] {
+        settings(text);
+        for command in ["restart --rolling", "restart"] {
+            let refused = shell.exits(1, &format!("hark fleet {command}"));
+            assert!(refused.out.contains(cause), "{refused:?}");
+        }
+    }
+    assert_eq!(pids(), before);
+
+    // TLS is switched on, gets another authority, and is switched off.
+    for (text, ca) in [
+        (tls("old"), "old/ca.crt"),
+        (tls("new"), "new/ca.crt"),
+        (String::new(), ""),
+    ] {
+        settings(&text);
+        shell.ok("hark fleet restart --rolling");
+        assert_eq!(shell.ok(&format!("HARK_CA={ca} hark last kept")), "one");
+    }
+
+    // This program passes every check, and then exits because it cannot create its lock file.
+    shell.ok(r#"strip -o bad "$PROGRAM"; sed -i 's/NODE\.LOCK/NODE\/LOCK/g' bad"#);
+    let refused = shell.exits(1, "hark fleet upgrade bad");
+    assert!(refused.out.contains("was put back"), "{refused:?}");
+    shell.until("hark fleet status");
+}
+
+#[test]
 fn commands_run_on_all_machines_at_once_and_words_stay_words() {
     let Some(mut fleet) = fleet() else {
         return;
@@ -172,7 +213,7 @@ fn a_wrong_file_is_refused_with_its_cause() {
         ("", "names no machine"),
         ("[hosts.a]\nhost = 'x'", "line 2"),
         ("[hosts.a]\nssh = '-oProxyCommand=x'", "write ssh ="),
-        ("[hosts.'a/b']\nssh = 'x'", "a name has"),
+        ("[hosts.'a/b']\nssh = 'x'", "not a valid name"),
         ("env.'A;B' = 1\n[hosts.a]", "no name of a variable"),
         ("ssh-options = ['-i', 'key']\n[hosts.a]", "write NAME=VALUE"),
         (r#"{"A": ["h", 1], "B": ["h", 2]}"#, "are the same node"),

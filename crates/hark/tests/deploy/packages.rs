@@ -55,7 +55,7 @@ fn on(shell: &Shell, machine: &str, script: &str) -> String {
 }
 
 /// The commands in the first example after these words of the manual.
-fn example(after: &str) -> &'static str {
+pub(crate) fn example(after: &str) -> &'static str {
     let manual = include_str!("../../../../docs/deploy.md");
     manual
         .split_once(after)
@@ -113,10 +113,7 @@ fn the_tarball_runs_the_job(shell: &Shell) {
     on(
         shell,
         "b",
-        &format!(
-            "cd dist; mkdir ../symbols; mv *-symbols.* ../symbols\n{}",
-            example("From the tarball")
-        ),
+        &format!("cd dist\n{}", example("From the tarball")),
     );
     assert!(on(shell, "b", JOB).ends_with("world\nagain"));
     on(

@@ -63,6 +63,25 @@ impl Shell {
         None
     }
 
+    /// Returns a shell with the keys `key` and `host-key`, if there is an sshd.
+    pub(crate) fn with_sshd() -> Option<Self> {
+        let shell = Self::with(
+            "ssh and sshd",
+            "command -v ssh sshd && { mkdir -p /run/sshd || test $UID != 0; }",
+        )?;
+        shell.ok("for name in key host-key; do ssh-keygen -q -t ed25519 -N '' -f $name; done");
+        Some(shell)
+    }
+
+    /// Starts an sshd on loopback. Its logins have this directory as their home.
+    pub(crate) fn begin_sshd(&self, port: u16, options: &str) -> Process {
+        self.begin(&format!(
+            "$(command -v sshd) -D -f /dev/null -p {port} -h $PWD/host-key -E sshd.log -o ListenAddress=127.0.0.1 \
+             -o AuthorizedKeysFile=$PWD/key.pub -o StrictModes=no -o PidFile=none -o UsePAM=yes -o SetEnv=HOME=$PWD \
+             -o KexAlgorithms=curve25519-sha256 {options}"
+        ))
+    }
+
     pub(crate) fn set(&mut self, name: &str, value: impl ToString) {
         self.variables.push((name.to_owned(), value.to_string()));
     }
@@ -187,5 +206,5 @@ fn the_scripts_pass_shellcheck() {
     let Some(shell) = Shell::with("shellcheck", "shellcheck --version") else {
         return;
     };
-    shell.ok("cd \"$ROOT\"; shellcheck .ci/run deploy/{package,image-root,debian/*} crates/fleet/src/scripts/*");
+    shell.ok("cd \"$ROOT\"; shellcheck .ci/run deploy/{package,image-root,debian/*} crates/fleet/src/scripts/* crates/hark/tests/deploy/systemctl");
 }

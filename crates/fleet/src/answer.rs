@@ -1,0 +1,73 @@
+//! The result of a step on one machine.
+
+use terminal::exit::{Exit, Failure, Outcome};
+
+use crate::file::{Host, names};
+use crate::ssh::Stream;
+
+/// In place of an exit code: the step has not started.
+pub(crate) const UNREACHABLE: i32 = -1;
+/// Limit for each collected output of a machine.
+const KEPT_BYTES_MAX: usize = 16 << 20;
+
+/// The exit code and the output of a step.
+#[derive(Debug)]
+pub(crate) struct Answer<'a> {
+    pub host: &'a Host,
+    pub code: i32,
+    pub out: String,
+    pub err: String,
+}
+
+impl<'a> Answer<'a> {
+    pub(crate) const fn new(host: &'a Host) -> Self {
+        Self {
+            host,
+            code: UNREACHABLE,
+            out: String::new(),
+            err: String::new(),
+        }
+    }
+
+    pub(crate) fn append(&mut self, stream: Stream, line: &[u8]) {
+        let text = match stream {
+            Stream::Out => &mut self.out,
+            Stream::Err => &mut self.err,
+        };
+        if text.len() < KEPT_BYTES_MAX {
+            text.push_str(&String::from_utf8_lossy(line));
+        }
+    }
+
+    pub(crate) const fn is_ok(&self) -> bool {
+        self.code == 0
+    }
+
+    /// Returns the line that the step printed, or why it failed.
+    pub(crate) fn summary(&self) -> String {
+        let why = Vec::from_iter(self.err.split_whitespace()).join(" ");
+        match self.code {
+            0 => self.out.trim_end().to_owned(),
+            UNREACHABLE if why.contains("Host key verification failed") => format!(
+                "unreachable: {why} For new machines, add -o StrictHostKeyChecking=accept-new; \
+                 for a new jump host, set that in ~/.ssh/config"
+            ),
+            UNREACHABLE if why.is_empty() => "unreachable: its login runs no commands".to_owned(),
+            UNREACHABLE => format!("unreachable: {why}"),
+            code if why.is_empty() => format!("failed with exit code {code}"),
+            _ => format!("failed: {why}"),
+        }
+    }
+}
+
+/// Fails if the step has failed anywhere.
+pub(crate) fn judge(answers: &[Answer<'_>]) -> Outcome {
+    let failed = || answers.iter().filter(|answer| !answer.is_ok());
+    let exit = match failed().all(|answer| answer.code == UNREACHABLE) {
+        _ if failed().next().is_none() => return Ok(()),
+        true => Exit::Unreachable,
+        false => Exit::Failed,
+    };
+    let hosts = names(failed().map(|answer| answer.host));
+    Err(Failure::new(exit, format!("failed on {hosts}")))
+}

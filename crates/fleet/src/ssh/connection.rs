@@ -1,0 +1,237 @@
+//! Runs a step on one machine through the system's `ssh`, so that the user's keys and configuration apply.
+//!
+//! The login shell gets one short command that sh, csh and fish read alike. It prints a marker on both outputs, and only
+//! then is the script sent, on standard input. So the output of profiles can be told from the step's, no secret is on a
+//! command line, and a connection that fails before the marker has done nothing and can be retried.
+
+use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, BufRead as _, BufReader, Read, Write as _};
+use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::{Mutex, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use super::Stream;
+use super::logins::{Logins, Permit};
+use crate::file::Host;
+use crate::step::Step;
+
+/// Defaults, which the options of a host override.
+const OPTIONS: [&str; 7] = [
+    "BatchMode=yes",
+    "ConnectTimeout=10",
+    "ServerAliveInterval=5",
+    "ServerAliveCountMax=4",
+    "LogLevel=ERROR",
+    // A configuration for interactive logins may have both.
+    "RemoteCommand=none",
+    "ClearAllForwardings=yes",
+];
+const OUT_MARKER: &str = "hark-fleet-stdout-begins";
+const ERR_MARKER: &str = "hark-fleet-stderr-begins";
+/// A longer line comes in pieces.
+const LINE_BYTES_MAX: u64 = 1 << 20;
+/// Limit for the error output of a login.
+const LOGIN_OUTPUT_BYTES_MAX: usize = 1 << 16;
+/// The exit code of `ssh` when it fails itself, or loses its connection.
+const SSH_FAILED: i32 = 255;
+/// After this time a login gives up its permit, so that dead machines do not hold up the others.
+const PERMIT_TIME: Duration = Duration::from_secs(3);
+/// Limit for a login including the user's profile.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRIES_MAX: u32 = 6;
+/// The pause before the first retry; it doubles with each one.
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+
+/// Messages of `ssh` when a server is at its limit of connections or sessions.
+const DROPPED: [&str; 6] = [
+    "exchange_identification",
+    "Connection closed by",
+    "Connection reset by",
+    "Broken pipe",
+    "Session open refused",
+    "MaxStartups",
+];
+/// Failures at a jump host, which `ssh` reports together with one of [`DROPPED`].
+const FINAL: [&str; 8] = [
+    "Permission denied",
+    "authentication failures",
+    "Host key verification failed",
+    "Could not resolve",
+    "Connection refused",
+    "connect to host",
+    "forwarding failed",
+    "timed out",
+];
+
+/// The result of a step.
+#[derive(Debug)]
+pub(super) enum Ending {
+    Exited(i32),
+    /// It has not started, for this reason.
+    Unreachable(String),
+}
+
+/// Receives the output of a step. Returning false ends the step.
+type OnLine<'a> = &'a (dyn Fn(Stream, Vec<u8>) -> bool + Sync);
+
+/// Runs the step, and retries with backoff while a server drops the connection.
+pub(super) fn run(host: &Host, step: &Step, logins: &Logins, on_line: OnLine<'_>) -> Ending {
+    let mut retries = 0;
+    loop {
+        match attempt(host, step, logins.acquire(), on_line) {
+            Ok(Ending::Unreachable(why)) if was_dropped(&why) && retries < RETRIES_MAX => {}
+            Ok(ending) => return ending,
+            Err(error) => return Ending::Unreachable(format!("cannot run ssh: {error}")),
+        }
+        logins.on_dropped();
+        let percent = 50 + RandomState::new().hash_one(&host.name) % 50;
+        thread::sleep((FIRST_PAUSE * (1 << retries)).mul_f64(percent as f64 / 100.0));
+        retries += 1;
+    }
+}
+
+fn was_dropped(why: &str) -> bool {
+    let has = |words: &&str| why.contains(words);
+    DROPPED.iter().any(has) && !FINAL.iter().any(has)
+}
+
+fn attempt(
+    host: &Host,
+    step: &Step,
+    permit: Permit<'_>,
+    on_line: OnLine<'_>,
+) -> io::Result<Ending> {
+    let (script, input) = (step.script(host), step.input().map(File::open).transpose()?);
+    let mut child = command(host, script.len()).spawn()?;
+    let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+    let child = Mutex::new(child);
+    let (started, start) = channel();
+    let (mut has_started, mut is_late, mut login_errors) = (false, false, Vec::new());
+    thread::scope(|scope| {
+        scope.spawn(|| match await_start(start, permit) {
+            // A step that does not read all its input closes the pipe, and its exit code says the rest.
+            Ok(()) => drop(send(stdin, &script, input)),
+            Err(RecvTimeoutError::Timeout) => {
+                is_late = true;
+                kill(&child);
+            }
+            Err(RecvTimeoutError::Disconnected) => {}
+        });
+        scope.spawn(|| {
+            let mut lines = lines(stderr);
+            match skip_to_marker(&mut lines, ERR_MARKER) {
+                Ok(()) => drop(lines.all(|line| on_line(Stream::Err, line))),
+                Err(output) => login_errors = output,
+            }
+        });
+        let mut lines = lines(stdout);
+        has_started = skip_to_marker(&mut lines, OUT_MARKER).is_ok() && started.send(()).is_ok();
+        drop(started);
+        if !lines.all(|line| on_line(Stream::Out, line)) {
+            kill(&child);
+        }
+    });
+    let mut child = child.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let code = child.wait()?.code().unwrap_or(SSH_FAILED);
+    Ok(match (is_late, has_started) {
+        (true, _) => Ending::Unreachable(format!(
+            "the login timed out after {} s; does a profile of the user wait for input?",
+            LOGIN_TIMEOUT.as_secs()
+        )),
+        (false, true) => Ending::Exited(code),
+        (false, false) => Ending::Unreachable(String::from_utf8_lossy(&login_errors).into_owned()),
+    })
+}
+
+fn command(host: &Host, script_bytes: usize) -> Command {
+    let mut ssh = Command::new("ssh");
+    for option in host.ssh_options.iter().map(String::as_str).chain(OPTIONS) {
+        ssh.args(["-o", option]);
+    }
+    // Options do not reach the `ssh` for a jump host. These variables do, and make it decline every prompt.
+    ssh.env("SSH_ASKPASS_REQUIRE", "force");
+    ssh.env("SSH_ASKPASS", "false");
+    // `dd` reads no byte past the script: the rest is the step's input.
+    let remote = format!(
+        "exec sh -c 'echo {ERR_MARKER} >&2; echo {OUT_MARKER}; eval \"$(dd bs=1 count={script_bytes} 2>/dev/null)\"'"
+    );
+    ssh.args(["-T", "--", &host.destination, &remote]);
+    ssh.stdin(Stdio::piped());
+    ssh.stdout(Stdio::piped()).stderr(Stdio::piped());
+    ssh
+}
+
+fn await_start(start: Receiver<()>, permit: Permit<'_>) -> Result<(), RecvTimeoutError> {
+    let early = start.recv_timeout(PERMIT_TIME);
+    drop(permit);
+    early.or_else(|_| start.recv_timeout(LOGIN_TIMEOUT - PERMIT_TIME))
+}
+
+fn send(stdin: Option<ChildStdin>, script: &str, input: Option<File>) -> io::Result<()> {
+    let mut stdin = stdin.ok_or(io::ErrorKind::BrokenPipe)?;
+    stdin.write_all(script.as_bytes())?;
+    input.map_or(Ok(()), |mut input| {
+        io::copy(&mut input, &mut stdin).map(drop)
+    })
+}
+
+fn kill(child: &Mutex<Child>) {
+    // It may have ended by itself.
+    let _ = child.lock().unwrap_or_else(PoisonError::into_inner).kill();
+}
+
+/// Consumes lines up to the marker. Without one, returns the beginning of what came instead.
+fn skip_to_marker(lines: &mut impl Iterator<Item = Vec<u8>>, marker: &str) -> Result<(), Vec<u8>> {
+    let mut skipped = Vec::new();
+    for line in lines {
+        // A profile's last line may lack its line end.
+        if line.trim_ascii_end().ends_with(marker.as_bytes()) {
+            return Ok(());
+        }
+        if skipped.len() < LOGIN_OUTPUT_BYTES_MAX {
+            skipped.extend(line);
+        }
+    }
+    Err(skipped)
+}
+
+fn lines(pipe: Option<impl Read>) -> impl Iterator<Item = Vec<u8>> {
+    let mut pipe = pipe.map(BufReader::new);
+    std::iter::from_fn(move || {
+        let mut line = Vec::new();
+        let read = pipe
+            .as_mut()?
+            .take(LINE_BYTES_MAX)
+            .read_until(b'\n', &mut line);
+        matches!(read, Ok(1..)).then_some(line)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_dropped_connections_are_retried() {
+        let closed = "kex_exchange_identification: Connection closed by remote host";
+        let cases = [
+            ("", true),
+            ("Connection reset by 10.0.0.1 port 22", true),
+            ("admin@bastion: Permission denied (publickey).", false),
+            ("Host key verification failed.", false),
+            (
+                "ssh: connect to host bastion port 22: No route to host",
+                false,
+            ),
+            ("stdio forwarding failed", false),
+        ];
+        for (at_jump_host, expected) in cases {
+            let why = format!("{at_jump_host}\n{closed}");
+            assert_eq!(was_dropped(&why), expected, "{why}");
+        }
+        assert!(!was_dropped("This account is currently not available."));
+    }
+}

@@ -1,0 +1,51 @@
+//! Limits the logins that are in progress at once.
+//!
+//! By default sshd drops connections at random while ten have not logged in yet (`MaxStartups`), and all machines behind
+//! one jump host count there.
+
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+
+const LOGINS_MAX: usize = 8;
+
+/// A semaphore that shrinks when a server drops a connection.
+#[derive(Debug, Default)]
+pub(super) struct Logins {
+    counts: Mutex<Counts>,
+    released: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    in_progress: usize,
+    dropped: usize,
+}
+
+/// The permit for one login.
+#[derive(Debug)]
+pub(super) struct Permit<'a>(&'a Logins);
+
+impl Logins {
+    pub(super) fn acquire(&self) -> Permit<'_> {
+        let is_full =
+            |it: &mut Counts| it.in_progress >= LOGINS_MAX.saturating_sub(it.dropped).max(1);
+        let counts = self.released.wait_while(self.counts(), is_full);
+        counts.unwrap_or_else(PoisonError::into_inner).in_progress += 1;
+        Permit(self)
+    }
+
+    /// Lowers the limit by one, but not below one.
+    pub(super) fn on_dropped(&self) {
+        self.counts().dropped += 1;
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        self.0.counts().in_progress -= 1;
+        self.0.released.notify_one();
+    }
+}

@@ -1,0 +1,94 @@
+//! `hark fleet` with login shells, jump hosts and the limits of sshd, against servers on loopback.
+
+use e2e::{Process, free_port};
+
+use crate::shell::Shell;
+
+/// A shell whose `ssh` reads the file `config`, and the servers that it has started.
+struct Network {
+    servers: Vec<Process>,
+    shell: Shell,
+}
+
+impl Network {
+    fn new() -> Option<Self> {
+        let mut shell = Shell::with_sshd()?;
+        shell.ok(r#"mkdir bin; printf '#!/bin/sh\nexec %s -F %s/config "$@"\n' $(command -v ssh) $PWD >bin/ssh
+            chmod +x bin/ssh
+            printf '%s\n' 'HostName 127.0.0.1' "IdentityFile $PWD/key" "UserKnownHostsFile $PWD/known" >config"#);
+        shell.set("PATH", shell.ok("echo $PWD/bin:$PATH"));
+        let servers = Vec::new();
+        Some(Self { servers, shell })
+    }
+
+    /// Starts a server for the hosts of a pattern. `client` are their lines in the configuration.
+    fn serve(&mut self, pattern: &str, client: &str, server_options: &str) {
+        let port = free_port().unwrap();
+        self.servers
+            .push(self.shell.begin_sshd(port, server_options));
+        let config = self.shell.read("config");
+        let config = format!("{config}Host {pattern}\nPort {port}\n{client}\n");
+        self.shell.write("config", &config);
+        self.shell
+            .until(&format!("grep -q 'listening.*{port}' sshd.log"));
+    }
+}
+
+const TRUSTING: &str = "StrictHostKeyChecking accept-new";
+
+#[test]
+fn any_login_shell_passes_text_and_input_unchanged() {
+    const TEXT: &str = "a\\\\b\\' !! \"$x\" `y`\n(z) %s *";
+    for login in ["sh", "bash", "zsh", "fish", "tcsh"] {
+        let has_login = Shell::with(login, &format!("command -v {login}"));
+        let Some(mut network) = has_login.and_then(|_| Network::new()) else {
+            continue;
+        };
+        let profile = format!(
+            "-o 'ForceCommand=printf Welcome; printf Mail >&2; exec {login} -c \"$SSH_ORIGINAL_COMMAND\"'"
+        );
+        let interactive = "RequestTTY force\nRemoteCommand tmux attach";
+        network.serve("a", &format!("{TRUSTING}\n{interactive}"), &profile);
+        let shell = &network.shell;
+        shell.write("fleet.toml", &format!("env.TEXT = '''{TEXT}'''\n[hosts.a]"));
+        let answer = shell.json(
+            r#"hark --output json fleet run --input fleet.toml 'printf %s "$TEXT"; cat; echo "done!" >&2'"#,
+        );
+        let host = &answer["hosts"][0];
+        assert_eq!(host["stdout"], TEXT.to_owned() + &shell.read("fleet.toml"));
+        assert_eq!(host["stderr"], "done!\n", "{login}");
+    }
+}
+
+#[test]
+fn each_machine_runs_a_command_once_despite_the_limits_of_sshd() {
+    let Some(mut network) = Network::new() else {
+        return;
+    };
+    network.serve("jump", TRUSTING, "-o MaxStartups=2");
+    network.serve("behind-*", &format!("{TRUSTING}\nProxyJump jump"), "");
+    let shared = format!("{TRUSTING}\nControlMaster auto\nControlPath control");
+    network.serve("shared-*", &shared, "-o MaxSessions=1");
+    let shell = &network.shell;
+    shell.ok("printf '[hosts.%s]\\n' behind-{1..8} shared-{1..4} >fleet.toml");
+    shell.ok("hark fleet run 'echo $HARK_HOST >>~/visits'");
+    assert_eq!(shell.ok("wc -l <visits; sort -u visits | wc -l"), "12\n12");
+}
+
+#[test]
+fn a_new_jump_host_asks_nothing_on_a_terminal() {
+    let has_script = Shell::with("script", "script --version");
+    let Some(mut network) = has_script.and_then(|_| Network::new()) else {
+        return;
+    };
+    network.serve("jump", "", "");
+    network.serve("a", &format!("{TRUSTING}\nProxyJump jump"), "");
+    network.shell.write("fleet.toml", "[hosts.a]");
+    let said = network
+        .shell
+        .exits(3, "script -qec 'hark fleet run true' /dev/null");
+    assert!(
+        said.out.contains("for a new jump host") && !said.out.contains("yes/no"),
+        "{said:?}"
+    );
+}
