@@ -18,7 +18,6 @@ mod leave;
 mod member;
 mod membership;
 mod missing_topic;
-mod os;
 mod outlet;
 mod pattern;
 mod pipe_reader;

@@ -18,6 +18,15 @@ fn make(path: &Path) -> StateDb {
 }
 
 #[test]
+fn commits_flush_the_drive_cache_on_macos() {
+    let dir = tempfile::tempdir().unwrap();
+    let database = make(&dir.path().join("state.db"));
+    let connection = database.connection();
+    let is_on = connection.pragma_query_value(None, "fullfsync", |row| row.get::<_, bool>(0));
+    assert!(is_on.unwrap());
+}
+
+#[test]
 fn room_is_kept_in_the_database_its_log_and_beside_it() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state.db");

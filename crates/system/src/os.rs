@@ -5,6 +5,7 @@
 
 #[cfg(target_os = "linux")]
 mod linux;
+pub mod pipe;
 mod portable;
 
 use std::fmt;

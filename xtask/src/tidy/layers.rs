@@ -55,7 +55,7 @@ const LAW: &[(&str, &str)] = &[
     ("harness", "model system http-api client terminal"),
     (
         "pubsub",
-        "model wire compress textfile durable seglog broker http-api envelope client terminal node",
+        "model wire system compress textfile durable seglog broker http-api envelope client terminal node",
     ),
     (
         "local",

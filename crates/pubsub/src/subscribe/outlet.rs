@@ -14,13 +14,13 @@ use std::time::Duration;
 use memchr::{memchr, memrchr};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
+use system::os::pipe::{pipe_capacity, unread_bytes};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
 use terminal::output::Out;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::os::{pipe_capacity, unread_bytes};
 use super::pipe_reader::{Doing, look};
 
 /// A pipe takes this much whole or not at all (`PIPE_BUF`), so no line is cut off when the command ends.

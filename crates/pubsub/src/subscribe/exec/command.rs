@@ -19,7 +19,6 @@ use super::failed_topic::{Cause, FailedTopic};
 use super::process::Process;
 use super::queue::JobEnd;
 use crate::sealing::Opened;
-use crate::subscribe::os;
 use crate::subscribe::show::contents;
 
 /// First and longest pause before a command runs again.
@@ -134,7 +133,7 @@ impl Work {
             command
                 .arg("-c")
                 .arg(&self.command)
-                .stdin(os::standard_input(bytes)?)
+                .stdin(system::os::pipe::standard_input(bytes)?)
                 .env("HARK_TOPIC", self.topic.as_str())
                 .env("HARK_PARTITION", of.partition.to_string())
                 .env("HARK_OFFSET", of.offset.to_string())

@@ -1,9 +1,9 @@
-//! The calls of `hark sub` that only Linux has, and their portable fallbacks.
+//! Pipes and the standard input of child processes: the calls that only Linux has, and their portable fallbacks.
 
 #[cfg(target_os = "linux")]
-pub(super) use self::linux::{pipe_capacity, standard_input, unread_bytes};
+pub use self::linux::{pipe_capacity, standard_input, unread_bytes};
 #[cfg(not(target_os = "linux"))]
-pub(super) use self::portable::{pipe_capacity, standard_input, unread_bytes};
+pub use self::portable::{pipe_capacity, standard_input, unread_bytes};
 
 #[cfg(target_os = "linux")]
 mod linux {
@@ -14,7 +14,7 @@ mod linux {
     use rustix::fs::{MemfdFlags, memfd_create};
 
     /// Returns a file in memory, which the command may read or not, and as often as it likes.
-    pub(crate) fn standard_input(bytes: &[u8]) -> io::Result<OwnedFd> {
+    pub fn standard_input(bytes: &[u8]) -> io::Result<OwnedFd> {
         let mut file = File::from(memfd_create("hark-message", MemfdFlags::CLOEXEC)?);
         file.write_all(bytes)?;
         file.rewind()?;
@@ -22,24 +22,28 @@ mod linux {
     }
 
     /// Returns how many bytes a pipe holds when it is full.
-    pub(crate) fn pipe_capacity(pipe: &File) -> Option<usize> {
+    pub fn pipe_capacity(pipe: &File) -> Option<usize> {
         rustix::pipe::fcntl_getpipe_size(pipe).ok()
     }
 
     /// Returns how many bytes are in a pipe, given its write end.
-    pub(crate) fn unread_bytes(pipe: &File) -> io::Result<u64> {
+    pub fn unread_bytes(pipe: &File) -> io::Result<u64> {
         Ok(rustix::io::ioctl_fionread(pipe)?)
     }
 }
 
 #[cfg(any(test, not(target_os = "linux")))]
+#[cfg_attr(
+    target_os = "linux",
+    expect(unreachable_pub, reason = "only tests use it on Linux")
+)]
 mod portable {
     use std::fs::File;
     use std::io::{self, Write as _};
     use std::os::fd::OwnedFd;
 
     /// Returns a pipe that a thread fills. A temporary file would put opened sealed messages on the disk.
-    pub(crate) fn standard_input(bytes: &[u8]) -> io::Result<OwnedFd> {
+    pub fn standard_input(bytes: &[u8]) -> io::Result<OwnedFd> {
         let (from, mut to) = io::pipe()?;
         let bytes = bytes.to_vec();
         // The write fails if the command ends without reading everything, which it may.
@@ -47,12 +51,13 @@ mod portable {
         Ok(from.into())
     }
 
-    pub(crate) const fn pipe_capacity(_: &File) -> Option<usize> {
+    /// Returns `None`: POSIX has no call for it.
+    pub const fn pipe_capacity(_: &File) -> Option<usize> {
         None
     }
 
     /// On macOS, `FIONREAD` on the write end of a pipe gives 0, and the file size has the count.
-    pub(crate) fn unread_bytes(pipe: &File) -> io::Result<u64> {
+    pub fn unread_bytes(pipe: &File) -> io::Result<u64> {
         let by_ioctl = rustix::io::ioctl_fionread(pipe).unwrap_or(0);
         Ok(pipe.metadata()?.len().max(by_ioctl))
     }
