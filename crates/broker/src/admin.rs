@@ -11,6 +11,7 @@ use seglog::StoreError;
 use tokio::time::{Instant, sleep};
 
 use crate::api::{Extent, NodeStatus, PartitionCounts, PartitionDescription, StoreStatus};
+use crate::directory::Directory;
 use crate::error::FetchError;
 use crate::gossip::Gossip;
 use crate::groups::Groups;
@@ -35,6 +36,7 @@ const DELETE_INTERVAL: Duration = Duration::from_millis(2);
 pub(crate) struct Admin {
     pub(crate) node: Arc<Node>,
     pub(crate) remote: Remote,
+    pub(crate) directory: Arc<Directory>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) gossip: Arc<Gossip>,

@@ -125,6 +125,7 @@ impl Services {
         });
         let admin = Arc::new(Admin {
             node: node.clone(),
+            directory: directory.clone(),
             topics: topics.clone(),
             watchdog: watchdog.clone(),
             gossip: gossip.clone(),

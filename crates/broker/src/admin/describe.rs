@@ -9,6 +9,7 @@ use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 
 use super::Admin;
 use crate::api::{Condition, Lag, PartitionDescription, Predecessor, TopicDescription};
+use crate::directory::NodeNames;
 use crate::error::TopicError;
 use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
@@ -128,6 +129,7 @@ impl Admin {
             lags.extend(self.remote.lags(topic.id, elsewhere).await);
         }
         let (catalog, wanted) = (self.node.catalog(), self.topics.wanted_copies(topic.id));
+        let names = self.directory.names();
         for partition in &mut described.partitions {
             partition.lags = lags.remove(&partition.index).unwrap_or_default();
             let state = topic
@@ -135,7 +137,7 @@ impl Admin {
                 .map(|partition| partition.agreed());
             partition.note = state.and_then(|state| {
                 let is_full = |id| self.has_full_disk(id);
-                note(&catalog, &state, wanted, &partition.lags, is_full)
+                note(&catalog, &names, &state, wanted, &partition.lags, is_full)
             });
         }
     }
@@ -201,6 +203,7 @@ impl Admin {
 /// What is wrong or under way with the copies of a partition.
 fn note(
     catalog: &Catalog,
+    names: &NodeNames,
     state: &PartitionState,
     wanted: usize,
     lags: &[Lag],
@@ -212,17 +215,22 @@ fn note(
         notes.push("no complete copy is available".to_owned());
     }
     if let Some(leader) = state.leader.filter(|leader| is_full(*leader)) {
+        let leader = names.label(leader);
         notes.push(format!(
             "it takes no messages: the disk of node {leader} is full"
         ));
     }
     for id in state.replicas.iter().filter(|id| !state.isr.contains(id)) {
         let lag = lags.iter().find(|lag| lag.node == *id);
+        let node = names.label(*id);
         notes.push(match lag {
-            _ if is_down(*id) => format!("node {id} is down"),
-            _ if is_full(*id) => format!("the disk of node {id} is full"),
-            Some(lag) => format!("node {id} is catching up and lacks {} records", lag.records),
-            None => format!("node {id} is catching up"),
+            _ if is_down(*id) => format!("node {node} is down"),
+            _ if is_full(*id) => format!("the disk of node {node} is full"),
+            Some(lag) => format!(
+                "node {node} is catching up and lacks {} records",
+                lag.records
+            ),
+            None => format!("node {node} is catching up"),
         });
     }
     if state.replicas.len() < wanted.min(catalog.nodes().count()) {

@@ -40,6 +40,14 @@ impl NodeNames {
         self.names.get(&node).map(String::as_str)
     }
 
+    /// Returns a node for use in a sentence: `1`, or `1 (B)` if it has a name.
+    pub(crate) fn label(&self, node: NodeId) -> String {
+        match self.of(node) {
+            Some(name) => format!("{node} ({name})"),
+            None => node.to_string(),
+        }
+    }
+
     /// Returns the names that can be shown instead of ids: those that no other node has, and that do not read as another id.
     #[must_use]
     pub fn unambiguous(&self) -> BTreeMap<NodeId, String> {

@@ -103,6 +103,15 @@ fn names_are_listed_and_accepted() {
         .exits(2)
         .warns("node remove C --yes");
     c.signal("KILL");
+    eventually(
+        "the description names the node that is down",
+        PATIENCE,
+        || {
+            a.ok(&["topic", "describe", "chat"])
+                .contains("node 2 (C) is down")
+        },
+    );
+    assert!(row(&a.ok(&["topic", "list"]), "chat").ends_with(&["C".into()]));
     assert_eq!(row(&a.ok(&["node", "list"]), "2")[1], "C");
     assert_eq!(a.ok(&["subscribers"]), "chat: [C]\nnews: [B]\n");
 }
