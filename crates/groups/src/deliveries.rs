@@ -208,8 +208,10 @@ impl Deliveries {
     ) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.will_commit = true;
+            // Even a commit that moves nothing shows that the application is still working, perhaps on one long record.
+            consumer.progressed = now;
             for (partition, next) in positions {
-                self.has_released |= consumer.commit(now, *partition, *next);
+                self.has_released |= consumer.commit(*partition, *next);
             }
         }
     }

@@ -93,7 +93,8 @@ impl Groups {
             poll.start = Start::Earliest;
         }
         let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
-        let (is_done, auto_commit) = (poll.done.is_some(), poll.auto_commit);
+        let is_done = (poll.done.as_ref()).is_some_and(|done| !done.positions().is_empty());
+        let auto_commit = poll.auto_commit;
         let begun = self.node.time();
         // The answer may take long, and what was done is committed before anything is read. A name that is refused is not
         // remembered.

@@ -19,7 +19,7 @@ pub(super) struct Consumer {
     /// Set once this consumer or its group has had a timeout.
     pub(super) pace: Option<Pace>,
     pub(super) heard: Instant,
-    /// When it last committed a part of a hold.
+    /// The time of its last commit.
     pub(super) progressed: Instant,
     pub(super) requested_session: Duration,
     /// The session timeout in effect.
@@ -69,13 +69,12 @@ impl Consumer {
     }
 
     /// Shortens a hold by a commit. Returns whether a poll was waiting for that.
-    pub(super) fn commit(&mut self, now: Instant, partition: PartitionId, next: Offset) -> bool {
+    pub(super) fn commit(&mut self, partition: PartitionId, next: Offset) -> bool {
         let hold = self.holds.get_mut(&partition);
         let Some(hold) = hold.filter(|hold| next > hold.offsets.start) else {
             return false;
         };
         hold.offsets.start = next;
-        self.progressed = now;
         let is_finished = hold.offsets.is_empty();
         let is_awaited = is_finished && hold.wanted.is_some();
         if is_finished {

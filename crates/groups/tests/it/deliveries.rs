@@ -181,6 +181,18 @@ fn a_hold_lasts_while_its_holder_makes_progress() {
 }
 
 #[test]
+fn empty_commits_keep_a_hold_for_any_length_of_time() {
+    let mut world = World::default();
+    world.read("a");
+    for _ in 0..10 {
+        let name = "a".parse().unwrap();
+        world.deliveries.committed(world.now, &name, &[]);
+        world.pass(HANDOVER_TIMEOUT / 2);
+        assert_eq!(world.read("b"), 0);
+    }
+}
+
+#[test]
 fn a_hold_ends_with_a_commit_a_poll_or_the_membership() {
     let endings: [fn(&mut World); 5] = [
         |world| world.commit("a", 500),

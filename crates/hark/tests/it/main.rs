@@ -19,6 +19,7 @@ mod exec;
 mod failed_topic;
 mod forming;
 mod guards;
+mod handover;
 mod harmless;
 mod load;
 mod local;
