@@ -72,6 +72,37 @@ fn a_reader_that_ends_early_loses_nothing() {
 }
 
 #[test]
+fn a_member_can_prefer_a_replica_and_leave_the_commits_alone() {
+    let (_data, node) = node();
+    numbers(&node, "t", 700, 1);
+    let member = [
+        "sub",
+        "t",
+        "--group",
+        "g",
+        "--prefer-replica",
+        "0",
+        "-t",
+        "30",
+    ];
+    let read = |more: &[&str]| {
+        let output = node.ok(&[&member, more].concat());
+        Vec::from_iter(output.lines().map(|line| line.parse::<usize>().unwrap()))
+    };
+    assert_eq!(read(&["-n", "2"]), [0, 1]);
+    node.ok(&["topic", "config", "t", "--partitions", "2"]);
+    numbers(&node, "t", 1, 1);
+    let rest = Vec::from_iter((2..700).chain([0]));
+    assert_eq!(read(&["--no-commit", "--until", "end"]), rest);
+    assert_eq!(
+        read(&["--no-commit", "-n", "120", "--exec", "cat; echo"]),
+        rest[..120]
+    );
+    assert_eq!(read(&["-n", "1"]), [2]);
+    run(&mut node.hark(&["sub", "t", "--no-commit"])).exits(2);
+}
+
+#[test]
 fn it_ends_when_its_reader_has_gone() {
     let (_data, node) = node();
     node.ok(&["topic", "create", "t"]);

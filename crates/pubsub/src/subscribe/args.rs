@@ -52,6 +52,9 @@ pub struct SubscribeArgs {
         requires = "group"
     )]
     pub(super) consumer: Option<String>,
+    /// Start at the group's commits, and leave them where they are.
+    #[arg(long, env = "HARK_SUB_NO_COMMIT", requires = "group", value_parser = BoolishValueParser::new())]
+    pub(super) no_commit: bool,
     /// Run this shell command for each message, which it gets on its standard input. The message is
     /// done when the command ends with 0. HARK_TOPIC, HARK_PARTITION, HARK_OFFSET, HARK_KEY,
     /// HARK_TIMESTAMP, HARK_HEADERS (JSON) and HARK_ATTEMPT (from 1) describe it; HARK_DELETED is 1
@@ -88,12 +91,7 @@ pub struct SubscribeArgs {
     )]
     pub(super) jobs: Option<u16>,
     /// Read the copies on this node, up to the last record that it knows to be committed.
-    #[arg(
-        long,
-        env = "HARK_SUB_PREFER_REPLICA",
-        value_name = "NODE",
-        conflicts_with = "group"
-    )]
+    #[arg(long, env = "HARK_SUB_PREFER_REPLICA", value_name = "NODE")]
     pub(super) prefer_replica: Option<NodeRef>,
     /// Order of messages from several partitions or nodes.
     #[arg(

@@ -128,7 +128,7 @@ impl Runner {
             queue: Queue::default(),
             fetched: reading.bookmark.get().and_then(|it| it.parse().ok()),
             after: None,
-            revocations: Revocations::default(),
+            revocations: Revocations::new(args.no_commit),
             reads_at_commits: false,
             idle: Idle::of(reading.origin),
             tasks: JoinSet::new(),
@@ -256,6 +256,9 @@ impl Runner {
         if !ends.is_share_reached(fetched) || self.queue.uncommitted().is_some() || self.is_polling
         {
             return Ok(false);
+        }
+        if member.never_commits {
+            return Ok(true);
         }
         let request = group_request(&member.group, Request::get, &[])?;
         let group: GroupAnswer = self.reading.context.client.call(&request).await?;

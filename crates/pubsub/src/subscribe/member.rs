@@ -68,7 +68,7 @@ pub(super) async fn run(
         ahead: VecDeque::new(),
         progress: Progress::new(),
         heartbeat: Heartbeat::new(membership.session()),
-        revocations: Revocations::default(),
+        revocations: Revocations::new(args.no_commit),
         handover: None,
         heartbeat_cursors: (None, None),
         membership,
@@ -141,7 +141,16 @@ impl Member {
     }
 
     fn after(&self) -> Option<Cursor> {
-        self.progress.after().filter(|_| !self.reads_at_commits)
+        let fetched = || {
+            self.progress
+                .fetched
+                .clone()
+                .filter(|_| self.membership.never_commits)
+        };
+        self.progress
+            .after()
+            .or_else(fetched)
+            .filter(|_| !self.reads_at_commits)
     }
 
     fn poll(&self) -> Request {
@@ -354,6 +363,9 @@ impl Member {
                 self.recover(error, false).await?;
             }
             return Ok(false);
+        }
+        if self.membership.never_commits {
+            return Ok(true);
         }
         let request = group_request(&self.membership.group, Request::get, &[])?;
         let group: GroupAnswer = self.reading.context.client.call(&request).await?;

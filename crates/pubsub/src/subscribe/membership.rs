@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::{CallError, Client, Request};
-use http_api::{CommitAnswer, CommitRequest, SubscribeRequest, UnsubscribeRequest};
+use http_api::{CommitAnswer, CommitRequest, NodeRef, SubscribeRequest, UnsubscribeRequest};
 use model::TopicName;
 use model::limits::SESSION_TIMEOUT_DEFAULT;
 use terminal::exit::{Failure, Outcome};
@@ -22,6 +22,9 @@ pub(super) struct Membership {
     consumer: String,
     from: String,
     session_timeout: Option<Duration>,
+    prefer: Option<NodeRef>,
+    /// Whether the group's commits stay where they are. Every poll then needs an `after`.
+    pub(super) never_commits: bool,
     /// Whether the readings of other topics speak for the same member.
     is_shared: bool,
 }
@@ -33,6 +36,8 @@ impl Membership {
             consumer: args.consumer.clone().unwrap_or_default(),
             from: "earliest".to_owned(),
             session_timeout: args.session_timeout.map(|span| span.0),
+            prefer: None,
+            never_commits: args.no_commit,
             is_shared: false,
         }
     }
@@ -42,6 +47,7 @@ impl Membership {
         let member = Self::new(group, args);
         Self {
             from: reading.from.clone().unwrap_or(member.from),
+            prefer: reading.prefer.clone(),
             is_shared: reading.origin != Origin::Alone,
             ..member
         }
@@ -78,6 +84,8 @@ impl Membership {
         poll.query("group", &self.group)
             .query("consumer", &self.consumer)
             .query("from", &self.from)
+            .query_opt("prefer", self.prefer.as_ref())
+            .query_opt("commit", self.never_commits.then_some(false))
             .query_opt(
                 "session_timeout_ms",
                 self.session_timeout.map(|time| time.as_millis()),
@@ -86,6 +94,9 @@ impl Membership {
 
     /// Commits everything before this place.
     pub(super) async fn commit(&self, client: &Client, place: &Cursor) -> Result<(), CallError> {
+        if self.never_commits {
+            return Ok(());
+        }
         let request = Request::post(&["commit"]).json(&CommitRequest {
             group: self.group.clone(),
             consumer: Some(self.consumer.clone()),

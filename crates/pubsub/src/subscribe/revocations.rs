@@ -16,11 +16,20 @@ use super::membership::cursor;
 /// The revoked partitions that answers still name.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
+    /// Whether the member never commits. It holds no partitions then, so answers name no revoked ones.
+    never_commits: bool,
     generation: Option<u32>,
     revoked: BTreeSet<PartitionIndex>,
 }
 
 impl Revocations {
+    pub(super) fn new(never_commits: bool) -> Self {
+        Self {
+            never_commits,
+            ..Self::default()
+        }
+    }
+
     /// Returns the cursor of the answer to a poll with this `after`, without the revoked partitions.
     pub(super) fn owned(
         &mut self,
@@ -29,6 +38,9 @@ impl Revocations {
         after: Option<&Cursor>,
     ) -> Outcome<Cursor> {
         let places = cursor(&answer.cursor)?;
+        if self.never_commits {
+            return Ok(places);
+        }
         let positions = || places.positions().iter().copied();
         if std::mem::replace(&mut self.generation, answer.generation) != answer.generation {
             self.revoked = positions().map(|(index, _)| index).collect();

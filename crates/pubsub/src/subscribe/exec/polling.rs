@@ -85,7 +85,13 @@ impl Runner {
                 self.idle.due_in().unwrap_or(POLL_WAIT),
             ),
         };
-        self.after = self.queue.after().filter(|_| !self.reads_at_commits);
+        let never_commits = self.member.as_ref().is_some_and(|it| it.never_commits);
+        let fetched = || self.fetched.clone().filter(|_| never_commits);
+        self.after = self
+            .queue
+            .after()
+            .or_else(fetched)
+            .filter(|_| !self.reads_at_commits);
         let busy_after = self.after.as_ref().filter(|_| self.running > 0);
         let commit = commit.or_else(|| busy_after.map(keep_alive));
         let request = self.poll(most, wait).query_opt("cursor", commit);
