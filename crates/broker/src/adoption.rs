@@ -86,7 +86,7 @@ impl Adoption {
                     tracing::warn!(
                         topic = %name, %error,
                         "cannot resolve a topic that was created without a majority; its messages are kept, and the node retries"
-                    )
+                    );
                 }
                 Ok(false) | Err(_) => {}
             }
