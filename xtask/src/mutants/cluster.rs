@@ -39,9 +39,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "fresh-read-from-here",
         file: PROPOSE,
-        find: "match self.inner.ask_leader(Request::Read).await? {",
+        find: "let index = self.inner.read_index().await?;",
         replace: "if self.inner.engine.get().is_some() { return Ok(self.view()); } \
-                  match self.inner.ask_leader(Request::Read).await? {",
+                  let index = self.inner.read_index().await?;",
         caught_by: &["M4"],
         why: "what this node has is new enough until somebody asks right after a change elsewhere",
     },
