@@ -345,7 +345,8 @@ impl Remote {
         // An earlier release does not understand the second way to poll. By the first one some records come again.
         let plainly = match &ask {
             GroupAsk::PollAfter(poll, _) => Some(GroupAsk::Poll(poll.clone())),
-            GroupAsk::PollWith(poll, options) => {
+            // A plain poll would commit where the group begins.
+            GroupAsk::PollWith(poll, options) if !options.never_commits => {
                 Some(GroupAsk::poll(poll.clone(), options.after.clone().into()))
             }
             _ => None,
