@@ -1,42 +1,67 @@
 //! Defects of the pinned openraft release that `control` compensates for. See `docs/decisions/2026-11-21-consensus.md`.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::world::{World, topic};
 
-/// The kind of the answer "snapshot installed".
-const INSTALLED: u8 = 4;
+/// The kind of a snapshot request, and of its acknowledgement.
+const SNAPSHOT: u8 = 4;
 /// The kind of a read request, and of its answer.
 const READ: u8 = 7;
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_is_not_acknowledged_before_it_is_on_disk() {
-    // With a pause the follower receives the entries, and learns that they are committed, before the leader purges them.
-    for pause in [0, 300, 2500].map(Duration::from_millis) {
-        let mut world = World::new();
-        world.snapshot_after = Some(8);
-        for id in 1..=3 {
-            world.start(id).await.unwrap();
-        }
-        world.converge(3).await;
-        let leader = world.leader().unwrap();
-        let follower = if leader == 2 { 3 } else { 2 };
-        let stored = world.control(follower).status().last;
-        world.nodes[&follower].disk.set_full(true);
-        world.take_answer_kinds(follower);
-        for n in 0..10 {
-            world.control(leader).propose(topic(n)).await.unwrap();
-            sleep(pause).await;
-        }
-        sleep(Duration::from_secs(10)).await;
-        assert!(world.control(leader).status().snapshot > stored);
-        let answers = world.take_answer_kinds(follower);
-        assert!(!answers.contains(&INSTALLED), "{pause:?}: {answers:?}");
-        world.nodes[&follower].disk.set_full(false);
-        world.until_equal().await;
+    let mut world = World::new();
+    world.snapshot_after = Some(16);
+    for id in 1..=5 {
+        world.start(id).await.unwrap();
     }
+    world.converge(5).await;
+    let leader_id = world.leader().unwrap();
+    let mut others = (1..=5).filter(|id| *id != leader_id);
+    let (stalled, lagging) = (others.next().unwrap(), others.next().unwrap());
+    let (leader, disk) = (world.control(leader_id), &world.nodes[&stalled].disk);
+
+    // One follower stops writing shortly before the next snapshot, but learns that the entries up to it are committed.
+    let mut commands = (0..).map(topic);
+    let mut commit = async || {
+        leader.propose(commands.next().unwrap()).await.unwrap();
+        sleep(Duration::from_millis(20)).await;
+    };
+    world.cut(leader_id, lagging, true);
+    let earlier = leader.status().snapshot;
+    while leader.status().snapshot == earlier {
+        commit().await;
+    }
+    let previous = leader.status().snapshot;
+    while leader.status().snapshot == previous {
+        disk.set_full(leader.status().last >= previous.map(|index| index + 12));
+        commit().await;
+    }
+    let snapshot = leader.status().snapshot.unwrap();
+    // The other one needs that snapshot.
+    let is_purged = || leader.status().purged > previous;
+    world.until("the log is purged", 20, is_purged).await;
+    world.cut(leader_id, lagging, false);
+    world
+        .until("both followers have the entries", 20, || {
+            [stalled, lagging].map(|id| world.control(id).status().applied >= Some(snapshot))
+                == [true; 2]
+        })
+        .await;
+    assert_eq!(leader.status().snapshot, Some(snapshot));
+    assert!(!disk.saved().log.contains_key(&snapshot));
+
+    let (from, request) = (leader.status().me.unwrap(), world.last_request(SNAPSHOT));
+    let mut answer = pin!(world.control(stalled).handle(from, leader.boot(), request));
+    let early = timeout(Duration::from_secs(5), &mut answer).await;
+    assert!(early.is_err(), "{early:?}");
+    disk.set_full(false);
+    assert_eq!(answer.await.first(), Some(&SNAPSHOT));
+    assert!(disk.saved().log.contains_key(&snapshot));
 }
 
 #[tokio::test(start_paused = true)]

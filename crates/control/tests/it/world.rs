@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use catalog::{Addresses, Command, Outcome, TopicSettings};
 use control::testing::MemoryDisk;
 use control::{
@@ -238,11 +239,9 @@ impl World {
         self.nodes.values().filter_map(|node| node.control.as_ref())
     }
 
-    /// Returns the kinds of answers that a node has sent since the last call.
-    pub(crate) fn take_answer_kinds(&self, id: u16) -> Vec<u8> {
-        let answered = std::mem::take(&mut *self.shared.answered.lock());
-        let of_node = answered.into_iter().filter(|(node, _)| *node == id);
-        of_node.map(|(_, kind)| kind).collect()
+    /// Returns the last request of this kind that arrived at any node.
+    pub(crate) fn last_request(&self, kind: u8) -> Bytes {
+        self.shared.last_requests.lock()[&kind].clone()
     }
 
     /// Answers the next such request between two nodes with `answer`, without delivering it.

@@ -30,8 +30,8 @@ pub(super) struct Shared {
     pub(super) arrived: Mutex<BTreeMap<u16, u64>>,
     /// How many messages arrived, and a hash of them, their ways and times.
     pub(super) heard: Mutex<(u64, u64)>,
-    /// The kinds of answers that each node has sent.
-    pub(super) answered: Mutex<BTreeSet<(u16, u8)>>,
+    /// The last request of each kind that arrived anywhere.
+    pub(super) last_requests: Mutex<BTreeMap<u8, Bytes>>,
     /// A request, and the answer that replaces the real one once.
     pub(super) canned: Mutex<Option<(Bytes, Bytes)>>,
 }
@@ -47,7 +47,7 @@ impl Shared {
             drawn: AtomicU64::new(seed << 32),
             arrived: Mutex::default(),
             heard: Mutex::default(),
-            answered: Mutex::default(),
+            last_requests: Mutex::default(),
             canned: Mutex::default(),
         }
     }
@@ -136,17 +136,14 @@ impl Network for Port {
                 return Err(NetworkError::Unreachable("another cluster".to_owned()));
             }
             shared.note_message(from, to, &request);
+            let of_kind = request.first().map(|kind| (*kind, request.clone()));
+            shared.last_requests.lock().extend(of_kind);
             if let Some((_, answer)) = shared.canned.lock().take_if(|it| it.0 == request) {
                 return Ok(answer);
             }
             // The other side works on it even if nobody waits any more.
-            let network = shared.clone();
-            let answer = tokio::spawn(async move {
-                let answer = target.handle(sender.raft_id, boot, request).await;
-                let kind = answer.first().map(|kind| (to.node().0, *kind));
-                network.answered.lock().extend(kind);
-                answer
-            });
+            let answer =
+                tokio::spawn(async move { target.handle(sender.raft_id, boot, request).await });
             let answer = answer.await.map_err(|_| NetworkError::TimedOut)?;
             tokio::time::sleep(latency).await;
             if shared.is_cut(to.node().0, from) || shared.running(to).is_none() {
