@@ -151,7 +151,7 @@ pub struct TopicDescription {
     pub id: TopicId,
     /// Its promise.
     pub mode: Mode,
-    /// When it was created, before any change of its mode or partitions.
+    /// The creation time, from before any change of its mode or partitions.
     pub created: Timestamp,
     /// Its settings as given.
     pub settings: TopicSettings,

@@ -53,7 +53,7 @@ const REFRESH_PATIENCE: Duration = Duration::from_secs(2);
 const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
 /// The same, for a node that the controller believes to be down.
 const FENCED_PATIENCE: Duration = Duration::from_secs(1);
-/// How often a request is sent again because its route was replaced.
+/// The most retries of a request whose route was replaced.
 const REROUTED_RETRIES_MAX: usize = 2;
 
 /// What is read of these bytes, as a request and as an answer, written again. To fuzz what is read from

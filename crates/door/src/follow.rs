@@ -66,7 +66,7 @@ pub struct Member {
     pub start: Start,
     /// How long it stays a member after its stream has ended.
     pub session_timeout: Duration,
-    /// How it reads. The follower sets `after`.
+    /// The read options. The follower sets `after`.
     pub options: MemberOptions,
 }
 

@@ -16,9 +16,9 @@ use crate::file::{Host, names};
 use crate::session::Session;
 use crate::step::{DPKG_LOCKED, Step, Upload};
 
-/// How long all nodes have to become ready before one is stopped.
+/// The time that all nodes have to become ready before one is stopped.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a running node's machine waits for dpkg's lock before all nodes are checked again.
+/// The time that a running node's machine waits for dpkg's lock before all nodes are checked again.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) fn start(session: &mut Session<'_>) -> Outcome {

@@ -62,7 +62,7 @@ pub struct TopicSummary {
     pub partitions: u32,
     /// How many copies.
     pub replication_factor: u16,
-    /// How many records there are, over all partitions whose leaders answer, including those from before a change of
+    /// The number of records in all partitions whose leaders answer, including those from before a change of
     /// mode or partitions.
     pub records: u64,
     /// Bytes on disk, of the same partitions.

@@ -1,4 +1,4 @@
-//! Where the records of a topic are: on which nodes, and in which predecessors.
+//! The placement of a topic's records on nodes and in predecessors.
 
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use model::{NodeId, TopicName};
 
 use super::Line;
 
-/// How many partitions a line names.
+/// The most partitions that a line names.
 const NAMED_MAX: usize = 5;
 
 /// The changes in one update of the catalog that concern this node.

@@ -20,7 +20,7 @@ pub struct NodeNames {
     names: BTreeMap<NodeId, String>,
 }
 
-/// How to read digits that are neither a node's decimal id nor its name.
+/// The meaning of digits that are neither a node's decimal id nor its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeSyntax {
     /// Never as binary, so that a request cannot remove the wrong node.

@@ -15,9 +15,9 @@ use tokio::time::sleep;
 use super::{Directory, Profile};
 use crate::revision::News;
 
-/// How often to check for nodes that have started, and to retry failed calls.
+/// The interval between checks for started nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// How often to check whether a node with an earlier release has been upgraded.
+/// The interval between checks whether a node with an earlier release has been upgraded.
 const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RELAY_SUCCESSORS: usize = 2;
 const CONCURRENT_CALLS: usize = 16;

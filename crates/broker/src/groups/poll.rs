@@ -31,9 +31,9 @@ use crate::node::budget::AnswerMemory;
 use crate::read::{Decoder, Purpose, Read, Scan};
 use crate::topic::Topic;
 
-/// How long a member waits in a topic from before a change of its mode.
+/// The longest wait of a member in a predecessor topic.
 const FORMER_WAIT_MAX: Duration = Duration::from_millis(500);
-/// What a record takes in an answer besides its own bytes, about.
+/// The approximate overhead of a record in an answer.
 const RECORD_BYTES_BESIDE: usize = 64;
 /// The least time that a poll gives a join.
 const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);

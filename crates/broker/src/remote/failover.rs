@@ -19,11 +19,11 @@ use super::{Remote, Trouble};
 use crate::node::round_trip;
 use crate::revision::{News, Revision};
 
-/// How often membership is checked, which sends no notification.
+/// The polling interval for membership, which sends no notification.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a replaced leader still has to answer. One that shuts down cleanly does.
+/// The time that a replaced leader still has to answer. One that shuts down cleanly does.
 const GRACE: Duration = Duration::from_millis(100);
-/// How long a suspected node has to answer a ping.
+/// The ping timeout for a suspected node.
 const PING_TIMEOUT: Duration = Duration::from_millis(500);
 /// The round trips that a ping may take on top: it may need a new connection.
 const ROUND_TRIPS: u32 = 4;

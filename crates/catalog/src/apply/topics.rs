@@ -134,8 +134,7 @@ impl Catalog {
         if !self.is_id_used(id) {
             choose(&mut self.signed, id, false);
             self.deleted.insert_mut(id);
-            let revision = self.changed();
-            self.touched.note(revision, id);
+            self.changed();
         }
         Outcome::Done
     }

@@ -38,7 +38,7 @@ pub(super) struct Consumer {
 #[derive(Debug)]
 pub(super) struct Hold {
     pub(super) offsets: Range<Offset>,
-    /// When the partition's new owner first asked for it.
+    /// The time at which the partition's new owner first asked for it.
     pub(super) wanted: Option<Instant>,
 }
 

@@ -66,7 +66,7 @@ struct Plan {
     tls: Option<&'static str>,
 }
 
-/// How the existing nodes are protected.
+/// The protection of the existing nodes.
 #[derive(Debug, Default)]
 struct Protection {
     has_certificates: bool,
