@@ -74,14 +74,14 @@ impl Groups {
     pub(crate) async fn group_poll(
         &self,
         coordinator: &Arc<Coordinator>,
-        mut poll: GroupPoll,
+        poll: &mut GroupPoll,
         options: &MemberOptions,
         memory: &mut AnswerMemory,
     ) -> Result<GroupPolled, GroupError> {
         let requested_session = poll.session_timeout;
         check_session_timeout(requested_session)?;
         let deadline = deadline(poll.wait);
-        let begun = self.begin_poll(coordinator, &mut poll, deadline);
+        let begun = self.begin_poll(coordinator, poll, deadline);
         if let Some(nothing) = Box::pin(begun).await? {
             return Ok(nothing);
         }
@@ -93,14 +93,14 @@ impl Groups {
         let mut options = Cow::Borrowed(options);
         loop {
             let (topic, start) = self
-                .topic_of_member(coordinator, &slot.group, &poll, &options)
+                .topic_of_member(coordinator, &slot.group, poll, &options)
                 .await?;
             poll.start = start;
             let answer = self.poll_topic(
                 coordinator,
                 &slot,
                 &topic,
-                (&poll, &options),
+                (poll, &options),
                 requested_session,
                 deadline,
                 memory,

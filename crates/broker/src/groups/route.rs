@@ -68,7 +68,7 @@ impl Groups {
                     retry_until = Some(until);
                     let mut changes = self.node.cluster.changes();
                     changes.mark_unchanged();
-                    let _ = timeout(RETRY_INTERVAL, changes.changed()).await;
+                    let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
                     ask.shorten_wait(asked.elapsed());
                 }
                 Err(GroupError::NotMember(_) | GroupError::Unknown(_))
@@ -184,33 +184,30 @@ impl Groups {
         memory: &mut AnswerMemory,
     ) -> Result<GroupAnswer, GroupError> {
         let until = deadline(poll.wait);
+        let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
+        let (name, requested_session) = (poll.topic.clone(), poll.session_timeout);
         loop {
-            let (known, topic) = (self.node.catalog(), self.topics.by_name(&poll.topic));
-            // Once the topic is gone, its positions no longer count.
-            let restarted = GroupPoll {
-                group: poll.group.clone(),
-                consumer: poll.consumer.clone(),
-                topic: poll.topic.clone(),
-                done: None,
-                start: Start::Earliest,
-                ..poll
-            };
+            let (known, topic) = (self.node.catalog(), self.topics.by_name(&name));
             let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
-            let reader = (&*restarted.group, &*restarted.consumer, &restarted.topic);
             let answer = {
-                let answer = pin!(self.group_poll(coordinator, poll, &options, memory));
-                coordinator.watching(reader, answer).await
+                // By reference, so that a waiting poll holds one copy.
+                let answer = pin!(self.group_poll(coordinator, &mut poll, &options, memory));
+                coordinator
+                    .watching((&group, &consumer, &name), answer)
+                    .await
             };
             match answer {
                 Err(GroupError::Fetch(FetchError::UnknownTopic(_)))
-                    if self.topics.would_create(&restarted.topic) && is_gone() =>
+                    if self.topics.would_create(&name) && is_gone() =>
                 {
-                    let wait = until.saturating_duration_since(Instant::now());
-                    poll = GroupPoll { wait, ..restarted };
-                    options.after = None;
+                    // Once the topic is gone, its positions no longer count.
+                    (poll.done, options.after) = (None, None);
+                    poll.start = Start::Earliest;
+                    poll.wait = until.saturating_duration_since(Instant::now());
+                    poll.session_timeout = requested_session;
                 }
                 Err(GroupError::Fetch(error)) => {
-                    let confirmed = self.read.confirm_range(&known, &restarted.topic, error);
+                    let confirmed = self.read.confirm_range(&known, &name, error);
                     return Err(Box::pin(confirmed).await.into());
                 }
                 polled => return polled.map(GroupAnswer::Polled),

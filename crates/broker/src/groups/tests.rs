@@ -95,13 +95,13 @@ fn poll(name: &str, group: &str) -> GroupPoll {
 
 async fn poll_locally(
     services: &Arc<Services>,
-    poll: GroupPoll,
+    mut poll: GroupPoll,
 ) -> Result<GroupPolled, GroupError> {
     let groups = coordinator(services, &poll.group).await;
     let permits = &mut AnswerMemory::default();
     services
         .groups
-        .group_poll(&groups, poll, &None.into(), permits)
+        .group_poll(&groups, &mut poll, &None.into(), permits)
         .await
 }
 

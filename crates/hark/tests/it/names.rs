@@ -24,6 +24,12 @@ fn cluster() -> (TempDir, Vec<Node>) {
         }
         nodes.push(Node::start(&directory.path().join(name), &options));
     }
+    for node in &nodes {
+        eventually("all names are known", PATIENCE, || {
+            let cluster = node.json(&["node", "list"]);
+            [0, 1, 2].map(|id| cluster["nodes"][id]["name"].clone()) == ["A", "B", "C"]
+        });
+    }
     (directory, nodes)
 }
 
@@ -40,12 +46,6 @@ fn row(table: &str, first: &str) -> Vec<String> {
 fn names_are_listed_and_accepted() {
     let (_directory, nodes) = cluster();
     let [a, b, c] = &nodes[..] else { panic!() };
-    for node in &nodes {
-        eventually("all names are known", PATIENCE, || {
-            let cluster = node.json(&["node", "list"]);
-            [0, 1, 2].map(|id| cluster["nodes"][id]["name"].clone()) == ["A", "B", "C"]
-        });
-    }
     a.ok(&["topic", "create", "chat", "--partitions", "3", "--rf", "3"]);
     a.ok(&["pub", "chat", "hello"]);
     assert_eq!(
