@@ -19,8 +19,8 @@ use model::{PartitionId, TopicId};
 use tokio::time::{sleep, timeout};
 
 use crate::error::{PublishError, TopicError};
+use crate::metadata::provisional::{Entry, Stage};
 use crate::node::Node;
-use crate::node::provisional::{Entry, Stage};
 use crate::publish::Publishing;
 use crate::remote::Remote;
 use crate::remote::version::{VERSION_OF_GOSSIP, VERSION_OF_PROVISIONAL_TOPICS};

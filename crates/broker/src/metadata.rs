@@ -18,7 +18,7 @@
 //! the async workers, through [`Metadata::run`].
 
 mod profiles;
-mod provisional;
+pub(crate) mod provisional;
 pub(crate) mod rows;
 mod schema;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::{Adoption, RETRY_INTERVAL};
 use crate::error::TopicError;
-use crate::node::provisional::Stage;
+use crate::metadata::provisional::Stage;
 use crate::remote::version::VERSION_OF_PROVISIONAL_TOPICS;
 use crate::revision::News;
 

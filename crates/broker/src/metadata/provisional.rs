@@ -7,7 +7,6 @@ use rusqlite::{Params, Row, params};
 
 use super::Metadata;
 use super::rows::odd;
-use crate::node::provisional::{Entry, Stage};
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
     id BLOB PRIMARY KEY CHECK (length(id) = 16),
@@ -15,6 +14,24 @@ const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
     created_ms INTEGER NOT NULL,
     stage INTEGER NOT NULL CHECK (stage IN (0, 1, 2))
 ) STRICT, WITHOUT ROWID";
+
+/// A provisional topic and its stage on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) topic: ProvisionalTopic,
+    pub(crate) stage: Stage,
+}
+
+/// The stage of a provisional topic on one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// The node's own messages are in no topic of the catalog yet.
+    Open,
+    /// The catalog has the topic.
+    Adopted,
+    /// The node has republished its own messages to the topic that took the name.
+    Merged,
+}
 
 impl Metadata {
     /// Returns the open topics, and the merged ones whose logs are still on this node.

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use catalog::{Catalog, ProvisionalTopic};
+use catalog::Catalog;
 use model::{TopicId, TopicName};
 use parking_lot::Mutex;
 
+use crate::metadata::provisional::{Entry, Stage};
 use crate::revision::{News, Revision};
 
 /// The provisional topics for which this node still has work to do.
@@ -20,24 +21,6 @@ pub(crate) struct Provisional {
     has_entries: AtomicBool,
     state: Mutex<State>,
     changes: Revision,
-}
-
-/// A provisional topic and its stage on this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Entry {
-    pub(crate) topic: ProvisionalTopic,
-    pub(crate) stage: Stage,
-}
-
-/// The stage of a provisional topic on one node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
-    /// The node's own messages are in no topic of the catalog yet.
-    Open,
-    /// The catalog has the topic.
-    Adopted,
-    /// The node has republished its own messages to the topic that took the name.
-    Merged,
 }
 
 #[derive(Debug, Default)]

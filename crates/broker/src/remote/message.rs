@@ -43,7 +43,7 @@ use crate::api::{
     Publisher, Start,
 };
 use crate::error::{FetchError, GroupError, PublishError};
-use crate::node::provisional::Stage;
+use crate::metadata::provisional::Stage;
 
 /// The first byte of every message.
 const VERSION: u8 = 1;

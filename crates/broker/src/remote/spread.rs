@@ -13,7 +13,7 @@ use super::message::{Ask, Pushed, Response};
 use super::{Remote, Trouble, unexpected, unfitting};
 use crate::api::{Acks, FetchedPartition, Receipt};
 use crate::error::PublishError;
-use crate::node::provisional::Stage;
+use crate::metadata::provisional::Stage;
 
 /// How long records may take to another node's disk.
 const PUSH_PATIENCE: Duration = Duration::from_secs(10);

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::Topics;
 use crate::api::NewTopic;
 use crate::error::{NO_MAJORITY, TopicError};
-use crate::node::provisional::{Entry, Stage};
+use crate::metadata::provisional::{Entry, Stage};
 use crate::topic::Topic;
 
 /// The time that the cluster has to agree on a topic before it is created provisionally.

@@ -16,7 +16,7 @@ use wire::{Batch, BatchBuilder};
 
 use super::errors::{fetch_error, group_error, publish_error};
 use crate::api::{Condition, NodeHealth, *};
-use crate::node::provisional::Stage;
+use crate::metadata::provisional::Stage;
 use crate::remote::message::groups::Visit;
 use crate::remote::message::profile::Profile;
 use crate::remote::message::receipt::PeerReceipt;
