@@ -50,6 +50,8 @@ enum Sample {
     },
     /// Whole brokers with a gossiped topic.
     Gossip {
+        /// The first seed.
+        first: u64,
         /// How many seeds.
         seeds: u64,
     },
@@ -93,7 +95,7 @@ pub(crate) fn run(root: &Path, names: &[String]) -> Result<()> {
         Sample::Storage,
         Sample::Cluster,
         Sample::Replicas { seeds: 1 },
-        Sample::Gossip { seeds: 1 },
+        Sample::Gossip { first: 1, seeds: 1 },
         Sample::NewTopics { seeds: 1 },
     ];
     let without = samples.map(|sample| Check {
@@ -116,7 +118,10 @@ fn all() -> impl Iterator<Item = Check> {
     let replicas = replicas::MUTANTS.iter();
     let replicas = replicas.map(|mutant| (Sample::Replicas { seeds: SEEDS }, mutant));
     let gossip = gossip::MUTANTS.iter();
-    let gossip = gossip.map(|mutant| (Sample::Gossip { seeds: SEEDS }, mutant));
+    let gossip = gossip.map(|mutant| {
+        let (first, seeds) = (gossip::first_seed(mutant), SEEDS);
+        (Sample::Gossip { first, seeds }, mutant)
+    });
     let new_topics = new_topics::MUTANTS.iter();
     let new_topics = new_topics.map(|mutant| (Sample::NewTopics { seeds: SEEDS }, mutant));
     below
@@ -165,7 +170,7 @@ impl Sample {
             Self::Storage => "quick".to_owned(),
             Self::Cluster => "quick-cluster".to_owned(),
             Self::Replicas { seeds } => format!("replicas --seed 1 --seeds {seeds}"),
-            Self::Gossip { seeds } => format!("gossip --seed 1 --seeds {seeds}"),
+            Self::Gossip { first, seeds } => format!("gossip --seed {first} --seeds {seeds}"),
             Self::NewTopics { seeds } => format!("new-topics --seed 1 --seeds {seeds}"),
         }
     }

@@ -5,6 +5,15 @@ use super::Mutant;
 const LOGS: &str = "broker/src/gossip/logs.rs";
 const ORIGIN: &str = "broker/src/replica/origin.rs";
 
+/// Returns the seed at which the search for a mistake starts. Fewer than one seed in a hundred restarts a node at the
+/// moment that exposes a gap before a new epoch, so that search starts at a seed that is known to.
+pub(super) fn first_seed(mutant: &Mutant) -> u64 {
+    match mutant.name {
+        "new-epoch-fits-whatever-is-missing" => 201,
+        _ => 1,
+    }
+}
+
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "emptied-node-begins-from-nothing",
