@@ -11,15 +11,18 @@ mod handshake;
 mod publishes;
 mod socket;
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Extension;
 use broker::{Delivered, GroupError, Operation, Resource};
 use door::{Follower, Item};
+use futures_util::future::maybe_done;
 use http_api::{Receipt, SocketFrame, record_answer};
-use listener::{Connection, LimitError};
+use listener::{Connection, Keepalive, LimitError};
 use model::TopicName;
+use tokio::time::{Instant, sleep_until};
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
@@ -39,14 +42,14 @@ use self::socket::{End, Socket};
 
 /// Records sent before receipts and incoming frames get their turn.
 const RECORDS_PER_TURN: usize = 64;
-/// Heartbeats without a sign of life after which a client counts as gone.
-const SILENT_HEARTBEATS_MAX: u32 = 3;
-/// How long a client may take to hear why the conversation is over.
-const FAREWELL_MAX: Duration = Duration::from_secs(5);
+/// Heartbeat intervals in which a client must answer a ping.
+const PING_TIMEOUT_INTERVALS: u64 = 3;
+/// Timeout for sending the last receipts, and for sending the close frame.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest reason of a close frame (RFC 6455, section 5.5).
 const CLOSE_REASON_BYTES_MAX: usize = 123;
 
-/// Where a client begins that only publishes.
+/// The value of `from` for a client that only publishes.
 const NOWHERE: &str = "none";
 
 /// Opens the socket, once the place to begin is known.
@@ -74,98 +77,121 @@ pub(crate) async fn socket(
         let conversation = Conversation {
             socket: Socket::new(upgraded, &door),
             publishes: Publishes::new(door.clone(), topic.clone()),
+            keepalive: Keepalive::new(PING_TIMEOUT_INTERVALS),
+            next_ping: Instant::now() + door.options().heartbeat,
             door,
-            topic,
-            follower,
-            heard: Instant::now(),
             connection,
         };
-        conversation.run().await;
+        conversation.run(&topic, follower).await;
     });
     Ok(Handshake::answer(accept))
 }
 
 struct Conversation {
     door: Door,
-    topic: TopicName,
-    /// Absent when the client only publishes.
-    follower: Option<Follower>,
     socket: Socket,
     publishes: Publishes,
-    /// When the client was last heard of.
-    heard: Instant,
-    /// The connection counts until the end of the conversation.
+    keepalive: Keepalive,
+    next_ping: Instant,
+    /// Counts against the connection limit until the conversation ends.
     connection: Arc<Connection>,
 }
 
-/// What the loop waits for.
+/// An event that does not come from the topic.
 enum Event {
     Received(Result<Message, End>),
     Published(Progress),
-    Followed(Result<bool, GroupError>),
+    PingDue,
     Closing,
 }
 
-/// The conversation is over: the client is gone or was told so.
+/// The end of the conversation: the client is gone, or was sent a close frame.
 struct Over;
 
 impl Conversation {
-    async fn run(mut self) {
-        while let Ok(()) = self.handle_next().await {}
+    /// Serves the socket to its end. A client that only publishes has no follower.
+    async fn run(mut self, topic: &TopicName, mut follower: Option<Follower>) {
+        while let Ok(()) = self.forward_next(topic, &mut follower).await {}
         let Self {
             publishes,
             socket,
-            follower,
             connection,
             ..
         } = self;
-        // The connection ends now. What has come is published, also when its client is gone.
+        // Messages that have arrived are published even if their client is gone.
         drop((socket, follower, connection));
         publishes.finish().await;
     }
 
-    async fn handle_next(&mut self) -> Result<(), Over> {
-        match self.next_event().await {
-            Event::Received(message) => self.on_message(message).await?,
-            // Nothing to send yet.
-            Event::Published(Progress::Begun) => return Ok(()),
-            Event::Published(Progress::Done(outcome)) => self.feed_outcome(outcome).await?,
-            Event::Followed(Ok(true)) => self.feed_records().await?,
-            Event::Followed(Ok(false)) => self.on_silence().await?,
-            Event::Followed(Err(error)) => {
-                let (code, why) = match error.fault() {
-                    broker::Fault::Login | broker::Fault::Denied => {
-                        (code::POLICY, "the right has ended")
-                    }
-                    _ => (code::ERROR, "reading cannot go on"),
-                };
-                self.feed_error(error.into()).await?;
-                return self.close(code, why).await;
-            }
-            Event::Closing => {
-                return self.close(code::AWAY, "the node is shutting down").await;
-            }
+    /// Reads the topic once, and sends the result.
+    async fn forward_next(
+        &mut self,
+        topic: &TopicName,
+        follower: &mut Option<Follower>,
+    ) -> Result<(), Over> {
+        let door = self.door.clone();
+        let filled = self.handle_during(fill(follower, &door, topic)).await?;
+        if let Err(error) = filled {
+            let (code, why) = match error.fault() {
+                broker::Fault::Login | broker::Fault::Denied => {
+                    (code::POLICY, "the right has ended")
+                }
+                _ => (code::ERROR, "reading cannot go on"),
+            };
+            self.feed_error(error.into()).await?;
+            return self.close(code, why).await;
+        }
+        if let Some(follower) = follower {
+            self.feed_records(follower).await?;
         }
         self.socket.flush().await.map_err(|_| Over)
+    }
+
+    /// Handles events until `read` completes. Restarting the read after each event would starve a client that sends
+    /// faster than the node reads.
+    async fn handle_during<T>(&mut self, read: impl Future<Output = T>) -> Result<T, Over> {
+        let mut read = pin!(maybe_done(read));
+        loop {
+            let event = tokio::select! {
+                () = &mut read => return read.take_output().ok_or(Over),
+                event = self.next_event() => event,
+            };
+            // The read is polled during a blocked write too: suspended, it could hold memory that others wait for.
+            let mut handled = pin!(self.handle(event));
+            tokio::select! {
+                biased;
+                handled = &mut handled => handled?,
+                () = &mut read => handled.await?,
+            }
+        }
     }
 
     async fn next_event(&mut self) -> Event {
         let may_read = self.publishes.has_capacity();
         if !may_read {
-            // It is not the client that is silent: nobody listens.
-            self.heard = Instant::now();
+            // The answer to a ping may be among the unread input.
+            self.keepalive.restart();
         }
-        let heartbeat = self.door.options().heartbeat;
         tokio::select! {
             message = self.socket.receive(), if may_read => Event::Received(message),
             Some(progress) = self.publishes.next() => Event::Published(progress),
-            followed = fill(&mut self.follower, &self.door, &self.topic, heartbeat) => Event::Followed(followed),
+            () = sleep_until(self.next_ping) => Event::PingDue,
             () = self.door.listener().closing() => Event::Closing,
         }
     }
 
+    async fn handle(&mut self, event: Event) -> Result<(), Over> {
+        match event {
+            Event::Received(message) => self.on_message(message).await?,
+            Event::Published(Progress::Begun) => return Ok(()),
+            Event::Published(Progress::Done(outcome)) => self.feed_outcome(outcome).await?,
+            Event::PingDue => self.ping().await?,
+            Event::Closing => return self.close(code::AWAY, "the node is shutting down").await,
+        }
+        self.socket.flush().await.map_err(|_| Over)
+    }
+
     async fn on_message(&mut self, message: Result<Message, End>) -> Result<(), Over> {
-        self.heard = Instant::now();
         match message {
             Ok(Message::Text(text)) => {
                 self.publishes.add(text);
@@ -181,7 +207,12 @@ impl Conversation {
                     .await
             }
             Ok(Message::Ping(payload)) => self.feed_frame(Kind::Pong, &payload).await,
-            Ok(Message::Pong) => Ok(()),
+            Ok(Message::Pong(payload)) => {
+                if let Ok(Ok(position)) = str::from_utf8(&payload).map(str::parse) {
+                    self.keepalive.confirm(position);
+                }
+                Ok(())
+            }
             Ok(Message::Close(code)) => {
                 // It may still read its receipts.
                 let receipts = async {
@@ -192,12 +223,9 @@ impl Conversation {
                     }
                     Ok(())
                 };
-                if let Ok(told) = tokio::time::timeout(FAREWELL_MAX, receipts).await {
+                if let Ok(told) = tokio::time::timeout(CLOSE_TIMEOUT, receipts).await {
                     told?;
                 }
-                // A client that is sent no answer must take the end for a fault.
-                let code =
-                    code.filter(|code| matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999));
                 self.close(code.unwrap_or(code::NORMAL), "").await
             }
             Err(End::Gone) => Err(Over),
@@ -208,7 +236,7 @@ impl Conversation {
                         let why = format!("a message has at most {max} bytes (the limit is fixed)");
                         self.close(code::SIZE, &why).await
                     }
-                    Fault::NotUtf8 => self.close(code::INVALID, "a text message is UTF-8").await,
+                    Fault::NotUtf8 => self.close(code::INVALID, "text must be UTF-8").await,
                     Fault::Protocol(why) => self.close(code::PROTOCOL, why).await,
                 }
             }
@@ -222,15 +250,14 @@ impl Conversation {
         }
     }
 
-    async fn feed_records(&mut self) -> Result<(), Over> {
+    async fn feed_records(&mut self, follower: &mut Follower) -> Result<(), Over> {
         for _ in 0..RECORDS_PER_TURN {
-            let Some((item, cursor)) = self.follower.as_mut().and_then(Follower::pop_with_cursor)
-            else {
+            let Some((item, cursor)) = follower.pop_with_cursor() else {
                 break;
             };
             let frame = match item {
                 Item::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
-                    self.send_in_parts(record, cursor).await?;
+                    self.send_in_parts(follower, record, cursor).await?;
                     continue;
                 }
                 Item::Record(ref record) => SocketFrame::Record {
@@ -253,12 +280,10 @@ impl Conversation {
     /// Sends a large record. While its client takes one part, the node may forget the rest and read it again.
     async fn send_in_parts(
         &mut self,
+        follower: &Follower,
         record: Delivered,
         cursor: Option<String>,
     ) -> Result<(), Over> {
-        let Some(follower) = &self.follower else {
-            return Ok(());
-        };
         let end = match cursor {
             Some(cursor) => format!(",\"cursor\":\"{cursor}\"}}"),
             None => "}".to_owned(),
@@ -279,13 +304,16 @@ impl Conversation {
         self.feed_frame(kind, b"").await
     }
 
-    /// Pings, so that the client's answer shows that it lives.
-    async fn on_silence(&mut self) -> Result<(), Over> {
-        if self.heard.elapsed() > self.door.options().heartbeat * SILENT_HEARTBEATS_MAX {
+    /// Sends a ping with the output position as its payload, or closes the socket of a dead client.
+    async fn ping(&mut self) -> Result<(), Over> {
+        self.next_ping = Instant::now() + self.door.options().heartbeat;
+        let (received, sent) = self.socket.positions();
+        if !self.keepalive.tick(received, sent) {
             let why = "the client answers no pings";
             return self.close(code::PROTOCOL, why).await;
         }
-        self.feed_frame(Kind::Ping, b"").await
+        self.feed_frame(Kind::Ping, sent.to_string().as_bytes())
+            .await
     }
 
     async fn feed_error(&mut self, refusal: Refusal) -> Result<(), Over> {
@@ -308,8 +336,8 @@ impl Conversation {
         fed.map_err(|_| Over)
     }
 
-    /// Says why the conversation is over. What the client still sends is read and thrown away for a moment: otherwise
-    /// the system would reset the connection, and the client might not hear the reason.
+    /// Sends a close frame. Further input is discarded for a moment: otherwise the kernel would reset the connection,
+    /// and the client might lose the frame.
     async fn close(&mut self, code: u16, reason: &str) -> Result<(), Over> {
         let reason = reason.as_bytes();
         let reason = reason.get(..CLOSE_REASON_BYTES_MAX).unwrap_or(reason);
@@ -320,34 +348,29 @@ impl Conversation {
             self.connection.close_after_flush();
             self.socket.flush().await
         };
-        // A client that takes nothing is left to itself.
-        let _ = tokio::time::timeout(FAREWELL_MAX, farewell).await;
+        // The connection ends either way.
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, farewell).await;
         Err(Over)
     }
 }
 
-/// Waits for something to send; false when the wait is over first. Fails when the client may no longer read or, if it only
-/// publishes, write.
+/// Waits until the follower may have items. Fails when the client loses its right to read or, if it only publishes, to write.
 async fn fill(
     follower: &mut Option<Follower>,
     door: &Door,
     topic: &TopicName,
-    wait: Duration,
-) -> Result<bool, GroupError> {
+) -> Result<(), GroupError> {
     if let Some(follower) = follower {
-        return follower.fill(wait).await;
+        return follower.fill(door.options().heartbeat).await.map(drop);
     }
     let may_write = || {
         door.client()
             .check(Operation::Write, Resource::Topic(topic))
     };
-    match tokio::time::timeout(wait, door.client().until_denied(may_write)).await {
-        Ok(denied) => Err(denied.into()),
-        Err(_) => Ok(false),
-    }
+    Err(door.client().until_denied(may_write).await.into())
 }
 
-/// Why a WebSocket is closed (RFC 6455, section 7.4).
+/// Close codes (RFC 6455, section 7.4).
 mod code {
     pub(super) const NORMAL: u16 = 1000;
     pub(super) const AWAY: u16 = 1001;

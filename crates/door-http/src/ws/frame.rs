@@ -21,7 +21,7 @@ pub(crate) enum Message {
     Text(Bytes),
     Binary,
     Ping(Bytes),
-    Pong,
+    Pong(Bytes),
     /// With the code, if it gives one.
     Close(Option<u16>),
     /// One for which there was no memory.
@@ -145,7 +145,8 @@ impl Decoder {
             _ => {}
         }
         let so_far = self.message.as_ref().map_or(0, |(_, text)| text.len());
-        if frame.left > self.message_bytes_max.saturating_sub(so_far) as u64 {
+        let room = self.message_bytes_max.saturating_sub(so_far) as u64;
+        if frame.opcode < CLOSE && frame.left > room {
             return Err(Fault::TooLarge);
         }
         input.advance(head);
@@ -238,14 +239,21 @@ fn data(content: Content, payload: Bytes) -> Result<Message, Fault> {
 fn control(opcode: u8, payload: Bytes) -> Result<Message, Fault> {
     match (opcode, payload.split_first_chunk::<2>()) {
         (PING, _) => Ok(Message::Ping(payload)),
-        (PONG, _) => Ok(Message::Pong),
-        (_, Some((code, reason))) => match std::str::from_utf8(reason) {
-            Ok(_) => Ok(Message::Close(Some(u16::from_be_bytes(*code)))),
-            Err(_) => Err(Fault::NotUtf8),
-        },
+        (PONG, _) => Ok(Message::Pong(payload)),
+        (_, Some((code, reason))) => close(u16::from_be_bytes(*code), reason),
         (_, None) if payload.is_empty() => Ok(Message::Close(None)),
         (_, None) => Err(Fault::Protocol("a close frame has a code of two bytes")),
     }
+}
+
+/// Checks a close frame. Only the codes of RFC 6455, section 7.4, and of the IANA registry may be sent: 1004 is reserved,
+/// and 1005, 1006 and 1015 exist only in APIs.
+fn close(code: u16, reason: &[u8]) -> Result<Message, Fault> {
+    if !matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999) {
+        return Err(Fault::Protocol("the close code is invalid"));
+    }
+    std::str::from_utf8(reason).map_err(|_| Fault::NotUtf8)?;
+    Ok(Message::Close(Some(code)))
 }
 
 fn unmask(payload: &mut [u8], mask: [u8; 4]) {
@@ -432,6 +440,31 @@ mod tests {
             read(&whole(CLOSE, b"\x03\xe8bye"), &[1]).0,
             [Message::Close(Some(1000))]
         );
+    }
+
+    #[test]
+    fn only_registered_and_private_close_codes_are_valid() {
+        let close = |code: u16| read(&masked(0x80 | CLOSE, [7; 4], &code.to_be_bytes()), &[99]);
+        for code in [1000, 1003, 1007, 1011, 1012, 1014, 3000, 3999, 4000, 4999] {
+            assert_eq!(close(code), (vec![Message::Close(Some(code))], None));
+        }
+        for code in [
+            0, 999, 1004, 1005, 1006, 1015, 1016, 1100, 2000, 2999, 5000, 65535,
+        ] {
+            let invalid = Fault::Protocol("the close code is invalid");
+            assert_eq!(close(code), (vec![], Some(invalid)), "{code}");
+        }
+    }
+
+    #[test]
+    fn a_ping_does_not_count_towards_the_size_of_a_message() {
+        let frames = [
+            masked(TEXT, [7; 4], &[b' '; MAX]),
+            masked(0x80 | PING, [7; 4], b"?"),
+            masked(0x80 | CONTINUATION, [7; 4], b""),
+        ];
+        let (messages, fault) = read(&frames.concat(), &[1000]);
+        assert_eq!((messages.len(), fault), (2, None));
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(super) struct Socket {
     /// For a message that is not whole.
     memory: Upload,
     door: Door,
+    received: u64,
+    sent: u64,
 }
 
 impl Socket {
@@ -45,7 +47,14 @@ impl Socket {
             output: BytesMut::new(),
             memory: door.budget().upload(),
             door: door.clone(),
+            received: 0,
+            sent: 0,
         }
+    }
+
+    /// Returns the numbers of bytes received and sent so far.
+    pub(super) const fn positions(&self) -> (u64, u64) {
+        (self.received, self.sent)
     }
 
     /// The next message. May be dropped while it waits: nothing is lost.
@@ -70,7 +79,7 @@ impl Socket {
             tokio::select! {
                 read = self.connection.read_buf(&mut self.input) => match read {
                     Ok(0) | Err(_) => return Err(End::Gone),
-                    Ok(_) => {}
+                    Ok(bytes) => self.received += bytes as u64,
                 },
                 () = self.memory.is_wanted() => self.give_way(),
             }
@@ -104,6 +113,7 @@ impl Socket {
     }
 
     async fn write(&mut self) -> io::Result<()> {
+        self.sent += self.output.len() as u64;
         self.connection.write_all_buf(&mut self.output).await?;
         if self.output.capacity() > WRITE_BYTES {
             self.output = BytesMut::new();

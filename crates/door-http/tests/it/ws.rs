@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::node::{Node, PATIENCE, node, node_with, until};
@@ -123,6 +123,50 @@ async fn a_silent_client_is_let_go() {
     );
     let answer = node.raw(request.as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 101"), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_listener_survives_a_pause_after_a_busy_time() {
+    const HEARTBEAT: Duration = Duration::from_millis(300);
+    let node = node_with(ServerOptions {
+        heartbeat: HEARTBEAT,
+        ..Default::default()
+    })
+    .await;
+    node.publish("t", "m").await;
+    let mut socket = open(&node, "/topics/t/ws").await;
+    let publish = async {
+        for _ in 0..12 {
+            node.publish("t", "busy").await;
+            tokio::time::sleep(HEARTBEAT / 3).await;
+        }
+        tokio::time::sleep(2 * HEARTBEAT).await;
+        node.publish("t", "last").await;
+    };
+    let listen = async { while next(&mut socket).await["record"]["message"] != "last" {} };
+    tokio::join!(publish, listen);
+}
+
+/// Neither client can answer a ping: one has a backlog before it, the other is in the middle of a frame.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_readers_and_slow_writers_stay_connected() {
+    const HEARTBEAT: Duration = Duration::from_millis(300);
+    let node = node_with(ServerOptions {
+        heartbeat: HEARTBEAT,
+        ..Default::default()
+    })
+    .await;
+    node.publish("t", &"x".repeat(100_000)).await;
+    let mut reader = open(&node, "/topics/t/ws?from=earliest").await;
+    let mut writer = open(&node, "/topics/t/ws?from=none").await;
+    for byte in b"\x81\x8f\0\0\0\0{\"message\":\"m\"}" {
+        writer.get_mut().write_all(&[*byte]).await.unwrap();
+        tokio::time::sleep(HEARTBEAT / 3).await;
+    }
+    assert_eq!(receipt(&mut writer).await["offset"], 1);
+    for offset in 0..2 {
+        assert_eq!(next(&mut reader).await["record"]["offset"], offset);
+    }
 }
 
 /// A client that does not wait for its receipts is made to, before it fills the node's memory.
@@ -263,7 +307,16 @@ async fn a_client_hears_why_its_socket_is_closed() {
     .await;
     node.publish("t", "m").await;
     let text = |bytes: &[u8]| Frame::message(bytes.to_vec(), OpCode::Data(Data::Text), true);
+    let close = |bytes: &[u8]| {
+        let mut frame = Frame::ping(bytes.to_vec());
+        frame.header_mut().opcode = OpCode::Control(Control::Close);
+        frame
+    };
     let cases = [
+        (close(&1005_u16.to_be_bytes()), 1002, "close code"),
+        (close(b"\x03"), 1002, "two bytes"),
+        (close(b"\x03\xe8\xff"), 1007, "UTF-8"),
+        (close(&4000_u16.to_be_bytes()), 4000, ""),
         (text(&vec![b' '; 10 * MAX]), 1009, "at most 100000 bytes"),
         (text(b"\xff"), 1007, "UTF-8"),
         (

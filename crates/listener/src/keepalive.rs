@@ -1,0 +1,92 @@
+//! Decides when a client that is pinged at a fixed interval counts as dead. Used by WebSocket and HTTP/2.
+//!
+//! Time is counted in pings, so a pause of the node is never held against the client. A ping travels behind the data
+//! that was sent before it, so that data extends the timeout.
+
+/// Bytes that the slowest reader consumes between two pings.
+const BYTES_PER_PING: u64 = 4096;
+/// Upper bound of the extension: an hour at the default interval.
+const EXTRA_PINGS_MAX: u64 = 240;
+
+/// The liveness of one connection. Positions are byte counts since its start.
+#[derive(Debug)]
+pub struct Keepalive {
+    /// Intervals without input after which a client with nothing to read is dead.
+    intervals_max: u64,
+    intervals_left: u64,
+    /// The input position at the last tick.
+    received: Option<u64>,
+    /// The output position up to which the client has read.
+    confirmed: u64,
+}
+
+impl Keepalive {
+    /// Creates the state of a client that has `intervals_max` intervals to answer a ping.
+    pub const fn new(intervals_max: u64) -> Self {
+        Self {
+            intervals_max,
+            intervals_left: intervals_max,
+            received: None,
+            confirmed: 0,
+        }
+    }
+
+    /// Ends an interval, and returns whether the client counts as alive. If so, the caller sends a ping.
+    pub fn tick(&mut self, received: u64, sent: u64) -> bool {
+        if self.received.replace(received) == Some(received) {
+            self.intervals_left = self.intervals_left.saturating_sub(1);
+        } else {
+            let unread = sent.saturating_sub(self.confirmed);
+            let extra = (unread / BYTES_PER_PING).min(EXTRA_PINGS_MAX);
+            self.intervals_left = self.intervals_max + extra;
+        }
+        self.intervals_left > 0
+    }
+
+    /// Records the answer to the ping that was sent at this output position.
+    pub const fn confirm(&mut self, sent: u64) {
+        self.confirmed = sent;
+    }
+
+    /// Restarts the timeout at the next tick, as input does.
+    pub const fn restart(&mut self) {
+        self.received = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Counts the pings that a silent client gets.
+    fn pings(keepalive: &mut Keepalive, received: u64, sent: u64) -> usize {
+        (0..1000)
+            .take_while(|_| keepalive.tick(received, sent))
+            .count()
+    }
+
+    #[test]
+    fn unread_data_extends_the_timeout() {
+        let rows = [
+            (0, 0, 3),
+            (10 * BYTES_PER_PING, 0, 13),
+            (10 * BYTES_PER_PING, 8 * BYTES_PER_PING, 5),
+            (u64::MAX, 0, 243),
+            (0, u64::MAX, 3),
+        ];
+        for (sent, confirmed, expected) in rows {
+            let mut keepalive = Keepalive::new(3);
+            keepalive.confirm(confirmed);
+            assert_eq!(pings(&mut keepalive, 0, sent), expected);
+        }
+    }
+
+    #[test]
+    fn any_input_restarts_the_timeout() {
+        let mut keepalive = Keepalive::new(3);
+        assert!((0..100).all(|tick| keepalive.tick(tick / 3, 0)));
+        assert_eq!(pings(&mut keepalive, 1000, 0), 3);
+        keepalive.restart();
+        assert_eq!(pings(&mut keepalive, 1000, 0), 3);
+    }
+}
