@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::CallError;
+use super::{CallError, ProxyErrorKind};
 
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The longest `Retry-After` that is obeyed while nodes are away. A maintenance page often names an hour.
+const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Time left for trying again, counted from the last success.
 #[derive(Debug)]
@@ -52,24 +54,36 @@ impl Backoff {
         self.pause = PAUSE_FIRST;
     }
 
-    /// Pauses before the next try; `false` at once when there will be none.
+    /// Pauses before the next attempt. Returns `false` at once if there is no time for one.
     pub async fn pause(&mut self, error: &CallError) -> bool {
-        let has_time = self.has_time_after(error);
-        if has_time {
-            tokio::time::sleep(self.pause).await;
-            self.pause = (self.pause * 2).min(PAUSE_MAX);
-        }
-        has_time
+        let Some(pause) = self.next_pause(error) else {
+            return false;
+        };
+        tokio::time::sleep(pause).await;
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        true
     }
 
-    /// Whether there is time for another try.
+    /// Returns whether there is time for another attempt.
     pub fn has_time_after(&mut self, error: &CallError) -> bool {
+        self.next_pause(error).is_some()
+    }
+
+    fn next_pause(&mut self, error: &CallError) -> Option<Duration> {
         let now = Instant::now();
         let since = *self.since.get_or_insert(now);
         let given = match error {
-            CallError::Refused { .. } => self.busy,
+            CallError::Refused { .. } | CallError::Proxy(_) => self.busy,
             _ => self.unreachable,
         };
-        now.duration_since(since).saturating_add(self.pause) <= given
+        let left = given.saturating_sub(now.duration_since(since));
+        let asked = match error {
+            CallError::Proxy(it) if it.kind == ProxyErrorKind::RateLimited => it.retry_after,
+            CallError::Proxy(it) => it
+                .retry_after
+                .filter(|it| *it <= left.min(OUTAGE_PAUSE_MAX)),
+            _ => None,
+        };
+        Some(self.pause.max(asked.unwrap_or_default())).filter(|pause| *pause <= left)
     }
 }

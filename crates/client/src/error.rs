@@ -2,10 +2,12 @@
 
 use http_api::{ErrorAnswer, ErrorBody};
 use reqwest::StatusCode;
+use reqwest::header::HeaderMap;
 use thiserror::Error;
 
 use super::Request;
 use crate::escape::escaped;
+use crate::proxy::{ProxyError, is_gateway_status};
 use crate::url::ServerUrl;
 
 /// Why there is no answer to work with.
@@ -32,6 +34,9 @@ pub enum CallError {
     /// TLS has refused a certificate, or a secret would travel in clear. Nothing was done.
     #[error("{0}")]
     Insecure(String),
+    /// A reverse proxy, or another server that is no node, has answered.
+    #[error("{0}")]
+    Proxy(Box<ProxyError>),
     /// An answer that no Hark node gives.
     #[error("the server's answer is invalid: {0}\nIs it a Hark node of the same version?")]
     Strange(String),
@@ -59,7 +64,7 @@ impl CallError {
         match self {
             Self::Unreachable(_) => true,
             Self::Lost(_) => request.repeatable,
-            Self::Refused { .. } => {
+            Self::Refused { .. } | Self::Proxy(_) => {
                 self.is_passing() && (request.repeatable || !self.may_be_done())
             }
             Self::Strange(_) | Self::Insecure(_) => false,
@@ -76,6 +81,7 @@ impl CallError {
         match self {
             Self::Unreachable(_) | Self::Lost(_) => true,
             Self::Refused { status, .. } => is_busy(*status),
+            Self::Proxy(error) => error.is_transient(),
             Self::Strange(_) | Self::Insecure(_) => false,
         }
     }
@@ -98,6 +104,7 @@ impl CallError {
         match self {
             Self::Unreachable(_) | Self::Insecure(_) => false,
             Self::Lost(_) | Self::Strange(_) => true,
+            Self::Proxy(error) => error.may_be_forwarded(),
             Self::Refused { status, code, .. } => {
                 let is_uncertain = UNCERTAIN.contains(&code.as_str());
                 status.is_server_error() && (is_uncertain || !is_busy(*status))
@@ -143,12 +150,16 @@ impl CallError {
         Self::lost(error)
     }
 
-    pub(super) fn refusal(server: &ServerUrl, status: StatusCode, body: &[u8]) -> Self {
+    /// Classifies a response that is not the requested answer.
+    pub(super) fn from_response(
+        server: &ServerUrl,
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> Self {
         match serde_json::from_slice::<ErrorAnswer>(body) {
-            Ok(answer) => Self::from_answer(status, answer.error),
-            Err(_) => Self::Strange(format!(
-                "{server} answered with status {status} and no code"
-            )),
+            Ok(answer) if !is_gateway_status(status) => Self::from_answer(status, answer.error),
+            _ => Self::Proxy(Box::new(ProxyError::new(server, status, headers, body))),
         }
     }
 

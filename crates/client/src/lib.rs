@@ -13,18 +13,20 @@ mod hedge;
 mod liveness;
 mod overview;
 pub mod producer;
+mod proxy;
 pub mod ranges;
 mod request;
 mod send;
 mod servers;
 pub mod sse;
 pub mod url;
+mod wait_limit;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;
@@ -32,11 +34,13 @@ use tokio::time::Instant;
 
 use self::hedge::Hedging;
 use self::servers::{Server, Servers};
+use self::wait_limit::WaitLimit;
 use crate::url::{ServerUrl, UrlText};
 pub use access::{Access, Login, plain_http};
 pub use backoff::Backoff;
 pub use error::{CallError, InvalidServer};
 pub use overview::Overview;
+pub use proxy::{ProxyError, ProxyErrorKind};
 pub use request::Request;
 pub use tls::Identity;
 
@@ -66,6 +70,7 @@ pub struct Client {
     http: reqwest::Client,
     servers: Arc<Mutex<Servers>>,
     hedging: Arc<Hedging>,
+    wait_limit: Arc<Mutex<Option<WaitLimit>>>,
     access: Arc<Access>,
 }
 
@@ -94,6 +99,7 @@ impl Client {
             http,
             servers: Arc::new(Mutex::new(Servers::new(servers))),
             hedging: Arc::default(),
+            wait_limit: Arc::default(),
             access: Arc::new(access),
         })
     }
@@ -130,14 +136,18 @@ impl Client {
         request: &Request,
         mut backoff: Backoff,
     ) -> Result<T, CallError> {
+        let mut is_outcome_unknown = false;
         loop {
-            match self.ask(request).await {
+            let mut error = match self.ask(request).await {
                 Ok(answer) => return Ok(answer),
-                Err(error) => {
-                    if !(error.may_repeat(request) && backoff.pause(&error).await) {
-                        return Err(error);
-                    }
+                Err(error) => error,
+            };
+            is_outcome_unknown |= request.is_change() && error.may_be_done();
+            if !(error.may_repeat(request) && backoff.pause(&error).await) {
+                if let CallError::Proxy(error) = &mut error {
+                    error.is_outcome_unknown = is_outcome_unknown;
                 }
+                return Err(error);
             }
         }
     }
@@ -222,8 +232,20 @@ impl Client {
                 let others = others.map(|node| format!("{scheme}://{node}"));
                 self.servers.lock().learn(cluster.as_deref(), others);
             }
-            Err(_) => self.servers.lock().failed(&server.url),
+            Err(_) => {
+                self.servers.lock().failed(&server.url);
+                if server.is_proxy {
+                    self.probe_learned().await;
+                }
+            }
         }
+    }
+
+    /// Finds the learned nodes that can be reached without the proxy, so that requests can fail over to them.
+    async fn probe_learned(&self) {
+        let servers = self.servers.lock().in_turn();
+        let probes = servers.iter().take(SERVERS_MAX).map(|it| self.check(it));
+        join_all(probes).await;
     }
 
     /// Asks again and again, for as long as the command runs: nodes come and go.
@@ -272,7 +294,10 @@ impl Client {
 }
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
-    serde_json::from_slice(body).map_err(|error| CallError::Strange(error.to_string()))
+    serde_json::from_slice(body).map_err(|error| match body.trim_ascii_start() {
+        [b'<', ..] => CallError::Strange("it is a web page, perhaps a proxy's".to_owned()),
+        _ => CallError::Strange(error.to_string()),
+    })
 }
 
 /// A whole body, within limits.

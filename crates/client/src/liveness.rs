@@ -4,6 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use super::{CallError, Client};
+use crate::request::url_of;
 use crate::url::ServerUrl;
 
 /// An answer that takes longer makes the client ask for a sign of life.
@@ -44,9 +45,10 @@ impl Client {
 
     /// Any answer is a sign of life, and so is a refusal: only silence is none.
     async fn is_alive(&self, server: &ServerUrl) -> bool {
-        let mut url = server.without_login().exposed().clone();
-        url.set_path("/healthz");
-        url.set_query(None);
+        // `server` may be the URL of a request. The configured one has the proxy's path prefix and nothing else.
+        let base = self.servers.lock().base_of(server);
+        let base = base.as_ref().unwrap_or(server).without_login();
+        let url = url_of(&base, &["healthz".to_owned()]);
         let asked = self.http.get(url).timeout(SIGN_TIMEOUT).send().await;
         !asked.is_err_and(|error| error.is_timeout())
     }

@@ -255,7 +255,8 @@ async fn introduce(
             was_there = true;
             backoff = lasting();
         }
-        if retry.is_asked_for && error.may_pass() && !std::mem::replace(&mut is_told, true) {
+        let is_worth_a_notice = retry.is_asked_for || matches!(error, CallError::Proxy(_));
+        if is_worth_a_notice && error.may_pass() && !std::mem::replace(&mut is_told, true) {
             notify(Notice::Retrying(&error));
         }
         if !(error.may_pass() && backoff.pause(&error).await) {

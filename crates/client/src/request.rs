@@ -29,6 +29,8 @@ pub struct Request {
     body: Bytes,
     /// How long the answer may take; `None` for streams.
     timeout: Option<Duration>,
+    /// How long the node may hold the answer back.
+    pub(crate) wait: Duration,
     /// Whether doing it twice is the same as doing it once.
     pub repeatable: bool,
     /// Whether it or its answer holds a password or a token.
@@ -65,6 +67,7 @@ impl Request {
             headers: Vec::new(),
             body: Bytes::new(),
             timeout: Some(ANSWER_TIMEOUT),
+            wait: Duration::ZERO,
             repeatable,
             has_secret: false,
         }
@@ -113,6 +116,7 @@ impl Request {
 
     /// With an answer that the node may hold back this long.
     pub fn waits(mut self, wait: Duration) -> Self {
+        self.wait = wait;
         self.timeout = Some(wait.saturating_add(WAIT_MARGIN));
         self
     }
@@ -144,6 +148,11 @@ impl Request {
     /// Whether its answer never ends.
     pub(super) const fn is_stream(&self) -> bool {
         self.timeout.is_none()
+    }
+
+    /// Returns whether it changes anything.
+    pub(super) fn is_change(&self) -> bool {
+        self.method != Method::GET
     }
 
     /// The request to this server.
@@ -195,7 +204,7 @@ fn owned(path: &[&str]) -> Vec<String> {
     path.iter().map(|&segment| segment.to_owned()).collect()
 }
 
-fn url_of(server: &ServerUrl, path: &[String]) -> Url {
+pub(crate) fn url_of(server: &ServerUrl, path: &[String]) -> Url {
     let mut url = server.exposed().clone();
     if let Ok(mut segments) = url.path_segments_mut() {
         segments.pop_if_empty().extend(path);

@@ -2,9 +2,10 @@
 
 use reqwest::header::WWW_AUTHENTICATE;
 use reqwest::{Response, StatusCode};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::access::keeps_secrets;
+use crate::proxy::is_html;
 use crate::url::ServerUrl;
 use crate::{CallError, Client, Request, STREAM_TIMEOUT, read_body};
 
@@ -16,17 +17,26 @@ impl Client {
     ) -> Result<Response, CallError> {
         let has_secret = request.has_secret || self.access.login.is_some() || server.has_login();
         let is_exposed = has_secret && !keeps_secrets(server.exposed());
-        let response = match server.has_login() {
+        let begun = Instant::now();
+        let mut response = match server.has_login() {
             _ if !is_exposed => self.send_to(server, request).await?,
             true if !request.has_secret => Box::pin(self.send_to_proxy(server, request)).await?,
             _ => return Err(CallError::Insecure(in_clear(server))),
         };
-        if response.status().is_success() {
+        let status = response.status();
+        if status.is_success() && !is_html(response.headers()) {
             return Ok(response);
         }
-        let status = response.status();
-        let body = read_body(response).await.unwrap_or_default();
-        Err(CallError::refusal(server, status, &body))
+        let headers = std::mem::take(response.headers_mut());
+        // A stream has no timeout of its own, and an error page may never end.
+        let body = timeout(STREAM_TIMEOUT, read_body(response)).await;
+        let body = body.ok().and_then(Result::ok).unwrap_or_default();
+        let error = CallError::from_response(server, status, &headers, &body);
+        if matches!(error, CallError::Proxy(_)) {
+            self.servers.lock().mark_as_proxy(server);
+            self.limit_waits(request, begun.elapsed(), &error);
+        }
+        Err(error)
     }
 
     /// A login in a plain URL is sent to a proxy that asks for it, and never to a node.

@@ -3,6 +3,9 @@
 //! Those that were named come first, then the others of their cluster, as a node tells. A learned
 //! address may mean another machine here than it does there, so before anything is asked of a learned
 //! server it has to say that it is of the same cluster.
+//!
+//! The nodes behind a proxy often cannot be reached directly, and each attempt would cost a timeout. So when a proxy fails,
+//! the turn passes only to named servers and to learned ones that have answered.
 
 use reqwest::Url;
 
@@ -30,6 +33,8 @@ pub(super) struct Server {
     pub url: ServerUrl,
     /// Whether it must say first which cluster it is of.
     pub is_doubtful: bool,
+    /// Whether a proxy has answered at this address.
+    pub is_proxy: bool,
     is_named: bool,
 }
 
@@ -79,8 +84,24 @@ impl Servers {
             server.is_doubtful = !server.is_named;
         }
         if at == self.current {
-            self.current = (at + 1) % self.list.len().max(1);
+            let is_proxy = self.list.get(at).is_some_and(|server| server.is_proxy);
+            let after = self.list.iter().enumerate().cycle().skip(at + 1);
+            let mut after = after.take(self.list.len());
+            let next = after.find(|(_, server)| !(is_proxy && server.is_doubtful));
+            self.current = next.map_or(at, |(next, _)| next);
         }
+    }
+
+    /// Records that a proxy has answered at this address.
+    pub(super) fn mark_as_proxy(&mut self, url: &ServerUrl) {
+        if let Some(server) = self.position(url).and_then(|at| self.list.get_mut(at)) {
+            server.is_proxy = true;
+        }
+    }
+
+    /// Returns the URL of the server to which a request with this URL went.
+    pub(super) fn base_of(&self, url: &ServerUrl) -> Option<ServerUrl> {
+        Some(self.list.get(self.position(url)?)?.url.clone())
     }
 
     /// A doubtful one has said of which cluster it is; whether it may be asked.
@@ -123,20 +144,36 @@ impl Servers {
     }
 
     fn add(&mut self, url: ServerUrl, is_named: bool) {
-        if self.list.len() < SERVERS_MAX && self.position(&url).is_none() {
+        // Named servers may share a proxy and differ by their path prefix. Nodes advertise no prefix.
+        let is_same = |server: &Server| {
+            server.url.exposed().origin() == url.exposed().origin()
+                && (!is_named || prefix(&server.url) == prefix(&url))
+        };
+        if self.list.len() < SERVERS_MAX && !self.list.iter().any(is_same) {
             self.list.push(Server {
                 url,
                 is_doubtful: !is_named,
+                is_proxy: false,
                 is_named,
             });
         }
     }
 
-    /// By where it is, whatever path was asked for there.
+    /// Finds the server of a request's URL: the one with its origin and the longest matching path prefix.
     fn position(&self, url: &ServerUrl) -> Option<usize> {
-        let is_there = |server: &Server| server.url.exposed().origin() == url.exposed().origin();
-        self.list.iter().position(is_there)
+        let (origin, path) = (url.exposed().origin(), url.exposed().path());
+        let matching = self.list.iter().enumerate().filter(|(_, server)| {
+            let rest = path.strip_prefix(prefix(&server.url));
+            rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))
+                && server.url.exposed().origin() == origin
+        });
+        let longest = matching.max_by_key(|(_, server)| prefix(&server.url).len());
+        longest.map(|(at, _)| at)
     }
+}
+
+fn prefix(server: &ServerUrl) -> &str {
+    server.exposed().path().trim_end_matches('/')
 }
 
 fn url(told: &str) -> Option<ServerUrl> {
@@ -222,6 +259,26 @@ mod tests {
         assert_eq!(turns(&servers), "c? e? a b");
         servers.learn(CLUSTER, plain([]));
         assert_eq!(turns(&servers), "a b");
+    }
+
+    #[test]
+    fn a_failed_proxy_is_left_only_for_nodes_that_have_answered() {
+        let mut servers = servers(&["proxy:1"]);
+        servers.learn(CLUSTER, plain(["b:1", "c:1"]));
+        servers.mark_as_proxy(&at("proxy:1"));
+        servers.failed(&at("proxy:1"));
+        assert_eq!(turns(&servers), "proxy b? c?");
+        servers.has_said(&at("c:1"), CLUSTER);
+        servers.failed(&at("proxy:1"));
+        assert_eq!(turns(&servers), "c proxy b?");
+    }
+
+    #[test]
+    fn a_node_that_advertises_its_proxy_keeps_the_path_prefix() {
+        let named = Url::parse("http://proxy:1/hark").unwrap();
+        let mut servers = Servers::new(vec![named.into()]);
+        servers.learn(CLUSTER, plain(["proxy:1"]));
+        assert_eq!(turns(&servers), "proxy");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::{fmt, io};
 
 use client::producer::Undelivered;
-use client::{CallError, InvalidServer};
+use client::{CallError, InvalidServer, ProxyError, ProxyErrorKind};
 
 /// Exit codes. They never change their meaning; `hark --help` and the README list them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,6 +128,7 @@ impl From<CallError> for Failure {
         let exit = match &error {
             CallError::Unreachable(_) => Exit::Unreachable,
             CallError::Insecure(_) => Exit::Denied,
+            CallError::Proxy(error) => exit_of_proxy(error),
             _ if error.is_about_login() || error.code() == Some("tls_required") => Exit::Denied,
             CallError::Refused { status, .. } if *status == 404 => Exit::NotFound,
             CallError::Refused { .. } if error.is_passing() => Exit::Busy,
@@ -139,6 +140,19 @@ impl From<CallError> for Failure {
             _ => "",
         };
         Self::new(exit, format!("{error}{advice}"))
+    }
+}
+
+/// A proxy's 404 is not [`Exit::NotFound`]: scripts would conclude that the topic does not exist.
+const fn exit_of_proxy(error: &ProxyError) -> Exit {
+    use ProxyErrorKind::*;
+    match error.kind {
+        _ if error.is_outcome_unknown() => Exit::Failed,
+        NoUpstream | UpstreamFailed | UpstreamTimeout => Exit::Unreachable,
+        RateLimited | RequestTimeout => Exit::Busy,
+        Denied | NeedsTls => Exit::Denied,
+        BodyTooLarge => Exit::Refused,
+        Other => Exit::Failed,
     }
 }
 

@@ -71,7 +71,7 @@ impl Ahead {
         let wait = match reading.until {
             _ if is_backlog => Duration::ZERO,
             Some(_) => WAIT_BEFORE_END,
-            None => WAIT,
+            None => client.poll_wait(WAIT),
         };
         let request = Request::get(&["topics", topic, "batches"])
             .or_post(&["topics", topic, "fetch"])

@@ -8,11 +8,14 @@ use client::{CallError, Request};
 use http_api::{GapAnswer, RecordAnswer, SocketFrame};
 use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
+use tokio::time::Instant;
 
 use super::{End, Ending, Reading, batches};
 
 /// A node sends a sign of life every 15 seconds; after this much silence the connection is dead.
 const SILENCE_MAX: Duration = Duration::from_secs(35);
+/// A stream that is cut after this time has worked: a proxy with a short timeout cuts every idle one.
+const WORKED_AFTER: Duration = Duration::from_secs(1);
 
 /// Where to go on.
 #[derive(Debug, Clone)]
@@ -85,7 +88,7 @@ async fn read_events(
 ) -> Outcome<Result<(), CallError>> {
     let mut parser = Parser::default();
     reading.reached().await;
-    let mut pieces = 0_u64;
+    let (mut pieces, opened) = (0_u64, Instant::now());
     while !reading.is_done() {
         let server = response.url().clone().into();
         let next = next_chunk(&mut response);
@@ -96,6 +99,9 @@ async fn read_events(
         let chunk = match next.and_then(|chunk| chunk) {
             Ok(chunk) => chunk,
             Err(error) => {
+                if pieces > 0 && opened.elapsed() >= WORKED_AFTER {
+                    reading.retry.succeeded();
+                }
                 reading.context.client.give_up(&response);
                 return Ok(Err(error));
             }

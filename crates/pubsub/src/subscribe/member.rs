@@ -154,7 +154,7 @@ impl Member {
     }
 
     fn poll(&self) -> Request {
-        let wait = match self.reading.retry.has_reached() {
+        let wait = match self.reading.retry.is_connected() {
             false => POLL_WAIT_FIRST,
             true if self.reading.until.is_some() || self.progress.has_revoked() => POLL_WAIT_AT_END,
             true => self.idle.due_in().unwrap_or(POLL_WAIT),
@@ -166,7 +166,7 @@ impl Member {
         };
         let most = pace.clamp(POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX) as u64;
         let left = self.reading.printer.quota().left().unwrap_or(u64::MAX);
-        self.request(left.min(most), wait)
+        self.request(left.min(most), self.reading.context.client.poll_wait(wait))
     }
 
     /// A poll that commits what is finished.

@@ -42,6 +42,11 @@ impl Retry {
         self.was_there
     }
 
+    /// Returns whether the last request succeeded. If not, the next poll should be brief, so that its answer ends the retries.
+    pub(super) const fn is_connected(&self) -> bool {
+        self.was_there && !self.told
+    }
+
     /// Why nothing comes, while the server that was there is away.
     pub(super) fn trouble(&self) -> Option<String> {
         self.last_error.clone().filter(|_| self.told)

@@ -257,7 +257,7 @@ fn is_about_record(error: &CallError) -> bool {
         CallError::Refused { status, .. } => {
             [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE].contains(status)
         }
-        CallError::Strange(why) => why.contains(&StatusCode::PAYLOAD_TOO_LARGE.to_string()),
+        CallError::Proxy(error) => error.status == StatusCode::PAYLOAD_TOO_LARGE,
         _ => false,
     }
 }

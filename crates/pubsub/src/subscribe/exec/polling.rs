@@ -69,7 +69,7 @@ impl Runner {
             return;
         }
         let commit = self.commit_for_poll();
-        let is_brief = !self.reading.retry.has_reached()
+        let is_brief = !self.reading.retry.is_connected()
             || self.reading.until.is_some()
             || self.queue.is_handing_over();
         let (pause, most, wait) = match &self.member {
@@ -119,6 +119,7 @@ impl Runner {
     }
 
     fn poll(&self, most: usize, wait: Duration) -> Request {
+        let wait = self.reading.context.client.poll_wait(wait);
         let request = Request::get(&["poll"])
             .or_post(&["poll"])
             .query("topic", &self.reading.topic)
