@@ -10,11 +10,12 @@ use std::future::pending;
 use std::sync::Arc;
 
 use catalog::Catalog;
-use login::{Operation, Resource, Rules, Throttle, Verified};
-use parking_lot::{Mutex, RwLock};
+use login::{Operation, Resource, Rules};
+use parking_lot::RwLock;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 
+use self::log_in::Logins;
 pub use self::principal::Principal;
 use self::principal::Who;
 use crate::api::{LoginMode, LoginOptions};
@@ -34,9 +35,7 @@ pub(crate) struct Access {
     rules: RwLock<(Arc<Catalog>, Arc<Rules>)>,
     /// The last catalog in which users or rules have changed.
     changes: watch::Sender<Arc<Catalog>>,
-    /// Made with the first success.
-    verified: RwLock<Option<Verified>>,
-    throttle: Mutex<Throttle>,
+    logins: Logins,
     checks: Arc<Semaphore>,
 }
 
@@ -45,8 +44,7 @@ impl Access {
         Arc::new(Self {
             changes: watch::Sender::new(node.catalog()),
             rules: RwLock::default(),
-            verified: RwLock::default(),
-            throttle: Mutex::default(),
+            logins: Logins::default(),
             checks: Arc::new(Semaphore::new(CHECKS_AT_ONCE)),
             node,
             remote,

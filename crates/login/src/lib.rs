@@ -1,12 +1,13 @@
 //! Who a client is, and what it may do. Pure: time and randomness are parameters.
 //!
 //! A door turns what a client sent into a [`Proof`]. It is checked against the user's [`Account`], which the catalog
-//! stores as the credential. [`Verified`] spares a second check of a password, and a [`Throttle`] slows down guessing.
-//! [`Rules`] say what the user may do.
+//! stores as the credential. [`Verified`] and [`Rejected`] spare a second check of a password, and a [`Throttle`] slows
+//! down guessing. [`Rules`] say what the user may do.
 
 mod account;
 mod names;
 mod proof;
+mod rejected;
 mod rules;
 mod scram;
 mod throttle;
@@ -20,6 +21,7 @@ pub use names::{
     operation_name, parse_operation, parse_pattern, pattern_parts,
 };
 pub use proof::{Proof, Secret};
+pub use rejected::{Attempt, Rejected, Rejection};
 pub use rules::{Resource, Rules};
 pub use scram::{PasswordKeys, ScramKeys};
 pub use throttle::Throttle;

@@ -46,7 +46,7 @@ impl Proof {
         let text = str::from_utf8(value).unwrap_or_default().trim();
         match text.split_once([' ', '\t']) {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("basic") => {
-                let why = "'Basic' is followed by NAME:PASSWORD in UTF-8, as base64";
+                let why = "'Basic' is followed by NAME:PASSWORD as base64";
                 Self::of_basic(rest.trim()).unwrap_or(Self::Malformed(why))
             }
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("bearer") => {
@@ -87,9 +87,22 @@ impl Proof {
 
     fn of_basic(encoded: &str) -> Option<Self> {
         let bytes = Zeroizing::new(STANDARD_PAD_INDIFFERENT.decode(encoded).ok()?);
-        let (user, password) = str::from_utf8(&bytes).ok()?.split_once(':')?;
+        let text = Zeroizing::new(match str::from_utf8(&bytes) {
+            Ok(text) => text.to_owned(),
+            // RFC 7617 leaves the encoding open. Python's HTTP clients and `btoa` use Latin-1.
+            Err(_) => bytes.iter().copied().map(from_windows_1252).collect(),
+        });
+        let (user, password) = text.split_once(':')?;
         Some(Self::of_password(user, password))
     }
+}
+
+/// Decodes Windows-1252. It differs from Latin-1 only where that has control characters, which no name or password contains.
+fn from_windows_1252(byte: u8) -> char {
+    const FROM_0X80: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+    let index = byte.checked_sub(0x80);
+    let replaced = index.and_then(|index| FROM_0X80.chars().nth(index.into()));
+    replaced.unwrap_or_else(|| byte.into())
 }
 
 impl Secret {
@@ -131,7 +144,6 @@ mod tests {
             (format!(" bearer\t{text} "), token.clone()),
             (basic(&format!("any:{text}")), token),
             (basic("no colon"), None),
-            ("Basic /zp4".to_owned(), None),
             ("Basic !".to_owned(), None),
             ("Bearer hark_".to_owned(), None),
             ("Digest a".to_owned(), None),
@@ -142,6 +154,20 @@ mod tests {
             let read = Some(Proof::of_header(header.as_bytes()));
             let read = read.filter(|it| !matches!(it, Proof::Malformed(_)));
             assert_eq!(read, expected, "{header}");
+        }
+    }
+
+    #[test]
+    fn a_login_that_is_not_utf_8_is_latin_1() {
+        let rows: [(&[u8], _, _); 3] = [
+            (b"ann:gr\xfcn\xa3", "ann", "grün£"),
+            (b"j\xf6rg:\xa0\xff", "jörg", "\u{a0}ÿ"),
+            (b"ann:\x80\x8a\x99\x9f", "ann", "€Š™Ÿ"),
+        ];
+        for (login, user, password) in rows {
+            let header = format!("Basic {}", STANDARD_PAD_INDIFFERENT.encode(login));
+            let expected = Proof::of_password(user, password);
+            assert_eq!(Proof::of_header(header.as_bytes()), expected);
         }
     }
 

@@ -12,12 +12,13 @@ use model::limits::LOGINS_REMEMBERED_MAX;
 
 use crate::{Hash, sha256};
 
-/// Failures without a pause, for one name from one address.
-const FREE_FOR_NAME: u32 = 3;
+/// Failures without a pause, for one name from one address. After a restart each old password that is still in use
+/// fails once, and that must not hold up the right one.
+const FREE_FOR_NAME: u32 = 10;
 /// The same for all names from one address, which many clients may share.
 const FREE_FOR_ADDRESS: u32 = 100;
 /// The pause doubles with each further failure.
-const PAUSE_FIRST: Duration = Duration::from_millis(250);
+const PAUSE_FIRST: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Failures are forgotten after this time without another.
 const MEMORY: Duration = Duration::from_secs(600);
@@ -27,7 +28,7 @@ const MEMORY: Duration = Duration::from_secs(600);
 pub struct Throttle(HashMap<Key, Failures>);
 
 /// A network, and the hash of a name unless all names count.
-type Key = (IpAddr, Option<Hash>);
+type Key = (Ipv6Addr, Option<Hash>);
 
 #[derive(Debug, Clone, Copy)]
 struct Failures {
@@ -67,12 +68,16 @@ impl Throttle {
     }
 }
 
+/// Returns the addresses that count as one client: an IPv4 address, or the /64 in which one machine can use any address.
+pub(crate) fn network_of(client: IpAddr) -> Ipv6Addr {
+    match client.to_canonical() {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64),
+    }
+}
+
 fn keys(client: IpAddr, name: &str) -> [(Key, u32); 2] {
-    // One machine can use all addresses of its IPv6 network.
-    let network = match client.to_canonical() {
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
-        ip => ip,
-    };
+    let network = network_of(client);
     [
         ((network, Some(sha256(name.as_bytes()))), FREE_FOR_NAME),
         ((network, None), FREE_FOR_ADDRESS),
@@ -92,14 +97,14 @@ mod tests {
     #[test]
     fn pauses_grow_and_are_forgotten() {
         let (mut throttle, mut now, client) = (Throttle::default(), START, ip("192.0.2.1"));
-        let pauses = [(); 8].map(|()| {
+        let pauses = [(); 13].map(|()| {
             throttle.failed(now, client, "ann");
             let pause = throttle.pause(now, client, "ann");
             now = now.after(pause);
             assert!(throttle.pause(now, client, "ann").is_zero());
             pause.as_millis()
         });
-        assert_eq!(pauses, [0, 0, 250, 500, 1000, 2000, 2000, 2000]);
+        assert_eq!(pauses, [0, 0, 0, 0, 0, 0, 0, 0, 0, 500, 1000, 2000, 2000]);
         now = now.after(MEMORY);
         throttle.failed(now, client, "ann");
         assert!(throttle.pause(now, client, "ann").is_zero());

@@ -1,11 +1,13 @@
-//! Checks what a client offers to prove who it is.
+//! Checks logins, and slows down guessing without holding up clients that share the guesser's address.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use catalog::Catalog;
-use login::{PasswordKeys, Proof, Secret, Verified};
+use login::{Attempt, PasswordKeys, Proof, Rejected, Rejection, Secret, Throttle, Verified};
+use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Access;
@@ -14,13 +16,36 @@ use crate::api::{LoginMode, LoginOptions};
 use crate::blocking::unblock;
 use crate::error::AccessError;
 
-/// How long a client waits for its turn before it is told to come back.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// How long the cluster may take to say whether a user or a token is new.
-const FRESH_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a throttled client waits for its check before it gets `too_many_logins`.
+const THROTTLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a login waits for the newest catalog.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The node's memory of recent logins. The caches are created on first use.
+#[derive(Debug, Default)]
+pub(super) struct Logins {
+    verified: RwLock<Option<Verified>>,
+    rejected: Mutex<Option<Rejected>>,
+    password_throttle: Mutex<Throttle>,
+    /// Separate, so that revoked tokens and unknown certificates do not hold up passwords.
+    other_throttle: Mutex<Throttle>,
+    /// How many catalog refreshes have started.
+    refreshes_started: AtomicU64,
+    /// The number of the last finished refresh. Locked while one runs.
+    last_refresh: tokio::sync::Mutex<u64>,
+}
+
+impl Logins {
+    const fn throttle(&self, proof: &Proof) -> &Mutex<Throttle> {
+        match proof {
+            Proof::Password { .. } => &self.password_throttle,
+            _ => &self.other_throttle,
+        }
+    }
+}
 
 impl Access {
-    /// The principal of a client that can be let in without waiting, which nearly every request is.
+    /// Returns the principal of a client that can be accepted without waiting, as nearly every request is.
     pub(crate) fn recognise(
         &self,
         options: &LoginOptions,
@@ -44,57 +69,101 @@ impl Access {
         is_anonymous.then(Principal::default)
     }
 
-    /// The principal of any client. One whose logins have failed waits before this one is checked.
+    /// Returns the principal of any client. After failed logins from its address, a new attempt waits for the throttle.
     pub(crate) async fn log_in(
         self: &Arc<Self>,
         options: &LoginOptions,
         proof: &Proof,
         client: Option<IpAddr>,
     ) -> Result<Principal, AccessError> {
-        let recognised = || self.recognise(options, proof, client);
-        if let Some(principal) = recognised() {
+        if let Some(principal) = self.recognise(options, proof, client) {
             return Ok(principal);
         }
         if *proof == Proof::None {
-            self.has_all_rights(options, &Principal::default(), &self.node.catalog())?;
+            self.has_all_rights(options, &Principal::default(), &self.node.catalog())
+                .inspect_err(|_| self.node.counts.logins_failed.add(1))?;
             return Ok(Principal::default());
         }
-        let (client, name) = (address(client), proof.user().unwrap_or_default());
-        let until = Instant::now() + PATIENCE;
-        self.until_turn(client, name, until).await?;
-        // The user may have been added or changed through another node a moment ago.
-        if self.node.cluster.has_majority() {
-            let _ = timeout(FRESH_PATIENCE, self.node.cluster.fresh()).await;
-        }
-        let turn = loop {
-            let turn = Arc::clone(&self.checks).acquire_owned().await;
-            // Many connections of one client come at once, and one check serves them all.
-            if let Some(principal) = recognised() {
-                return Ok(principal);
+        let (client, deadline) = (address(client), Instant::now() + THROTTLE_TIMEOUT);
+        self.refresh_catalog().await;
+        let permit = loop {
+            // Many connections of one client arrive at once, and one check serves them all.
+            if let Some(outcome) = self.cached_outcome(options, proof, client) {
+                return outcome;
             }
-            if self.pause(client, name).is_zero() {
-                break turn;
+            let pause = self.pause(proof, client);
+            if pause.is_zero() {
+                let permit = Arc::clone(&self.checks).acquire_owned().await;
+                if let Some(outcome) = self.cached_outcome(options, proof, client) {
+                    return outcome;
+                }
+                if self.pause(proof, client).is_zero() {
+                    break permit;
+                }
+            } else if Instant::now() + pause <= deadline {
+                sleep(pause).await;
+            } else {
+                self.node.counts.logins_failed.add(1);
+                return Err(AccessError::TooManyLogins);
             }
-            drop(turn);
-            self.until_turn(client, name, until).await?;
         };
         let (access, proof) = (Arc::clone(self), proof.clone());
-        // To its end, so that a client cannot hang up before its failure counts.
+        // Runs to its end, so that a client cannot disconnect before its failure counts.
         let checked = unblock(move || {
-            let _turn = turn;
+            let _permit = permit;
             access.verify(&proof, client)
         });
         let stopping = |_| AccessError::Unavailable("the node is stopping".to_owned());
         checked.await.map_err(stopping)?
     }
 
-    /// The login that a proof gives without computing keys, expired or not.
+    /// Waits for changes that were made through other nodes a moment ago. Concurrent logins share one consensus read.
+    async fn refresh_catalog(&self) {
+        if !self.node.cluster.has_majority() {
+            return;
+        }
+        let started = &self.logins.refreshes_started;
+        let started_before = started.load(Ordering::SeqCst);
+        let refresh = async {
+            let mut last = self.logins.last_refresh.lock().await;
+            // A refresh that started before this login may have missed the change.
+            if *last <= started_before {
+                let number = started.fetch_add(1, Ordering::SeqCst) + 1;
+                let _ = self.node.cluster.fresh().await;
+                *last = number;
+            }
+        };
+        let _ = timeout(REFRESH_TIMEOUT, refresh).await;
+    }
+
+    /// Returns the outcome of a login that needs no check, because the same one has succeeded or failed before.
+    fn cached_outcome(
+        &self,
+        options: &LoginOptions,
+        proof: &Proof,
+        client: IpAddr,
+    ) -> Option<Result<Principal, AccessError>> {
+        if let Some(principal) = self.recognise(options, proof, Some(client)) {
+            return Some(Ok(principal));
+        }
+        let catalog = self.node.catalog();
+        let keys = password_keys(&catalog, proof);
+        let attempt = Attempt {
+            client,
+            proof,
+            keys: keys.as_ref(),
+        };
+        let has_failed = self.logins.rejected.lock().as_ref()?.contains(attempt);
+        has_failed.then(|| self.conclude(&catalog, attempt))
+    }
+
+    /// Returns the session that a proof gives without computing keys, expired or not.
     fn session(&self, catalog: &Catalog, proof: &Proof, client: IpAddr) -> Option<Session> {
         let user = catalog.user(proof.user()?)?;
         let account = account_of(user);
         let (means, expires) = match proof {
             Proof::Password { password, .. } => {
-                let (keys, verified) = (account.password.as_ref()?, self.verified.read());
+                let (keys, verified) = (account.password.as_ref()?, self.logins.verified.read());
                 let is_right = verified
                     .as_ref()?
                     .contains(client, keys, password.exposed());
@@ -118,12 +187,26 @@ impl Access {
     /// Checks a proof that was not recognised. A password takes milliseconds.
     fn verify(&self, proof: &Proof, client: IpAddr) -> Result<Principal, AccessError> {
         let catalog = self.node.catalog();
-        if let Proof::Password { user, password } = proof {
-            let keys = catalog.user(user).and_then(|it| account_of(it).password);
-            self.remember_if_right(client, keys.as_ref(), password);
+        let keys = password_keys(&catalog, proof);
+        let keys = keys.as_ref();
+        if let Proof::Password { password, .. } = proof {
+            self.remember_if_right(client, keys, password);
         }
-        let why = match (self.session(&catalog, proof, client), proof) {
-            (Some(session), _) => match session.is_admin(&catalog, self.node.time()) {
+        self.conclude(
+            &catalog,
+            Attempt {
+                client,
+                proof,
+                keys,
+            },
+        )
+    }
+
+    /// Accepts or refuses a login whose password, if it has one, has been checked.
+    fn conclude(&self, catalog: &Catalog, attempt: Attempt<'_>) -> Result<Principal, AccessError> {
+        let Attempt { client, proof, .. } = attempt;
+        let why = match (self.session(catalog, proof, client), proof) {
+            (Some(session), _) => match session.is_admin(catalog, self.node.time()) {
                 Ok(_) => return Ok(Principal(Who::User(Arc::new(session)))),
                 Err(ended) => ended.to_string(),
             },
@@ -134,42 +217,48 @@ impl Access {
             (None, Proof::Malformed(why)) => (*why).to_owned(),
             (None, _) => "the name or the password is wrong".to_owned(),
         };
-        let name = proof.user().unwrap_or_default();
-        self.throttle.lock().failed(self.node.now(), client, name);
-        self.node.counts.logins_failed.add(1);
-        // A name that no user has may be a password, typed in the wrong place.
-        let user = catalog.user(name).map(|user| user.name.as_str());
-        tracing::warn!(%client, user, why, "login failed");
+        self.record_failure(catalog, attempt, &why);
         Err(AccessError::NoLogin(why))
+    }
+
+    fn record_failure(&self, catalog: &Catalog, attempt: Attempt<'_>, why: &str) {
+        let Attempt { client, proof, .. } = attempt;
+        let (now, name) = (self.node.now(), proof.user().unwrap_or_default());
+        self.node.counts.logins_failed.add(1);
+        let rejection = (self.logins.rejected.lock())
+            .get_or_insert_with(|| Rejected::new(&*self.node.entropy))
+            .record(now, attempt);
+        if rejection == Rejection::First {
+            self.logins.throttle(proof).lock().failed(now, client, name);
+        }
+        if rejection != Rejection::Repeat {
+            // A name that no user has may be a password, typed in the wrong place.
+            let user = catalog.user(name).map(|user| user.name.as_str());
+            tracing::warn!(%client, user, why, "login failed");
+        }
     }
 
     fn remember_if_right(&self, client: IpAddr, keys: Option<&PasswordKeys>, password: &Secret) {
         if PasswordKeys::accept(keys, password.exposed())
             && let Some(keys) = keys
         {
-            let mut verified = self.verified.write();
+            let mut verified = self.logins.verified.write();
             let verified = verified.get_or_insert_with(|| Verified::new(&*self.node.entropy));
             verified.insert(client, keys, password.exposed());
         }
     }
 
-    fn pause(&self, client: IpAddr, name: &str) -> Duration {
-        self.throttle.lock().pause(self.node.now(), client, name)
+    fn pause(&self, proof: &Proof, client: IpAddr) -> Duration {
+        let (throttle, name) = (
+            self.logins.throttle(proof),
+            proof.user().unwrap_or_default(),
+        );
+        throttle.lock().pause(self.node.now(), client, name)
     }
+}
 
-    async fn until_turn(
-        &self,
-        client: IpAddr,
-        name: &str,
-        until: Instant,
-    ) -> Result<(), AccessError> {
-        match self.pause(client, name) {
-            Duration::ZERO => {}
-            pause if Instant::now() + pause > until => return Err(AccessError::TooManyLogins),
-            pause => sleep(pause).await,
-        }
-        Ok(())
-    }
+fn password_keys(catalog: &Catalog, proof: &Proof) -> Option<PasswordKeys> {
+    account_of(catalog.user(proof.user()?)?).password
 }
 
 /// Clients within the process count as one. An IPv4 client of an IPv6 socket has its IPv4 address.

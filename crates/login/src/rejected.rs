@@ -1,0 +1,177 @@
+//! Logins that were refused, so that repeating one is not treated as a new guess.
+//!
+//! Programs that still have an old password send it again and again. Counting each attempt would keep the
+//! [`Throttle`](crate::Throttle) closed for all clients that share their address, also for those with the right password.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use model::limits::LOGINS_REMEMBERED_MAX;
+use model::{Entropy, Instant};
+use ring::hmac;
+
+use crate::throttle::network_of;
+use crate::{Hash, PasswordKeys, Proof, array};
+
+/// How often a repeated failure is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A bounded cache of refused logins, as keyed hashes, each with the time when it was last logged.
+#[derive(Debug)]
+pub struct Rejected {
+    key: hmac::Key,
+    recent: HashMap<Hash, Instant>,
+    /// Dropped when `recent` is full again.
+    older: HashMap<Hash, Instant>,
+}
+
+/// One login attempt. Two are the same if they have the same network, proof and password keys.
+#[derive(Debug, Clone, Copy)]
+pub struct Attempt<'a> {
+    /// The client's address.
+    pub client: IpAddr,
+    /// The client's claim.
+    pub proof: &'a Proof,
+    /// The current keys of the claimed user, so that a wrong password is checked again after a password change.
+    pub keys: Option<&'a PasswordKeys>,
+}
+
+/// How a failure relates to earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rejection {
+    /// A new guess, which counts against the throttle.
+    First,
+    /// A repeat that is due for another log line.
+    Reminder,
+    /// A repeat that was logged recently.
+    Repeat,
+}
+
+impl Rejected {
+    /// Creates an empty cache with a random key.
+    pub fn new(entropy: &dyn Entropy) -> Self {
+        let mut key = [0; 32];
+        entropy.fill(&mut key);
+        Self {
+            key: hmac::Key::new(hmac::HMAC_SHA256, &key),
+            recent: HashMap::new(),
+            older: HashMap::new(),
+        }
+    }
+
+    /// Returns whether the same attempt has failed before.
+    #[must_use]
+    pub fn contains(&self, attempt: Attempt<'_>) -> bool {
+        let hash = self.hash(attempt);
+        self.recent.contains_key(&hash) || self.older.contains_key(&hash)
+    }
+
+    /// Records a failure. An attempt that keeps being repeated stays in the cache.
+    pub fn record(&mut self, now: Instant, attempt: Attempt<'_>) -> Rejection {
+        let hash = self.hash(attempt);
+        let logged = self.recent.remove(&hash);
+        let (rejection, logged) = match logged.or_else(|| self.older.remove(&hash)) {
+            None => (Rejection::First, now),
+            Some(logged) if now.since(logged) >= LOG_INTERVAL => (Rejection::Reminder, now),
+            Some(logged) => (Rejection::Repeat, logged),
+        };
+        if self.recent.len() >= LOGINS_REMEMBERED_MAX / 2 {
+            self.older = std::mem::take(&mut self.recent);
+        }
+        self.recent.insert(hash, logged);
+        rejection
+    }
+
+    fn hash(&self, attempt: Attempt<'_>) -> Hash {
+        let (kind, secret): (u8, &[u8]) = match attempt.proof {
+            Proof::None => (0, &[]),
+            Proof::Password { password, .. } => (1, password.exposed().as_bytes()),
+            Proof::Token(token) => (2, &token.hash),
+            Proof::Certificate { .. } => (3, &[]),
+            Proof::Malformed(why) => (4, why.as_bytes()),
+        };
+        let user = attempt.proof.user().unwrap_or_default();
+        let mut hash = hmac::Context::with_key(&self.key);
+        hash.update(&network_of(attempt.client).octets());
+        hash.update(&attempt.keys.map_or([0; 32], |it| it.sha256.stored));
+        hash.update(&[kind]);
+        hash.update(&user.len().to_be_bytes());
+        hash.update(user.as_bytes());
+        hash.update(secret);
+        array(hash.sign())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Counting;
+
+    const START: Instant = Instant::from_nanos(0);
+
+    fn attempt<'a>(client: &str, proof: &'a Proof, keys: Option<&'a PasswordKeys>) -> Attempt<'a> {
+        let client = client.parse().unwrap();
+        Attempt {
+            client,
+            proof,
+            keys,
+        }
+    }
+
+    #[test]
+    fn a_failure_holds_for_its_network_name_password_and_keys() {
+        let entropy = Counting::default();
+        let [keys, changed] = [(); 2].map(|()| PasswordKeys::new("new", &entropy));
+        let (mut rejected, old) = (Rejected::new(&entropy), Proof::of_password("ann", "old"));
+        rejected.record(START, attempt("2001:db8::1", &old, Some(&keys)));
+        let rows = [
+            ("2001:db8::1", "ann", "old", Some(&keys), true),
+            ("2001:db8::2", "ann", "old", Some(&keys), true),
+            ("2001:db8:1::1", "ann", "old", Some(&keys), false),
+            ("2001:db8::1", "ann", "new", Some(&keys), false),
+            ("2001:db8::1", "an", "nold", Some(&keys), false),
+            ("2001:db8::1", "ann", "old", Some(&changed), false),
+            ("2001:db8::1", "ann", "old", None, false),
+        ];
+        for (client, user, password, keys, expected) in rows {
+            let proof = Proof::of_password(user, password);
+            let is_known = rejected.contains(attempt(client, &proof, keys));
+            assert_eq!(is_known, expected, "{client} {user} {password}");
+        }
+    }
+
+    #[test]
+    fn a_repeat_is_logged_once_a_minute() {
+        use Rejection::*;
+        let mut rejected = Rejected::new(&Counting::default());
+        let old = Proof::of_password("ann", "old");
+        let seen = [0, 1, 59, 60, 61].map(|seconds| {
+            let now = START.after(Duration::from_secs(seconds));
+            rejected.record(now, attempt("192.0.2.1", &old, None))
+        });
+        assert_eq!(seen, [First, Repeat, Repeat, Reminder, Repeat]);
+    }
+
+    #[test]
+    fn a_flood_of_guesses_neither_grows_the_cache_nor_evicts_a_repeated_attempt() {
+        let mut rejected = Rejected::new(&Counting::default());
+        let old = Proof::of_password("ann", "old");
+        let repeated = attempt("192.0.2.1", &old, None);
+        rejected.record(START, repeated);
+        for n in 0..LOGINS_REMEMBERED_MAX + 2000 {
+            let guess = Proof::of_password("ann", &n.to_string());
+            rejected.record(
+                START,
+                Attempt {
+                    proof: &guess,
+                    ..repeated
+                },
+            );
+            assert!(rejected.recent.len() + rejected.older.len() <= LOGINS_REMEMBERED_MAX);
+            if n % 1000 == 0 {
+                assert_eq!(rejected.record(START, repeated), Rejection::Repeat);
+            }
+        }
+    }
+}
