@@ -1,58 +1,19 @@
-//! Which web pages may use the node: its own, and those that it was told of.
+//! Which web pages may use the node: its own, and those that `--allow-origin` names.
 //!
-//! Any page can make a browser send requests to a node that the browser's machine happens to reach. Browsers say which
-//! page it was.
+//! Any page can make a browser send requests to a node that the browser's machine happens to reach. Browsers name the
+//! page's origin in a header.
 
-use std::str::FromStr;
-
-use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
-use serde::Deserialize;
-use tower_http::cors::{AllowHeaders, AllowMethods, Any, CorsLayer};
+use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
 
+use crate::Origin;
 use crate::error::{Code, Refusal};
 
-/// The origin of pages: a scheme, a host, and a port unless it is the scheme's own.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
-pub struct Origin(HeaderValue);
-
-impl FromStr for Origin {
-    type Err = String;
-
-    /// As browsers write it: in lower case, without the port that the scheme implies.
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("'{text}' is no origin: write http://HOST:PORT or https://HOST");
-        let uri: Uri = text.trim().parse().map_err(|_| wrong())?;
-        let implied = match uri.scheme_str() {
-            Some("http") => 80,
-            Some("https") => 443,
-            _ => return Err(wrong()),
-        };
-        let is_whole = matches!(uri.path(), "" | "/") && uri.query().is_none();
-        let authority = uri
-            .authority()
-            .filter(|it| is_whole && !it.as_str().contains('@'));
-        let authority = authority.ok_or_else(wrong)?;
-        let port = authority.port_u16().filter(|port| *port != implied);
-        let port = port.map_or_else(String::new, |port| format!(":{port}"));
-        let scheme = uri.scheme_str().unwrap_or_default();
-        let origin = format!("{scheme}://{}{port}", authority.host().to_ascii_lowercase());
-        HeaderValue::try_from(origin).map(Self).map_err(|_| wrong())
-    }
-}
-
-impl TryFrom<String> for Origin {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
-
-/// What tells browsers that these pages may use the node, and answers when they ask before they send something.
+/// Returns the layer that adds the CORS headers for these origins, and answers preflight requests.
 pub(crate) fn cors(allowed: &[Origin]) -> CorsLayer {
-    let origins: Vec<HeaderValue> = allowed.iter().map(|Origin(value)| value.clone()).collect();
+    let allowed = allowed.to_vec();
+    let origins = AllowOrigin::predicate(move |origin, _| is_allowed(origin, &allowed));
     CorsLayer::new()
         .allow_origin(origins)
         .allow_methods(AllowMethods::mirror_request())
@@ -68,8 +29,7 @@ pub(crate) fn allow(response: &mut Response, asked: &HeaderMap, allowed: &[Origi
         headers.insert(header::VARY, HeaderValue::from_static("origin"));
     }
     let origin = asked.get(header::ORIGIN);
-    let known = allowed.iter().find(|Origin(known)| Some(known) == origin);
-    if let Some(Origin(origin)) = known {
+    if let Some(origin) = origin.filter(|it| is_allowed(it, allowed)) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
         let all = HeaderValue::from_static("*");
         headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, all);
@@ -80,8 +40,7 @@ pub(crate) fn allow(response: &mut Response, asked: &HeaderMap, allowed: &[Origi
 pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), Refusal> {
     let is_foreign = match headers.get(header::ORIGIN) {
         Some(origin) => {
-            let is_allowed = allowed.iter().any(|Origin(known)| known == origin);
-            !is_allowed && !is_origin_of(origin, headers.get(header::HOST))
+            !is_allowed(origin, allowed) && !is_origin_of(origin, headers.get(header::HOST))
         }
         None => is_embedded_elsewhere(headers),
     };
@@ -92,6 +51,10 @@ pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), Refus
         ));
     }
     Ok(())
+}
+
+fn is_allowed(origin: &HeaderValue, allowed: &[Origin]) -> bool {
+    allowed.iter().any(|it| it.matches(origin))
 }
 
 fn is_origin_of(origin: &HeaderValue, host: Option<&HeaderValue>) -> bool {
@@ -146,27 +109,6 @@ fn is_browser(headers: &HeaderMap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn origins_are_written_as_browsers_do() {
-        let cases = [
-            ("http://localhost:3000", Some("http://localhost:3000")),
-            ("https://App.Example/", Some("https://app.example")),
-            ("https://app.example:443", Some("https://app.example")),
-            ("http://[::1]:8080", Some("http://[::1]:8080")),
-            ("*", None),
-            ("null", None),
-            ("app.example", None),
-            ("https://app.example/page", None),
-            ("https://user@app.example", None),
-            ("ftp://app.example", None),
-        ];
-        for (text, expected) in cases {
-            let origin = text.parse::<Origin>().ok();
-            let written = origin.as_ref().map(|Origin(value)| value.to_str().unwrap());
-            assert_eq!(written, expected, "{text}");
-        }
-    }
 
     #[test]
     fn requests_of_page_elements_are_told_from_others() {

@@ -5,10 +5,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Uri, header};
 use axum::routing::{MethodRouter, delete, get, patch, post};
 
+use crate::Origin;
 use crate::error::{Code, Refusal};
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
-use crate::origins::Origin;
 use crate::{
     access, admin, batches, brokers, fetch, groups, metrics, nodes, origins, poll, publish, status,
     stream, subscriptions, ws,
