@@ -1,10 +1,11 @@
 //! Any bytes as the start of a connection and, line by line, as its login headers. A login that is read is written and read
-//! again as the same.
+//! again as the same. The same lines are `X-Forwarded-For`, where nothing that a client writes may hide its address.
 
 #![no_main]
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use door::forwarded_client;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
 use listener::Protocol;
@@ -22,6 +23,7 @@ begin_with!(|| {
             "\x16\x03\x01\0\0\x01\nauthorization: basic {}",
             STANDARD.encode(format!(":{token}"))
         ),
+        "[2001:db8::1]:80, fe80::1%eth0\n192.0.2.7:1, 10.0.0.2".to_owned(),
     ];
     heads.map(String::into_bytes).into()
 });
@@ -37,4 +39,9 @@ fuzz_target!(|input: &[u8]| {
         }
         assert_ne!(proof, Proof::None, "a header is never taken for none");
     }
+    let (trusted, proxy) = (["10.0.0.0/8".parse().unwrap()], [10, 0, 0, 1].into());
+    let lines = || input.split(|byte| *byte == b'\n');
+    in_proportion(input, || forwarded_client(&trusted, proxy, lines()));
+    let client = forwarded_client(&trusted, proxy, lines().chain([&b"192.0.2.1"[..]]));
+    assert_eq!(client, Some(([192, 0, 2, 1], 0).into()));
 });

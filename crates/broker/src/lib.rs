@@ -9,6 +9,7 @@
 //! Where to start: [`Broker`] runs it, and [`Client`] has its operations.
 
 mod access;
+mod address;
 mod admin;
 mod adoption;
 mod ages;

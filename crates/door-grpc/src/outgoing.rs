@@ -64,6 +64,9 @@ pub(crate) fn streamed(
             ended = conversation => ended,
             () = frames.closed() => Err(Refusal::cancelled()),
         };
+        if let Err(refusal) = &ended {
+            refusal.count_if_unauthenticated(&door);
+        }
         door.grpc_calls()
             .add(method, status_of(ended.as_ref().err()));
         // The client may be gone.

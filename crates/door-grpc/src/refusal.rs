@@ -41,6 +41,13 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
+    /// Counts the refusal of an admitted call that needs a login.
+    pub(crate) fn count_if_unauthenticated(&self, door: &door::Door) {
+        if matches!(self.status, Status::Unauthenticated) {
+            door.count_missing_login();
+        }
+    }
+
     pub(crate) fn new(status: Status, code: &'static str, message: impl AsRef<str>) -> Self {
         let shown = message.as_ref().chars().take(MESSAGE_CHARS_MAX);
         let message = shown

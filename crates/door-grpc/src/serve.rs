@@ -93,7 +93,10 @@ impl Handler for Methods {
         let found = METHODS
             .iter()
             .find(|(path, _)| *path == request.uri().path());
-        let (door, visitor) = (self.door.clone(), Visitor::of(request.headers(), from));
+        let (door, visitor) = (
+            self.door.clone(),
+            self.door.visitor(request.headers(), from),
+        );
         Box::pin(async move {
             let answered = match found {
                 Some(&(path, method)) => call(&door, &visitor, path, method, request).await,
@@ -134,7 +137,9 @@ async fn call(
     let payload = Payload::new(&parts.headers, body)?;
     match method {
         Method::Unary(run) => {
-            let response = single(&door, run(door.clone(), payload).await?).await?;
+            let answer = run(door.clone(), payload).await;
+            let answer = answer.inspect_err(|refusal| refusal.count_if_unauthenticated(&door))?;
+            let response = single(&door, answer).await?;
             door.grpc_calls().add(path, status_of(None));
             Ok(response)
         }

@@ -2,7 +2,7 @@
 
 use axum::http::request::Parts;
 use axum::http::{Method, Uri};
-use door::Visitor;
+use door::{Door, Visitor};
 use listener::Connection;
 use login::Proof;
 
@@ -13,12 +13,17 @@ const OF_BROWSERS: [&str; 2] = ["/topics/{topic}/stream", "/topics/{topic}/ws"];
 const PARAMETER: &str = "access_token=";
 
 /// The client of a request to this route, unless the request needs no login. A token is taken out of the query.
-pub(crate) fn visitor(request: &mut Parts, route: &str, from: &Connection) -> Option<Visitor> {
+pub(crate) fn visitor(
+    door: &Door,
+    request: &mut Parts,
+    route: &str,
+    from: &Connection,
+) -> Option<Visitor> {
     // A browser asks without its login whether it may send a request. No route takes that method.
     if OPEN.contains(&route) || request.method == Method::OPTIONS {
         return None;
     }
-    let mut visitor = Visitor::of(&request.headers, from);
+    let mut visitor = door.visitor(&request.headers, from);
     if OF_BROWSERS.contains(&route)
         && let Some(proof) = take_token(&mut request.uri)
     {

@@ -56,7 +56,7 @@ fn logins(page: &mut Page, door: &Door, counters: &Counters) {
     )
     .value(u8::from(door.client().login_mode() == LoginMode::Off));
     page.counter("logins_failed", "Logins that were refused")
-        .value(counters.logins_failed);
+        .value(counters.logins_failed + door.logins_refused());
     if let Some(tls) = door.listener().tls() {
         let help = "When the certificate for clients expires, in seconds since 1970";
         page.gauge("tls_certificate_expiry_timestamp_seconds", help)

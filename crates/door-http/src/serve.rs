@@ -8,7 +8,7 @@ use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::{BoxFuture, ready};
 use http_body_util::BodyExt as _;
@@ -77,7 +77,7 @@ impl Handler for Routes {
             return Box::pin(ready(self.refused(label, refusal, &parts.headers)));
         }
         parts.extensions.insert(Arc::clone(from));
-        let Some(visitor) = log_in::visitor(&mut parts, label, from) else {
+        let Some(visitor) = log_in::visitor(&self.door, &mut parts, label, from) else {
             return self.route(self.door.clone(), label, parts, body);
         };
         if let Some(entered) = self.door.enter_now(&visitor) {
@@ -122,6 +122,9 @@ impl Routes {
             // An answer of unknown length is made in pieces, and counts itself.
             if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
                 response = Box::pin(counted(door.budget(), response)).await;
+            }
+            if response.status() == StatusCode::UNAUTHORIZED {
+                door.count_missing_login();
             }
             door.http_requests().add(label, response.status().as_u16());
             match takes_only_events {

@@ -3,12 +3,14 @@
 //! A door turns a request into a [`Visitor`], and gets a [`Door`] with that client's rights.
 
 mod follow;
+mod forwarded;
 mod read_options;
 mod tally;
 mod visitor;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::{AccessError, Caller, Client, LoginMode, Principal, Share};
@@ -17,6 +19,7 @@ use listener::{Budget, Connection, Handler, LimitError, Limits, Listener, Reader
 use tokio::net::TcpListener;
 
 pub use follow::{Follower, Item, Member, cost};
+pub use forwarded::{TrustedProxy, forwarded_client};
 pub use read_options::{ReadOptions, parse_start};
 pub use tally::Tally;
 pub use visitor::Visitor;
@@ -41,17 +44,32 @@ struct Shared {
     share: Share,
     http_requests: Tally,
     grpc_calls: Tally,
+    trusted_proxies: Vec<TrustedProxy>,
+    logins_missing: AtomicU64,
 }
 
 impl Door {
     /// The door of the node with this name, which listens on this address.
     pub fn new(name: String, address: SocketAddr, client: Client, listener: Listener) -> Self {
+        Self::behind(Vec::new(), name, address, client, listener)
+    }
+
+    /// Creates a door that takes the addresses of clients from these proxies.
+    pub fn behind(
+        trusted_proxies: Vec<TrustedProxy>,
+        name: String,
+        address: SocketAddr,
+        client: Client,
+        listener: Listener,
+    ) -> Self {
         let budget = Budget::new(&listener);
         let shared = Arc::new(Shared {
             readers: Readers::new(listener.limits().connections_max),
             share: Share::of(budget.memory().answers.clone()),
             http_requests: Tally::default(),
             grpc_calls: Tally::default(),
+            logins_missing: AtomicU64::new(0),
+            trusted_proxies,
             name,
             address,
             listener,
@@ -94,6 +112,18 @@ impl Door {
             .client
             .log_in(&visitor.proof, Some(visitor.address.ip()));
         Ok(self.of(visitor, principal.await?))
+    }
+
+    /// Counts a request that was admitted without a login, and then refused because its operation needs one.
+    pub fn count_missing_login(&self) {
+        if self.client.caller().principal.user().is_none() {
+            self.shared.logins_missing.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the refused logins that the broker does not count: missing ones, and certificates that TLS has refused.
+    pub fn logins_refused(&self) -> u64 {
+        self.shared.logins_missing.load(Ordering::Relaxed) + self.listener().certificates_refused()
     }
 
     /// The broker, with the rights of the request's caller.
@@ -149,13 +179,14 @@ impl Door {
     /// What the operator should know about the protection of this port.
     pub fn warnings(&self) -> Vec<String> {
         let is_exposed = !self.shared.address.ip().is_loopback();
+        let has_proxy = !self.shared.trusted_proxies.is_empty();
         let (tls, now) = (self.listener().tls(), self.client.now());
         let exposure = match self.client.login_mode() {
-            LoginMode::Off => Some(
+            LoginMode::Off if is_exposed || has_proxy => Some(
                 "other machines can reach this address, and there is no login: all of them can read and write \
                  everything. Add the first user with `hark user add NAME --admin`",
             ),
-            _ if tls.is_none() => Some(
+            _ if is_exposed && tls.is_none() => Some(
                 "other machines can reach this address, and there is no TLS: their passwords and tokens travel in \
                  clear. Use --tls-cert and --tls-key",
             ),
@@ -168,7 +199,7 @@ impl Door {
             }
             _ => None,
         });
-        let all = exposure.filter(|_| is_exposed).into_iter().chain(expiry);
+        let all = exposure.into_iter().chain(expiry);
         all.map(str::to_owned).collect()
     }
 

@@ -211,6 +211,6 @@ mod tests {
               |
             2 | retnetion = '7d'
               | ^^^^^^^^^
-            unknown field `retnetion`, expected one of `data`, `http`, `allow-host`, `allow-origin`, `store`, `node-name`, `encryption-key-file`, `tls-cert`, `tls-key`, `tls-client-ca`, `tls-only`, `require-login`, `first-user-file`, `no-auto-create-topics`, `default-partitions`, `default-mode`, `default-replication-factor`, `retention`, `retention-bytes`, `segment-bytes`, `max-message-bytes`, `retention-interval`, `commit-retention`, `rebalance-delay`, `id`, `site`, `peers`, `peers-file`, `discovery`, `bootstrap`, `peer-address`, `advertise`, `advertise-http`, `rack`, `cluster-dir`, `log-level`"#]].assert_eq(after_path);
+            unknown field `retnetion`, expected one of `data`, `http`, `allow-host`, `allow-origin`, `trusted-proxy`, `store`, `node-name`, `encryption-key-file`, `tls-cert`, `tls-key`, `tls-client-ca`, `tls-only`, `require-login`, `first-user-file`, `no-auto-create-topics`, `default-partitions`, `default-mode`, `default-replication-factor`, `retention`, `retention-bytes`, `segment-bytes`, `max-message-bytes`, `retention-interval`, `commit-retention`, `rebalance-delay`, `id`, `site`, `peers`, `peers-file`, `discovery`, `bootstrap`, `peer-address`, `advertise`, `advertise-http`, `rack`, `cluster-dir`, `log-level`"#]].assert_eq(after_path);
     }
 }

@@ -40,6 +40,7 @@ struct Shared {
     reserve: Arc<Semaphore>,
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
+    certificates_refused: AtomicU64,
 }
 
 /// How many requests a connection serves.
@@ -72,6 +73,7 @@ impl Listener {
             reserve: Arc::new(Semaphore::new(HTTP_CONNECTIONS_RESERVED)),
             closing: watch::Sender::new(false),
             cut_off: AtomicU64::new(0),
+            certificates_refused: AtomicU64::new(0),
         }))
     }
 
@@ -135,6 +137,15 @@ impl Listener {
     /// Clients that were disconnected because they did not take their answers.
     pub fn clients_cut_off(&self) -> u64 {
         self.0.cut_off.load(Ordering::Relaxed)
+    }
+
+    /// Returns how many handshakes have failed because of the client's certificate.
+    pub fn certificates_refused(&self) -> u64 {
+        self.0.certificates_refused.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_refused_certificate(&self) {
+        self.0.certificates_refused.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn count_cut_off(&self) {

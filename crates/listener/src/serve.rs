@@ -84,7 +84,10 @@ async fn socket(tcp: TcpStream, connection: Box<Connection>) -> Option<Box<Socke
     let stream = match listener.tls() {
         None => Stream::Plain(tcp),
         Some(tls) => {
-            let accepted = timeout(listener.limits().header_timeout, Stream::accept(tcp, tls));
+            let accepted = timeout(
+                listener.limits().header_timeout,
+                Stream::accept(tcp, tls, listener),
+            );
             tokio::select! {
                 biased;
                 stream = Box::pin(accepted) => stream.ok()?.ok()?,

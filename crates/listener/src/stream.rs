@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, rustls};
 
+use crate::Listener;
 use crate::protocol::TLS_HANDSHAKE;
 
 /// Encrypted bytes that wait for the socket. Progress within them does not count as taking an answer.
@@ -46,7 +47,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Stream {
     /// Waits for the first byte, and makes the handshake if that begins one.
-    pub(crate) async fn accept(tcp: TcpStream, tls: &Tls) -> io::Result<Self> {
+    pub(crate) async fn accept(tcp: TcpStream, tls: &Tls, listener: &Listener) -> io::Result<Self> {
         let mut first = [0];
         tcp.peek(&mut first).await?;
         if first != [TLS_HANDSHAKE] {
@@ -57,7 +58,7 @@ impl Stream {
         match acceptor.accept_with(tcp, limit).into_fallible().await {
             Ok(stream) => Ok(Self::Tls(Box::new(stream))),
             Err((error, tcp)) => {
-                log_failed_handshake(&tcp, &error);
+                log_failed_handshake(&tcp, &error, listener);
                 // Unread input would reset the connection before the client has read the alert.
                 crate::socket::linger(tcp).await;
                 Err(error)
@@ -111,10 +112,11 @@ impl Stream {
     }
 }
 
-fn log_failed_handshake(tcp: &TcpStream, error: &io::Error) {
+fn log_failed_handshake(tcp: &TcpStream, error: &io::Error, listener: &Listener) {
     let client = tcp.peer_addr().map(|it| it.to_string()).unwrap_or_default();
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(why)) => {
+            listener.count_refused_certificate();
             tracing::warn!(client, %why, "login failed: the client's certificate is refused");
         }
         _ => tracing::debug!(client, %error, "a TLS handshake failed"),

@@ -235,7 +235,8 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker) -> Door {
     };
     let client = broker.client(plan.access.login_options(&plan.data));
     let listener = Listener::new(limits, plan.access.tls.clone());
-    Door::new(plan.name.clone(), address, client, listener)
+    let proxies = plan.trusted_proxies.clone();
+    Door::behind(proxies, plan.name.clone(), address, client, listener)
 }
 
 /// gRPC in front of HTTP.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use client::url::UrlText;
+use door::TrustedProxy;
 use door_http::{HostName, Origin};
 use model::{NodeId, Site};
 use serde::{Deserialize, Deserializer};
@@ -41,7 +42,8 @@ pub struct ServeOptions {
         value_delimiter = ','
     )]
     pub allow_host: Vec<HostName>,
-    /// Site whose web pages may use the node, as in https://app.example; can be repeated.
+    /// Site or app whose web pages may use the node, as in https://app.example,
+    /// `https://*.example.com` or capacitor://localhost; can be repeated.
     #[arg(
         long,
         env = "HARK_ALLOW_ORIGIN",
@@ -49,6 +51,15 @@ pub struct ServeOptions {
         value_delimiter = ','
     )]
     pub allow_origin: Vec<Origin>,
+    /// Address or range (10.0.0.0/24) of a reverse proxy whose X-Forwarded-For header names the
+    /// client; can be repeated.
+    #[arg(
+        long,
+        env = "HARK_TRUSTED_PROXY",
+        value_name = "ADDRESS",
+        value_delimiter = ','
+    )]
+    pub trusted_proxy: Vec<TrustedProxy>,
     /// Storage engine, chosen at the first start of a data directory [default: log].
     #[arg(long, env = "HARK_STORE", value_name = "ENGINE")]
     pub store: Option<Engine>,
@@ -185,6 +196,11 @@ impl ServeOptions {
                 below.allow_origin
             } else {
                 self.allow_origin
+            },
+            trusted_proxy: if self.trusted_proxy.is_empty() {
+                below.trusted_proxy
+            } else {
+                self.trusted_proxy
             },
             store: self.store.or(below.store),
             node_name: self.node_name.or(below.node_name),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::BrokerOptions;
+use door::TrustedProxy;
 use door_http::{HostName, Origin};
 use memory::Plan;
 use model::Mode;
@@ -47,6 +48,8 @@ pub(crate) struct NodePlan {
     pub hosts: Vec<HostName>,
     /// Other sites whose pages may use it.
     pub origins: Vec<Origin>,
+    /// Proxies whose `X-Forwarded-For` it believes.
+    pub trusted_proxies: Vec<TrustedProxy>,
     /// Its certificates, and who may come in.
     pub access: AccessPlan,
     /// What keeps the records.
@@ -99,6 +102,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         http,
         advertised_http,
         origins: options.allow_origin,
+        trusted_proxies: options.trusted_proxy,
         access,
         engine: options.store.unwrap_or_default(),
         name,

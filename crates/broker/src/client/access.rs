@@ -104,7 +104,8 @@ impl<'a> Client {
 
     fn log(&self, change: &str, user: &str, what: impl Display) {
         let by = self.caller().principal.user();
-        let client = self.caller().address.map(tracing::field::display);
+        let client = self.caller().address.map(crate::address::describe);
+        let client = client.map(tracing::field::display);
         tracing::info!(user, %what, by, client, "{change}");
     }
 }

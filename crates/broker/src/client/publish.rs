@@ -114,8 +114,8 @@ impl<'a> Client {
         count: u64,
     ) {
         if count > 0 {
-            let client = self.caller().address.map(tracing::field::display);
-            tracing::debug!(%topic, messages = count, client, "published");
+            let client = || self.caller().address.map(crate::address::describe);
+            tracing::debug!(%topic, messages = count, client = client().map(tracing::field::display), "published");
         }
         if let Some(address) = self.caller().address.filter(|_| count > 0) {
             let source = Source {

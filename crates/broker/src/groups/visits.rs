@@ -122,7 +122,7 @@ impl Groups {
         self.visits.note(&group, &consumer, true, |known| {
             let visit = &mut known.visit;
             visit.heard = now;
-            visit.client = client.map(|address| address.to_string());
+            visit.client = client.map(crate::address::describe);
             if auto_commit && has_some {
                 visit.committed = Some(now);
             }

@@ -2,6 +2,7 @@
 
 mod refusals;
 mod secured;
+mod shared_address;
 mod tls;
 
 use std::time::Duration;
@@ -9,8 +10,8 @@ use std::time::Duration;
 use e2e::{Cluster, Process};
 use serde_json::Value;
 
-pub(crate) use self::secured::Secured;
-use self::secured::{PASSWORD, run};
+use self::secured::run;
+pub(crate) use self::secured::{PASSWORD, Run, Secured};
 use crate::until;
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
@@ -142,7 +143,7 @@ async fn guessing_is_slowed_down_for_the_guesser_only() {
         .map(|guess| publish(&it.node, Some(("alice", guess))));
     let others = async {
         until("guessing has begun", DEADLINE, async || {
-            it.all_files().matches("login failed").count() > 3
+            it.all_files().matches("login failed").count() > 10
         })
         .await;
         let known = publish(&it.node, Some(("alice", PASSWORD))).await;
@@ -152,9 +153,10 @@ async fn guessing_is_slowed_down_for_the_guesser_only() {
     assert_eq!(others, (200, 200));
     let count = |status| statuses.iter().filter(|it| **it == status).count();
     assert!(
-        count(401) <= 12 && count(401) + count(429) == 40,
+        count(401) <= 18 && count(401) + count(429) == 40,
         "{statuses:?}"
     );
+    assert_eq!(it.logins_failed().await, 40);
 }
 
 /// Such a user may not see the status, from which commands learn the other nodes.

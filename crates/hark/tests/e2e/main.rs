@@ -15,6 +15,7 @@ mod grpc;
 mod login;
 mod main_job;
 mod memory;
+mod proxy;
 
 use std::time::{Duration, Instant};
 

@@ -49,9 +49,14 @@ impl Hark {
         &self,
         request: SubscribeRequest,
     ) -> Streaming<SubscribeResponse> {
-        self.stream("Subscribe", tokio_stream::once(request))
-            .await
-            .unwrap()
+        self.try_subscribe(request).await.unwrap()
+    }
+
+    pub(crate) async fn try_subscribe(
+        &self,
+        request: SubscribeRequest,
+    ) -> Result<Streaming<SubscribeResponse>, Status> {
+        self.stream("Subscribe", tokio_stream::once(request)).await
     }
 
     pub(crate) async fn call<A: Message + Default + 'static>(

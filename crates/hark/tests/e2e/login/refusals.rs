@@ -32,6 +32,8 @@ enum Offer<'a> {
     Nothing,
     Password(&'a str, &'a str),
     Token(&'a str),
+    /// A whole `authorization` header.
+    Header(&'a str),
     /// The directory with its certificate and key.
     Certificate(&'a str),
     /// The right password, without TLS.
@@ -86,14 +88,8 @@ async fn every_door_gives_the_same_answer() {
         (PlainText, "tls_required"),
     ];
     for (offer, expected) in rows {
-        let by_socket = by_websocket(&it, offer).await;
-        let outcomes = [
-            by_http(&it, offer).await,
-            by_socket,
-            by_grpc(&it, offer).await,
-            by_command(&it, offer),
-        ];
-        assert_eq!(outcomes, [expected; 4], "{offer:?}");
+        check_doors(&it, offer, expected).await;
+        assert_eq!(by_command(&it, offer), expected, "{offer:?}");
     }
     let stored: Value =
         serde_json::from_str(&it.admin("topic describe t --output json").ok()).unwrap();
@@ -103,6 +99,41 @@ async fn every_door_gives_the_same_answer() {
         it.all_files().contains("certificate is refused")
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_door_reads_latin_1_and_counts_malformed_and_missing_logins() {
+    let it = Secured::start(&[]).await;
+    it.admin("user add jörg --admin --password-file -")
+        .input("grün£")
+        .ok();
+    // Anonymous clients are admitted, and refused by the operation.
+    it.admin("acl allow anonymous read other").ok();
+    let latin_1 = format!("Basic {}", STANDARD.encode(b"j\xf6rg:gr\xfcn\xa3"));
+    let rows = [
+        (Offer::Password("jörg", "grün£"), ACCEPTED),
+        (Offer::Header(&latin_1), ACCEPTED),
+        (Offer::Header("Basic !"), "not_authenticated"),
+        (Offer::Header("Digest a"), "not_authenticated"),
+        (Offer::Nothing, "not_authenticated"),
+    ];
+    for (offer, expected) in rows {
+        check_doors(&it, offer, expected).await;
+    }
+}
+
+/// Checks the answer of each door, and that the metric counts each refused login once.
+async fn check_doors(it: &Secured, offer: Offer<'_>, expected: &str) {
+    let before = it.logins_failed().await;
+    let outcomes = [
+        by_websocket(it, offer).await,
+        by_http(it, offer).await,
+        by_grpc(it, offer).await,
+    ];
+    assert_eq!(outcomes, [expected; 3], "{offer:?}");
+    let is_refused = ["not_authenticated", NO_CONNECTION].contains(&expected);
+    let counted = it.logins_failed().await - before;
+    assert_eq!(counted, if is_refused { 3 } else { 0 }, "{offer:?}");
 }
 
 fn issue(it: &Secured, dir: &str, authority: &Authority, user: &str, years: (i32, i32)) {
@@ -128,6 +159,7 @@ impl Offer<'_> {
             Self::Password(user, password) => Some(basic(user, password)),
             Self::PlainText => Some(basic("alice", PASSWORD)),
             Self::Token(token) => Some(format!("Bearer {token}")),
+            Self::Header(header) => Some(header.to_owned()),
             Self::Nothing | Self::Certificate(_) => None,
         }
     }

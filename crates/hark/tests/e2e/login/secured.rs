@@ -84,6 +84,19 @@ impl Secured {
         self.admin(&format!("acl allow {name} {rights}")).ok();
     }
 
+    /// Returns the metric of refused logins.
+    pub(crate) async fn logins_failed(&self) -> u64 {
+        let ca = self.path("pki/ca.crt");
+        let tls = tls::client_config(tls::Trust::File(ca.as_ref()), None).unwrap();
+        let http = client::plain_http().tls_backend_preconfigured(tls);
+        let request = http.build().unwrap().get(self.url() + "/metrics");
+        let response = request.bearer_auth(self.admin_token()).send().await;
+        let page = response.unwrap().text().await.unwrap();
+        let mut lines = page.lines();
+        let line = lines.find(|it| it.starts_with("hark_logins_failed_total"));
+        line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
+    }
+
     /// All that the node has printed, logged, and stored in its databases.
     pub(crate) fn all_files(&self) -> String {
         self.node.printed() + &text_below(&self.node.data)

@@ -1,0 +1,191 @@
+//! The address of a client behind trusted reverse proxies, from `X-Forwarded-For`.
+//!
+//! Each proxy appends the address from which it got the request, and the client may have written anything before that. So
+//! the list is read from the right, and only for as long as the last hop is a trusted proxy.
+
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
+
+use ipnet::{IpNet, Ipv4Net};
+use serde::Deserialize;
+
+/// The address or network of proxies whose `X-Forwarded-For` is believed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct TrustedProxy(IpNet);
+
+impl FromStr for TrustedProxy {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let invalid = || {
+            format!(
+                "'{text}' is no IP address or range: write it without a port or host name, as in 10.0.0.7, 10.0.0.0/24 or \
+                 fd00::/64"
+            )
+        };
+        let (address, bits) = match text.trim().split_once('/') {
+            Some((address, bits)) => (address, Some(bits)),
+            None => (text.trim(), None),
+        };
+        let address: IpAddr = unbracketed(address).parse().map_err(|_| invalid())?;
+        let network = match bits {
+            Some(bits) => bits
+                .parse()
+                .ok()
+                .and_then(|it| IpNet::new(address, it).ok()),
+            None => Some(address.into()),
+        };
+        Ok(Self(canonical(network.ok_or_else(invalid)?)))
+    }
+}
+
+impl TryFrom<String> for TrustedProxy {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+/// Returns the client that these lines of `X-Forwarded-For` name, or `None` if `peer` is not trusted or names none.
+///
+/// An entry that is no address ends the search at the proxy that wrote it. The port is 0 unless the proxy reports it.
+pub fn forwarded_client<'a>(
+    trusted: &[TrustedProxy],
+    peer: IpAddr,
+    lines: impl DoubleEndedIterator<Item = &'a [u8]>,
+) -> Option<SocketAddr> {
+    if !is_trusted(trusted, peer) {
+        return None;
+    }
+    let entries = lines
+        .rev()
+        .flat_map(|line| line.rsplit(|byte| *byte == b','));
+    let entries = entries.map(<[u8]>::trim_ascii).filter(|it| !it.is_empty());
+    let mut client = None;
+    for hop in entries.map_while(parse_hop) {
+        client = Some(hop);
+        if !is_trusted(trusted, hop.ip()) {
+            break;
+        }
+    }
+    client
+}
+
+pub(crate) fn is_trusted(trusted: &[TrustedProxy], ip: IpAddr) -> bool {
+    trusted.iter().any(|it| it.0.contains(&ip.to_canonical()))
+}
+
+/// Reads an address as proxies write it: with or without a port, brackets, quotes and an IPv6 zone.
+fn parse_hop(entry: &[u8]) -> Option<SocketAddr> {
+    let text = str::from_utf8(entry).ok()?.trim_matches('"');
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if host.ends_with(']') || !host.contains(':') => {
+            (host, port.parse().ok()?)
+        }
+        _ => (text, 0),
+    };
+    let ip: IpAddr = unbracketed(host).split('%').next()?.parse().ok()?;
+    Some(SocketAddr::new(ip.to_canonical(), port))
+}
+
+fn unbracketed(host: &str) -> &str {
+    let inner = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    inner.unwrap_or(host)
+}
+
+/// Converts a range of IPv4-mapped addresses to IPv4, because addresses are compared in that form.
+fn canonical(network: IpNet) -> IpNet {
+    let mapped = || {
+        let IpNet::V6(network) = network else {
+            return None;
+        };
+        let bits = network.prefix_len().checked_sub(96)?;
+        Ipv4Net::new(network.addr().to_ipv4_mapped()?, bits).ok()
+    };
+    mapped().map_or(network, IpNet::V4)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(trusted: &str, peer: &str, lines: &[&[u8]]) -> Option<String> {
+        let trusted = Vec::from_iter(trusted.split(',').map(|it| it.parse().unwrap()));
+        let client = forwarded_client(&trusted, peer.parse().unwrap(), lines.iter().copied());
+        client.map(|it| it.to_string())
+    }
+
+    #[test]
+    fn the_client_is_the_rightmost_entry_that_is_not_trusted() {
+        let rows: [(&[&[u8]], Option<&str>); 19] = [
+            (&[], None),
+            (&[b""], None),
+            (&[b"192.0.2.1"], Some("192.0.2.1:0")),
+            (&[b"192.0.2.1:4711"], Some("192.0.2.1:4711")),
+            (
+                &[b"192.0.2.9, 192.0.2.1,\t10.0.0.2:80 ,"],
+                Some("192.0.2.1:0"),
+            ),
+            (
+                &[b"192.0.2.9", b"192.0.2.1", b"10.0.0.2"],
+                Some("192.0.2.1:0"),
+            ),
+            (&[b"10.0.0.9, 192.0.2.1"], Some("192.0.2.1:0")),
+            (&[b"10.0.0.3, fd00::2"], Some("10.0.0.3:0")),
+            (&[b"2001:db8::1:80"], Some("[2001:db8::1:80]:0")),
+            (&[b"[2001:db8::1]"], Some("[2001:db8::1]:0")),
+            (&[b"\"[2001:db8::1]:80\""], Some("[2001:db8::1]:80")),
+            (&[b"fe80::1%eth0"], Some("[fe80::1]:0")),
+            (&[b"::ffff:192.0.2.1, ::ffff:10.0.0.2"], Some("192.0.2.1:0")),
+            (&[b"\xff junk, 192.0.2.1"], Some("192.0.2.1:0")),
+            (&[b"192.0.2.9, unknown"], None),
+            (&[b"192.0.2.9, unknown, 10.0.0.2"], Some("10.0.0.2:0")),
+            (&[b"192.0.2.1:99999"], None),
+            (&[b"192.0.2.1 192.0.2.2"], None),
+            (&[b"client.example"], None),
+        ];
+        for (lines, expected) in rows {
+            let found = client("10.0.0.0/8,fd00::/64", "10.0.0.1", lines);
+            assert_eq!(found.as_deref(), expected, "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn only_trusted_peers_are_believed() {
+        let rows = [
+            ("10.0.0.1", "10.0.0.1", true),
+            ("10.0.0.1", "10.0.0.2", false),
+            ("10.0.0.1", "127.0.0.1", false),
+            ("10.0.0.1", "::ffff:10.0.0.1", true),
+            ("::ffff:10.0.0.1", "10.0.0.1", true),
+            ("::ffff:10.0.0.0/120", "10.0.0.255", true),
+            ("::ffff:10.0.0.0/120", "10.0.1.0", false),
+            (" 10.0.0.7/24 ", "10.0.0.1", true),
+            ("[::1]", "::1", true),
+            ("::1", "127.0.0.1", false),
+            ("fd00::/64", "fd00:0:0:1::1", false),
+        ];
+        for (trusted, peer, expected) in rows {
+            let found = client(trusted, peer, &[b"192.0.2.1"]);
+            assert_eq!(found.is_some(), expected, "{trusted} {peer}");
+        }
+    }
+
+    #[test]
+    fn names_ports_and_impossible_ranges_are_refused() {
+        for text in [
+            "",
+            "*",
+            "localhost",
+            "10.0.0.1:80",
+            "10.0.0.0/33",
+            "10.0.0.0/",
+            "10/8",
+            "::/129",
+        ] {
+            assert!(text.parse::<TrustedProxy>().is_err(), "{text:?}");
+        }
+    }
+}
