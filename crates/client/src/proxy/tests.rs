@@ -228,6 +228,20 @@ async fn a_retry_does_not_wait_for_nodes_that_only_the_proxy_reaches() {
 }
 
 #[tokio::test]
+async fn requests_fail_over_to_a_node_that_is_reachable_without_the_proxy() {
+    let denied = r#"{"error":{"code":"not_authorized","message":"no"}}"#;
+    let whoami = r#"{"admin":false,"login":"off","cluster":"c","time":0,"servers":[]}"#;
+    let overview = [response(403, "", denied), response(200, "", whoami)];
+    let node = Scripted::start([&overview[..], &[success()]].concat());
+    let client = Scripted::start(vec![response(502, "", "")]).client();
+    client.servers.lock().learn(Some("c"), [node.url.clone()]);
+    let request = Request::get(&["a"]);
+    client.ask::<u8>(&request).await.unwrap_err();
+    client.learn().await;
+    assert_eq!(client.call_with(&request, patient()).await, Ok(7));
+}
+
+#[tokio::test]
 async fn polls_become_shorter_than_the_timeout_of_the_proxy() {
     let proxy = Scripted::with_delay(Duration::from_secs(1), vec![response(504, "", "")]);
     let (client, wait) = (proxy.client(), Duration::from_secs(60));
