@@ -7,11 +7,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use ipnet::{IpNet, Ipv4Net};
-use serde::Deserialize;
 
 /// The address or network of proxies whose `X-Forwarded-For` is believed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedProxy(IpNet);
 
 impl FromStr for TrustedProxy {
@@ -37,14 +35,6 @@ impl FromStr for TrustedProxy {
             None => Some(address.into()),
         };
         Ok(Self(canonical(network.ok_or_else(invalid)?)))
-    }
-}
-
-impl TryFrom<String> for TrustedProxy {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
     }
 }
 

@@ -59,6 +59,7 @@ pub struct ServeOptions {
         value_name = "ADDRESS",
         value_delimiter = ','
     )]
+    #[serde(deserialize_with = "proxies")]
     pub trusted_proxy: Vec<TrustedProxy>,
     /// Storage engine, chosen at the first start of a data directory [default: log].
     #[arg(long, env = "HARK_STORE", value_name = "ENGINE")]
@@ -281,4 +282,10 @@ where
     let text = name(deserializer)?;
     text.map(|text| text.parse().map_err(serde::de::Error::custom))
         .transpose()
+}
+
+fn proxies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<TrustedProxy>, D::Error> {
+    let texts = Vec::<String>::deserialize(deserializer)?;
+    let parse = |text: &String| text.parse().map_err(serde::de::Error::custom);
+    texts.iter().map(parse).collect()
 }

@@ -38,7 +38,10 @@ async fn old_passwords_and_revoked_tokens_do_not_lock_out_the_right_password() {
 
 #[tokio::test]
 async fn only_a_trusted_proxy_names_the_client() {
-    let it = Secured::start(&["--trusted-proxy", "10.0.0.0/8,127.0.0.2"]).await;
+    let settings = tempfile::NamedTempFile::new().unwrap();
+    let text = "[serve]\ntrusted-proxy = ['10.0.0.0/8', '127.0.0.2']";
+    std::fs::write(&settings, text).unwrap();
+    let it = Secured::start(&["--config", settings.path().to_str().unwrap()]).await;
     it.add_user("alice", "describe --cluster");
     let certificate = tls::Identity {
         certificate: it.path("pki/client-alice/client.crt").into(),
