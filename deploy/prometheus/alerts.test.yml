@@ -46,3 +46,27 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 12m
         exp_samples: [{ labels: '{alertname="HarkClockIsWrong",instance="b"}', value: 1 }]
+
+  - name: labels of targets do not replace those of the metrics
+    interval: 1m
+    input_series:
+      # Each node reports all disks. Only that of node 1 is almost full, and fills up.
+      - { series: 'hark_node_disk_free_bytes{job="hark",instance="a",node="host-a",exported_node="0"}', values: 9000x60 }
+      - { series: 'hark_node_disk_used_bytes{job="hark",instance="a",node="host-a",exported_node="0"}', values: 1000x60 }
+      - { series: 'hark_node_disk_free_bytes{job="hark",instance="a",node="host-a",exported_node="1"}', values: 1000-4x60 }
+      - { series: 'hark_node_disk_used_bytes{job="hark",instance="a",node="host-a",exported_node="1"}', values: 9000+4x60 }
+      - { series: 'hark_node_disk_free_bytes{job="hark",instance="b",node="1"}', values: 1000-4x60 }
+      - { series: 'hark_node_disk_used_bytes{job="hark",instance="b",node="1"}', values: 9000+4x60 }
+      - { series: 'hark_cluster_nodes{job="hark",instance="a",liveness="x",exported_liveness="down"}', values: 1x60 }
+      - series: 'hark_group_lag{job="hark",instance="a",group="x",topic="x",partition="x",exported_group="g",exported_topic="t",exported_partition="0"}'
+        values: 600x60
+      - series: 'hark_group_lag{job="hark",instance="a",group="x",topic="x",partition="x",exported_group="g",exported_topic="t",exported_partition="1"}'
+        values: 600x60
+    promql_expr_test:
+      - expr: count by (alertname, node, group, topic) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{alertname="HarkDiskAlmostFull",node="1"}', value: 1 }
+          - { labels: '{alertname="HarkDiskFillsUp",node="1"}', value: 1 }
+          - { labels: '{alertname="HarkGroupFallsBehind",group="g",topic="t"}', value: 1 }
+          - { labels: '{alertname="HarkNodeDown"}', value: 1 }

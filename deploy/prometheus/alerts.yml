@@ -1,9 +1,12 @@
 # Alert rules for Hark. Each cluster is one job, whose name begins with "hark".
+#
+# If a target has a label that a metric has too, such as `node` or `group`, Prometheus renames the metric's label to
+# `exported_node` or `exported_group`. The rules use that label where it exists.
 groups:
   - name: hark
     rules:
       - alert: HarkNodeDown
-        expr: max by (job) (hark_cluster_nodes{liveness="down"}) > 0
+        expr: max by (job) (hark_cluster_nodes{liveness="down"} or hark_cluster_nodes{exported_liveness="down"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -51,11 +54,20 @@ groups:
           description: "hark topic describe shows which copies are behind, and why."
 
       - alert: HarkGroupFallsBehind
+        # The lag is above 1000, and not below its minimum of five to ten minutes ago.
         expr: |
-          sum by (job, group, topic) (max by (job, group, topic, partition) (hark_group_lag)) > 1000
-          and
-          sum by (job, group, topic) (max by (job, group, topic, partition) (hark_group_lag))
-            >= sum by (job, group, topic) (max by (job, group, topic, partition) (min_over_time(hark_group_lag[5m] offset 5m)))
+          sum by (job, group, topic) (max by (job, group, topic, partition) (
+            label_replace(label_replace(label_replace(hark_group_lag,
+              "group", "$1", "exported_group", "(.+)"),
+              "topic", "$1", "exported_topic", "(.+)"),
+              "partition", "$1", "exported_partition", "(.+)")
+          )) > 1000 >=
+          sum by (job, group, topic) (max by (job, group, topic, partition) (
+            label_replace(label_replace(label_replace(min_over_time(hark_group_lag[5m] offset 5m),
+              "group", "$1", "exported_group", "(.+)"),
+              "topic", "$1", "exported_topic", "(.+)"),
+              "partition", "$1", "exported_partition", "(.+)")
+          ))
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -64,8 +76,10 @@ groups:
 
       - alert: HarkDiskAlmostFull
         expr: |
-          max by (job, node) (hark_node_disk_free_bytes)
-            / (max by (job, node) (hark_node_disk_free_bytes) + max by (job, node) (hark_node_disk_used_bytes)) < 0.15
+          max by (job, node) (label_replace(
+            hark_node_disk_free_bytes / (hark_node_disk_free_bytes + hark_node_disk_used_bytes),
+            "node", "$1", "exported_node", "(.+)"
+          )) < 0.15
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -73,7 +87,11 @@ groups:
           description: "Shorten the retention, delete topics, or add space."
 
       - alert: HarkDiskFillsUp
-        expr: max by (job, node) (predict_linear(hark_node_disk_free_bytes[1h], 4 * 3600)) < 0
+        expr: |
+          max by (job, node) (label_replace(
+            predict_linear(hark_node_disk_free_bytes[1h], 4 * 3600),
+            "node", "$1", "exported_node", "(.+)"
+          )) < 0
         for: 15m
         labels: { severity: warning }
         annotations:

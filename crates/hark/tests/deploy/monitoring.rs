@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use e2e::{Cluster, Process, free_port};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::shell::{Shell, until};
 
@@ -23,6 +23,65 @@ fn the_rules_wait_and_count_as_they_should() {
         return;
     };
     shell.ok("cd \"$ROOT\"/deploy/prometheus; promtool check config prometheus.yml; promtool test rules alerts.test.yml");
+}
+
+/// Series with every label that the dashboard selects or groups by. `@` marks a label of the metric.
+const LABELLED_SERIES: [&str; 12] = [
+    r#"hark_cluster_nodes{@liveness="alive""#,
+    r#"hark_cluster_nodes{@liveness="down""#,
+    r#"hark_group_lag{@group="g",@topic="t",@partition="0""#,
+    r#"hark_group_lag{@group="g",@topic="t",@partition="1""#,
+    r#"hark_group_lag{@group="g",@topic="u",@partition="0""#,
+    r#"hark_group_lag{@group="h",@topic="t",@partition="0""#,
+    r#"hark_node_disk_free_bytes{@node="0""#,
+    r#"hark_node_disk_free_bytes{@node="1""#,
+    r#"hark_http_requests_total{@status="200""#,
+    r#"hark_http_requests_total{@status="404""#,
+    r#"hark_store_wait_seconds_total{@for="disk""#,
+    r#"hark_store_waits_total{@for="disk""#,
+];
+
+#[test]
+fn panels_show_the_same_when_targets_have_the_labels_of_the_metrics() {
+    let Some(shell) = shell() else {
+        return;
+    };
+    let of_target = [
+        "liveness",
+        "group",
+        "topic",
+        "partition",
+        "node",
+        "status",
+        "for",
+    ];
+    let of_target = of_target.map(|label| format!("{label}=\"x\"")).join(",");
+    let series = (1..).zip(LABELLED_SERIES).flat_map(|(step, series)| {
+        let (plain, renamed) = (series.replace('@', ""), series.replace('@', "exported_"));
+        [
+            format!("{plain},job=\"plain\"}}"),
+            format!("{renamed},{of_target},job=\"renamed\"}}"),
+        ]
+        .map(|series| json!({"series": series, "values": format!("0+{step}x10")}))
+    });
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap().iter();
+    let targets = panels.flat_map(|panel| panel["targets"].as_array().unwrap());
+    let checks = targets.map(|target| {
+        let query = target["expr"].as_str().unwrap().replace("$instance", ".*");
+        let query = query.replace("$__rate_interval", "5m");
+        let [plain, renamed] = ["plain", "renamed"].map(|job| query.replace("$job", job));
+        let differ = |how| format!("{how}({plain}) != ({how}({renamed}) or vector(0))");
+        let expr = format!("{} or {}", differ("count"), differ("sum"));
+        json!({"expr": expr, "eval_time": "10m", "exp_samples": []})
+    });
+    let test = json!({
+        "interval": "1m",
+        "input_series": Vec::from_iter(series),
+        "promql_expr_test": Vec::from_iter(checks),
+    });
+    shell.write("test.json", &json!({"tests": [test]}).to_string());
+    shell.ok("promtool test rules test.json");
 }
 
 #[test]
