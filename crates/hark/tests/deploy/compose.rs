@@ -12,7 +12,8 @@ const BUILDER: &str = r#"
 strip -o hark "$PROGRAM"
 printf '#!/bin/sh\ntest -f Cargo.lock && install -D /hark target/release/hark\n' >cargo
 chmod +x cargo
-printf 'FROM hark-test-base\nCOPY hark /\nCOPY cargo /usr/bin/\n' >Dockerfile
+"$ROOT"/deploy/licenses >licenses
+printf 'FROM hark-test-base\nENV HARK_LICENSES=/licenses\nCOPY hark licenses /\nCOPY cargo /usr/bin/\n' >Dockerfile
 docker build --quiet --force-rm --label $NAME --tag "$RUST_IMAGE" .
 "#;
 

@@ -11,6 +11,7 @@ mod compose;
 mod docker;
 mod fleet;
 mod kubernetes;
+mod licenses;
 mod machine;
 mod monitoring;
 mod packages;
