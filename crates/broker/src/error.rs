@@ -341,7 +341,7 @@ codes!(FetchError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum GroupError {
     /// Not a name a group or consumer can have.
-    #[error("the name of a group or consumer has 1 to {max} bytes and no control characters (the limit is fixed)", max = model::limits::GROUP_NAME_BYTES_MAX)]
+    #[error("the name of a group or consumer has 1 to {max} bytes and no control characters (the limit is fixed), and contains no token or secret key", max = model::limits::GROUP_NAME_BYTES_MAX)]
     InvalidName,
     /// No such group.
     #[error("group '{0}' does not exist")]

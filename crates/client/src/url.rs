@@ -1,14 +1,11 @@
 //! Addresses of servers, which may hold the login of a proxy in front of them. They show its name and never its password,
 //! in messages as in debugging output, and only the HTTP client sees the whole.
 
-use std::borrow::Cow;
 use std::fmt;
 
+use redact::masked_urls;
 use reqwest::Url;
 use serde::Deserialize;
-
-/// Stands where a password was.
-const HIDDEN: &str = "***";
 
 /// One address or several, separated by commas, as a person wrote them: they may be invalid.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
@@ -40,13 +37,13 @@ impl From<&str> for UrlText {
 
 impl fmt::Display for UrlText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&masked(&self.0))
+        f.write_str(&masked_urls(&self.0))
     }
 }
 
 impl fmt::Debug for UrlText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&masked(&self.0), f)
+        fmt::Debug::fmt(&masked_urls(&self.0), f)
     }
 }
 
@@ -85,74 +82,14 @@ impl From<Url> for ServerUrl {
 
 impl fmt::Display for ServerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&masked(self.0.as_str()))
+        f.write_str(&masked_urls(self.0.as_str()))
     }
 }
 
 impl fmt::Debug for ServerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&masked(self.0.as_str()), f)
+        fmt::Debug::fmt(&masked_urls(self.0.as_str()), f)
     }
-}
-
-/// A text of others, such as an error of a parser that repeats its input, without the passwords of the URLs in it.
-pub fn without_passwords(text: &str) -> Cow<'_, str> {
-    if !(text.contains("://") && text.contains('@')) {
-        return Cow::Borrowed(text);
-    }
-    let (mut safe, mut rest) = (String::with_capacity(text.len()), text);
-    while let Some(colon) = rest.find("://") {
-        let is_scheme = |letter: char| letter.is_ascii_alphanumeric() || "+-.".contains(letter);
-        let scheme = rest.split_at(colon).0;
-        let begin = scheme.trim_end_matches(is_scheme);
-        let (before, from) = rest.split_at(begin.len());
-        let quote = before.chars().next_back().filter(|it| "'\"`".contains(*it));
-        let end = match quote {
-            Some(quote) => from.find([quote, '\n']),
-            None => from.find(char::is_whitespace),
-        };
-        let (url, after) = from.split_at(end.unwrap_or(from.len()));
-        safe.push_str(before);
-        safe.push_str(&masked(url));
-        rest = after;
-    }
-    safe.push_str(rest);
-    Cow::Owned(safe)
-}
-
-/// Addresses without their passwords. They may be invalid because of a password with characters that a URL has other uses
-/// for, so everything up to the last `@` counts as login.
-fn masked(urls: &str) -> String {
-    if !urls.contains('@') {
-        return urls.to_owned();
-    }
-    let each: Vec<String> = urls.split(',').map(masked_one).collect();
-    each.join(",")
-}
-
-fn masked_one(url: &str) -> String {
-    let (scheme, rest) = match url.find("://") {
-        Some(colon) => url.split_at(colon + "://".len()),
-        None => ("", url),
-    };
-    match rest.rsplit_once('@') {
-        Some((login, place)) => match login.split_once(':') {
-            Some((name, _)) => format!("{scheme}{name}:{HIDDEN}@{place}"),
-            // A login of one word is a token, or the end of a password with a comma.
-            None => format!("{scheme}{HIDDEN}@{place}"),
-        },
-        None => match rest.split_once(':') {
-            // The beginning of a password with a comma.
-            Some((name, port)) if !is_port(port) => format!("{scheme}{name}:{HIDDEN}"),
-            _ => url.to_owned(),
-        },
-    }
-}
-
-/// Whether a port, and perhaps a path, or the rest of an IPv6 address, follows the first colon.
-fn is_port(text: &str) -> bool {
-    let port = text.split('/').next().unwrap_or_default();
-    port.contains(':') || port.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 #[cfg(test)]
@@ -187,37 +124,6 @@ mod tests {
                 let shown = format!("{server} {server:?}");
                 assert!(!shown.contains("ret") && !shown.contains("cr"), "{shown}");
             }
-        }
-    }
-
-    #[test]
-    fn texts_of_others_lose_the_passwords_in_them() {
-        let cases = [
-            ("mail ann@example.org", "mail ann@example.org"),
-            (
-                "http://h:1/ by ann@example.org",
-                "http://h:1/ by ann@example.org",
-            ),
-            (
-                "(http://ann:secret@h:1/): refused",
-                "(http://ann:***@h:1/): refused",
-            ),
-            (
-                "1 | server = 'http://ann:sec ret@h'\n  | ^",
-                "1 | server = 'http://ann:***@h'\n  | ^",
-            ),
-            (
-                "'http://a:x@h' and \"ftp://b:y@h\"",
-                "'http://a:***@h' and \"ftp://b:***@h\"",
-            ),
-            (
-                "the server's http://a:x@h it's",
-                "the server's http://a:***@h it's",
-            ),
-            ("://a:x@h ü://b:y@h", "://a:***@h ü://b:***@h"),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(without_passwords(text), expected);
         }
     }
 }

@@ -49,8 +49,9 @@ impl Refusal {
     }
 
     pub(crate) fn new(status: Status, code: &'static str, message: impl AsRef<str>) -> Self {
-        let shown = message.as_ref().chars().take(MESSAGE_CHARS_MAX);
+        let shown = redact::excerpt(message.as_ref(), MESSAGE_CHARS_MAX);
         let message = shown
+            .chars()
             .map(|c| if c.is_control() { ' ' } else { c })
             .collect();
         Self {

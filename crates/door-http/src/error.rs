@@ -181,7 +181,7 @@ impl Refusal {
 
     /// The same in other words.
     pub(crate) fn with_message(mut self, change: impl FnOnce(&str) -> String) -> Self {
-        self.0.body.message = change(&self.0.body.message);
+        self.0.body.message = redact::without_secrets(&change(&self.0.body.message)).into_owned();
         self
     }
 
@@ -339,14 +339,15 @@ const fn status_of(fault: Fault) -> StatusCode {
     }
 }
 
-/// Without control characters, which a terminal would obey, and not too long.
+/// Masks secrets, escapes control characters and limits the length.
 fn printable(message: String) -> String {
+    let message = redact::excerpt(&message, MESSAGE_CHARS_MAX);
     let clean = |c: char| !c.is_control() && !is_bidi_control(c);
-    if message.len() <= MESSAGE_CHARS_MAX && message.chars().all(clean) {
+    if message.chars().all(clean) {
         return message;
     }
     let mut out = String::with_capacity(MESSAGE_CHARS_MAX);
-    for c in message.chars().take(MESSAGE_CHARS_MAX) {
+    for c in message.chars() {
         if clean(c) {
             out.push(c);
         } else {

@@ -72,7 +72,7 @@ pub(crate) fn names<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> String {
 /// Parses either kind of file. Also returns the text of a peers file.
 fn parse(text: &str) -> Result<(FleetFile, Option<String>), String> {
     if !text.trim_start().starts_with('{') {
-        return Ok((toml::from_str(text).map_err(|it| it.to_string())?, None));
+        return Ok((hand_written::parse_toml(text)?.0, None));
     }
     let peers = PeersFile::parse(text).map_err(|why| format!("as a peers file: {why}"))?;
     Ok((of_peers(&peers), Some(text.to_owned())))
@@ -158,8 +158,14 @@ impl Host {
                 .is_some_and(|(name, _)| is_word(name, b""))
         };
         check_node_name(&self.name)?;
+        let has_password = |destination: &str| {
+            let login = destination.trim_start_matches("ssh://").rsplit_once('@');
+            login.is_some_and(|(login, _)| login.contains(':'))
+        };
         if !is_word(&self.destination, b"._-@:/[]%+") || self.destination.starts_with('-') {
             Err("write ssh = \"HOST\", \"USER@HOST\" or \"ssh://USER@HOST:PORT\"".to_owned())
+        } else if has_password(&self.destination) {
+            Err("ssh takes no password in its destination: log in with a key".to_owned())
         } else if let Some(name) = self.env.keys().find(|name| !is_variable(name)) {
             Err(format!("'{name}' is no name of a variable"))
         } else if let Some(option) = self.ssh_options.iter().find(|it| !is_option(it)) {

@@ -11,13 +11,14 @@ mod answer;
 mod args;
 mod changes;
 mod file;
+mod ignored;
 mod looking;
 mod session;
 mod ssh;
 mod step;
 
+use terminal::context::Settings;
 use terminal::exit::Outcome;
-use terminal::output::Format;
 
 pub use self::args::FleetArgs;
 use self::args::FleetCommand;
@@ -25,9 +26,15 @@ use self::session::Session;
 use self::step::Step;
 
 /// Runs one command on the hosts of a fleet.
-pub fn run(args: &FleetArgs, format: Format) -> Outcome {
+pub fn run(args: &FleetArgs, settings: &Settings) -> Outcome {
     let hosts = file::read(args)?;
-    let mut session = Session::new(args, &hosts, format)?;
+    let mut session = Session::new(args, &hosts, settings.format)?;
+    if matches!(
+        args.command,
+        FleetCommand::Start | FleetCommand::Restart { .. } | FleetCommand::Upgrade { .. }
+    ) {
+        ignored::warn(&session.chosen, settings);
+    }
     let outcome = match &args.command {
         FleetCommand::Status => looking::status(&mut session),
         FleetCommand::Start => changes::start(&mut session),

@@ -91,8 +91,9 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Says something of a host.
+    /// Prints the outcome of a step on a host, with secrets masked.
     pub(crate) fn line(&mut self, host: &Host, is_ok: bool, text: &str) -> Outcome {
+        let text = redact::redacted(text);
         if self.out.format == Format::Json {
             self.rows
                 .push(json!({ "host": host.name, "ok": is_ok, "message": text }));

@@ -10,6 +10,7 @@ mod manual;
 #[cfg(test)]
 pub(crate) mod printed;
 mod refusal;
+pub(crate) mod secrets;
 
 use std::ffi::{OsStr, OsString};
 
@@ -49,6 +50,9 @@ pub(crate) struct Cli {
     /// The connection options of the command line, for suggested commands.
     #[arg(skip)]
     pub connection: String,
+    /// The values of all arguments, which may be misplaced secrets.
+    #[arg(skip)]
+    pub values: secrets::Values,
 }
 
 /// The commands.
@@ -134,15 +138,16 @@ pub(crate) fn print_help() -> Outcome {
 }
 
 fn command() -> clap::Command {
-    empty::without_empty(Cli::command())
+    secrets::hide_in_help(empty::without_empty(Cli::command()))
 }
 
-fn read(command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap::Error> {
-    let matches = command.try_get_matches_from(arguments)?;
+fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap::Error> {
+    let matches = command.try_get_matches_from_mut(arguments)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
     cli.common.login.names_user = matches.value_source("user") == Some(ValueSource::CommandLine);
     cli.connection = connection_options(&matches);
+    cli.values.add_matches(&command, &matches);
     Ok(cli)
 }
 

@@ -47,7 +47,7 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ::node::ServeOpti
         Command::Status => with_client(&settings, status::run),
         Command::Ready(args) => ready::run(&args, &settings, serve.http.as_ref()),
         Command::Local(command) => local::run(command, &settings),
-        Command::Fleet(args) => fleet::run(&args, settings.format),
+        Command::Fleet(args) => fleet::run(&args, &settings),
         Command::Load(args) => load::run(*args, &settings),
         Command::Analyze(args) => analyze::run(&args, settings.format),
         Command::Verify(args) => verify::run(*args, settings),

@@ -11,6 +11,8 @@ use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::Format;
 
+use crate::cli::secrets::Values;
+
 /// Over the options that every command has, below its own.
 const EVERYWHERE: &str = "Options of every command";
 
@@ -74,14 +76,19 @@ struct ConfigFile {
     login: AccessOptions,
 }
 
-/// Reads the file, if one is named, and lays the options over it. Also returns its table `[serve]`.
-pub(crate) fn load(common: CommonOptions) -> Outcome<(Settings, ServeOptions)> {
-    let file = common
+/// Reads the file, if one is named, and lays the options over it. Also returns its table `[serve]`, and adds its
+/// settings to `values`.
+pub(crate) fn load(
+    common: CommonOptions,
+    values: &mut Values,
+) -> Outcome<(Settings, ServeOptions)> {
+    let (file, table) = common
         .config
         .as_deref()
         .map(ConfigFile::read)
         .transpose()?
         .unwrap_or_default();
+    values.add_settings(&table);
     let given = joined(&common.client.server);
     let server_on_command_line = given.clone().filter(|_| common.names_server);
     let of_file = joined(&file.client.server);
@@ -95,6 +102,7 @@ pub(crate) fn load(common: CommonOptions) -> Outcome<(Settings, ServeOptions)> {
         server: server.unwrap_or_else(|| default.into()),
         access,
         server_on_command_line,
+        serve_keys: serve_keys(&table),
         format: common
             .client
             .output
@@ -102,6 +110,17 @@ pub(crate) fn load(common: CommonOptions) -> Outcome<(Settings, ServeOptions)> {
             .unwrap_or_default(),
     };
     Ok((settings, file.serve))
+}
+
+/// Returns the keys of `[serve]`, without the switches that are off.
+fn serve_keys(file: &toml::Table) -> Vec<String> {
+    let serve = file
+        .get("serve")
+        .and_then(toml::Value::as_table)
+        .into_iter()
+        .flatten();
+    let set = serve.filter(|(_, value)| value.as_bool() != Some(false));
+    set.map(|(key, _)| key.clone()).collect()
 }
 
 /// Several servers as one text; none as nothing.
@@ -128,12 +147,11 @@ fn one_or_many<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<UrlText
 }
 
 impl ConfigFile {
-    fn read(path: &Path) -> Outcome<Self> {
-        // The parser's error quotes the line at fault.
+    fn read(path: &Path) -> Outcome<(Self, toml::Table)> {
         let parse = |text: &str| {
-            toml::from_str(text).map_err(|error| match text.lines().any(sets_a_secret) {
+            hand_written::parse_toml(text).map_err(|error| match text.lines().any(sets_a_secret) {
             true => "it takes no password and no token: use user-password-file or token-file in [login]".to_owned(),
-            false => error.to_string(),
+            false => error,
         })
         };
         hand_written::read(path, parse)
@@ -164,11 +182,14 @@ mod tests {
 
     fn load(text: &str, client: ClientOptions) -> Outcome<Settings> {
         let file = written(text);
-        super::load(CommonOptions {
-            config: Some(file.path().to_owned()),
-            client,
-            ..CommonOptions::default()
-        })
+        super::load(
+            CommonOptions {
+                config: Some(file.path().to_owned()),
+                client,
+                ..CommonOptions::default()
+            },
+            &mut Values::default(),
+        )
         .map(|(settings, _)| settings)
     }
 
@@ -206,11 +227,8 @@ mod tests {
     fn the_message_shows_where_in_the_file() {
         let failure = load("[serve]\nretnetion = '7d'\n", ClientOptions::default()).unwrap_err();
         let (_, after_path) = failure.message.split_once(": ").unwrap();
-        expect![[r#"
-            TOML parse error at line 2, column 1
-              |
-            2 | retnetion = '7d'
-              | ^^^^^^^^^
-            unknown field `retnetion`, expected one of `data`, `http`, `allow-host`, `allow-origin`, `trusted-proxy`, `store`, `node-name`, `encryption-key-file`, `tls-cert`, `tls-key`, `tls-client-ca`, `tls-only`, `require-login`, `first-user-file`, `no-auto-create-topics`, `default-partitions`, `default-mode`, `default-replication-factor`, `retention`, `retention-bytes`, `segment-bytes`, `max-message-bytes`, `retention-interval`, `commit-retention`, `rebalance-delay`, `id`, `site`, `peers`, `peers-file`, `discovery`, `bootstrap`, `peer-address`, `advertise`, `advertise-http`, `rack`, `cluster-dir`, `log-level`"#]].assert_eq(after_path);
+        let (place, _) = after_path.split_once(", `http`").unwrap();
+        expect!["line 2, column 1: unknown field `retnetion`, expected one of `data`"]
+            .assert_eq(place);
     }
 }

@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use terminal::exit::{Exit, Outcome};
 
 fn main() -> ExitCode {
+    redact::register(cli::secrets::in_environment());
     let cli = cli::parse();
     match run(cli) {
         Ok(()) => Exit::Ok.into(),
@@ -32,6 +33,9 @@ fn run(cli: cli::Cli) -> Outcome {
         node::limit_malloc_arenas();
     }
     terminal::advice::repeat_options(&cli.connection);
-    let (settings, serve) = config::load(cli.common)?;
-    commands::run(command, settings, serve)
+    let mut values = cli.values;
+    redact::register(values.passwords());
+    let (settings, serve) = config::load(cli.common, &mut values)?;
+    values.refuse_credentials()?;
+    commands::run(command, settings, serve).map_err(|failure| values.conceal(failure))
 }

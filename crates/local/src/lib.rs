@@ -17,7 +17,7 @@ use harness::Signal;
 use model::NodeId;
 use terminal::context::Settings;
 use terminal::exit::{Exit, Failure, Outcome, While as _};
-use terminal::output::Out;
+use terminal::output::{Out, note};
 use terminal::units::Span;
 
 pub use roster::{LocalNode, Roster};
@@ -119,12 +119,12 @@ pub struct NodeArgs {
 pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
     let mut out = Out::new(settings.format)?;
     match command {
-        LocalCommand::Up(args) => up(args, &mut out),
+        LocalCommand::Up(args) => up(args, settings, &mut out),
         LocalCommand::Down(args) => down(&args, &mut out),
         LocalCommand::Status(cluster) => show::status(&Roster::open(&cluster.dir)?, &mut out),
         LocalCommand::Kill(args) => end(&args, Signal::KILL, &mut out),
         LocalCommand::Stop(args) => end(&args, Signal::TERM, &mut out),
-        LocalCommand::Start(args) => start_one(&args, &mut out),
+        LocalCommand::Start(args) => start_one(&args, settings, &mut out),
         LocalCommand::Logs(args) => {
             let roster = Roster::open(&args.cluster.dir)?;
             show::logs(&roster, roster.node(args.node)?, &mut out)
@@ -134,11 +134,9 @@ pub fn run(command: LocalCommand, settings: &Settings) -> Outcome {
 }
 
 /// Starts what does not run, and waits until the cluster bears the loss of a node.
-fn up(args: UpArgs, out: &mut Out) -> Outcome {
-    if args.serve.iter().any(|option| option == "--tls-only") {
-        let why = "`hark local` speaks plain HTTP to its nodes: leave out --tls-only";
-        return Err(Failure::usage(why));
-    }
+fn up(args: UpArgs, settings: &Settings, out: &mut Out) -> Outcome {
+    variables::check(&args.serve, settings)?;
+    let has_settings = !args.serve.is_empty() || !variables::inherited().is_empty();
     let mut roster =
         Roster::open_or_make(&args.cluster.dir, args.nodes, args.base_port, args.serve)?;
     let idle: Vec<NodeId> = roster
@@ -160,6 +158,9 @@ fn up(args: UpArgs, out: &mut Out) -> Outcome {
     for id in &idle {
         let node = roster.node(*id)?;
         node.check_ports(OTHER_PORTS)?;
+    }
+    if has_settings && idle.len() < roster.nodes().count() {
+        note("hark: the nodes that are running keep the settings that they were started with");
     }
     for id in idle {
         roster.start(id)?;
@@ -221,7 +222,8 @@ fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
     show::ended_by(how, &[args.node], false, out)
 }
 
-fn start_one(args: &NodeArgs, out: &mut Out) -> Outcome {
+fn start_one(args: &NodeArgs, settings: &Settings, out: &mut Out) -> Outcome {
+    variables::check(&[], settings)?;
     let mut roster = Roster::open(&args.cluster.dir)?;
     if roster.node(args.node)?.is_running() {
         return Err(Failure::new(

@@ -10,10 +10,10 @@ use model::NodeId;
 use node::is_data_directory;
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::note;
 use terminal::text::{counted, quoted};
 
-use super::DIR_DEFAULT;
-use super::variables::variables_of_all_nodes;
+use super::{DIR_DEFAULT, variables};
 
 /// The file in the cluster's directory.
 const FILE: &str = "local.json";
@@ -59,6 +59,9 @@ pub struct LocalNode {
     /// It was removed from the cluster, and only its data is still here.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     removed: bool,
+    /// The names of the variables of its last start. Their values may be secrets, and are not stored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    variables: Vec<String>,
 }
 
 impl Roster {
@@ -135,12 +138,17 @@ impl Roster {
     pub fn start(&mut self, id: NodeId) -> Outcome {
         let node = self.node(id)?;
         let mut program = Program::current()?;
-        program.variables = variables_of_all_nodes();
+        let inherited = variables::inherited();
+        node.warn_of_missing(&inherited);
+        program.variables = inherited.iter().map(Into::into).collect();
         let peers: Vec<String> = self.nodes().map(|node| node.peer.to_string()).collect();
         let mut serve = Node::new(program, &self.data(node), node.http, node.peer)?;
         serve.join(node.id.into(), &peers.join(","));
         serve.options(&self.content.serve);
         let process = Detached::start(&mut serve.command(), &self.says(node))?;
+        if let Some(node) = self.content.nodes.iter_mut().find(|node| node.id() == id) {
+            node.variables = inherited;
+        }
         self.set_process(id, Some(process))
     }
 
@@ -244,6 +252,18 @@ impl LocalNode {
         NodeId(self.id)
     }
 
+    /// Names the variables that its last start had and this one lacks.
+    fn warn_of_missing(&self, variables: &[String]) {
+        let mut missing = self.variables.clone();
+        missing.retain(|name| !variables.contains(name));
+        if !missing.is_empty() {
+            let (id, missing) = (self.id(), missing.join(", "));
+            note(&format!(
+                "hark: node {id} starts without {missing}, which its last start had"
+            ));
+        }
+    }
+
     /// Refuses to start it where something else listens.
     pub(crate) fn check_ports(&self, or: &str) -> Outcome {
         let is_used = |address: &&SocketAddr| {
@@ -304,6 +324,7 @@ fn layout(nodes: u16, base_port: u16) -> Outcome<Vec<LocalNode>> {
         data: PathBuf::from(format!("node-{id}")),
         process: None,
         removed: false,
+        variables: Vec::new(),
     };
     Ok((0..nodes).map(node).collect())
 }

@@ -1,14 +1,16 @@
-//! Which variables of the environment reach the nodes of a local cluster.
+//! The settings of `hark serve` in a local cluster. Each one reaches the nodes, or is refused or named in a warning.
 
-use std::ffi::OsString;
+use std::path::Path;
 
-use clap::Args as _;
-use node::{KEY_VARIABLE, ServeOptions};
+use clap::builder::{BoolishValueParser, TypedValueParser as _};
+use node::ServeOptions;
+use terminal::context::Settings;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
 
-/// Variables of `hark serve` that say who one node is, where it is, and whom it knows. The local cluster says this itself,
-/// and speaks plain HTTP to its nodes.
+const TLS_ONLY: &str = "HARK_TLS_ONLY";
+/// Variables that give one node its identity, addresses and peers. The local cluster sets these itself.
 const OF_ONE_NODE: [&str; 14] = [
-    "HARK_TLS_ONLY",
     "HARK_DATA",
     "HARK_HTTP",
     "HARK_NODE_NAME",
@@ -20,17 +22,81 @@ const OF_ONE_NODE: [&str; 14] = [
     "HARK_BOOTSTRAP",
     "HARK_PEER_ADDRESS",
     "HARK_ADVERTISE",
+    "HARK_ADVERTISE_HTTP",
     "HARK_RACK",
     "HARK_CLUSTER_DIR",
 ];
 
-/// The variables of `hark serve` that suit every node.
-pub(crate) fn variables_of_all_nodes() -> Vec<OsString> {
-    let serve = ServeOptions::augment_args(clap::Command::new("serve"));
-    let options = serve.get_arguments().filter_map(clap::Arg::get_env);
-    let shared = options.filter(|name| !OF_ONE_NODE.iter().any(|own| own == name));
-    let shared = shared.map(OsString::from);
-    shared.chain([KEY_VARIABLE.into()]).collect()
+/// Returns the variables of `hark serve` that are set and that the nodes inherit.
+pub(crate) fn inherited() -> Vec<String> {
+    let mut names = ServeOptions::variables_in_environment();
+    names.retain(|name| name != TLS_ONLY && !OF_ONE_NODE.contains(&name.as_str()));
+    names
+}
+
+/// Refuses the settings that a local cluster cannot have, and warns of those that do not reach its nodes.
+pub(crate) fn check(options: &[String], settings: &Settings) -> Outcome {
+    if let Some(setting) = tls_only(options, settings) {
+        let why = format!("`hark local` speaks plain HTTP to its nodes: leave out {setting}");
+        return Err(Failure::usage(why));
+    }
+    check_no_password(options)?;
+    let mut ignored = ServeOptions::variables_in_environment();
+    ignored.retain(|name| OF_ONE_NODE.contains(&name.as_str()));
+    if !ignored.is_empty() {
+        note(&format!(
+            "hark: ignoring {}: a local cluster chooses the identities, directories and addresses of its nodes",
+            ignored.join(", ")
+        ));
+    }
+    if !settings.serve_keys.is_empty() {
+        note(&format!(
+            "hark: ignoring {} in [serve] of the settings file: local nodes take variables, and the options after `--`",
+            settings.serve_keys.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the setting that asks for TLS only.
+fn tls_only(options: &[String], settings: &Settings) -> Option<&'static str> {
+    let value = std::env::var_os(TLS_ONLY).filter(|value| !value.is_empty());
+    let command = clap::Command::new("serve");
+    let parsed = value.map(|value| BoolishValueParser::new().parse_ref(&command, None, &value));
+    if options.iter().any(|option| option == "--tls-only") {
+        Some("--tls-only")
+    } else if parsed.is_some_and(|parsed| parsed.unwrap_or(true)) {
+        Some(TLS_ONLY)
+    } else {
+        let is_in_file = settings.serve_keys.iter().any(|key| key == "tls-only");
+        is_in_file.then_some("tls-only in the settings file")
+    }
+}
+
+/// The options are stored in the cluster's file, and stay in the process list while the nodes run.
+fn check_no_password(options: &[String]) -> Outcome {
+    let words = Vec::from_iter(
+        options
+            .iter()
+            .flat_map(|option| match option.split_once('=') {
+                Some((name, value)) if name.starts_with("--") => vec![name, value],
+                _ => vec![option.as_str()],
+            }),
+    );
+    for (option, value) in words.iter().zip(words.iter().skip(1)) {
+        if redact::without_passwords(value) != *value {
+            let why = format!(
+                "{option} contains a password, which other users would see in the process list"
+            );
+            return Err(Failure::usage(why));
+        }
+        let takes_file = option.starts_with("--") && option.ends_with("-file");
+        if takes_file && !redact::is_plausible_path(Path::new(value)) {
+            let why = format!("{option} takes the name of a file, and no file has that name");
+            return Err(Failure::config(why));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -38,26 +104,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_hear_the_variables_that_suit_all_of_them() {
-        let shared = variables_of_all_nodes();
-        for name in ["HARK_RETENTION", "HARK_LOG_LEVEL", "HARK_STORAGE_KEY"] {
-            assert!(shared.contains(&name.into()), "{name}");
+    fn the_variables_that_are_held_back_exist() {
+        let known = ServeOptions::variables();
+        for name in OF_ONE_NODE.iter().chain(&[TLS_ONLY]) {
+            assert!(known.iter().any(|known| known == name), "{name}");
         }
-        for name in OF_ONE_NODE
-            .into_iter()
-            .chain(["HARK_SERVER", "HARK_CONFIG"])
-        {
-            assert!(!shared.contains(&name.into()), "{name}");
-        }
-        let serve = ServeOptions::augment_args(clap::Command::new("serve"));
-        let known: Vec<_> = serve
-            .get_arguments()
-            .filter_map(clap::Arg::get_env)
-            .collect();
-        assert!(
-            OF_ONE_NODE
-                .iter()
-                .all(|name| known.contains(&name.as_ref()))
-        );
     }
 }

@@ -101,6 +101,8 @@ pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
 
 /// Refuses a rule that could never apply.
 pub fn check_rule(rule: &AclEntry) -> Result<(), Invalid> {
+    check_no_credential(&rule.principal)?;
+    check_no_credential(pattern_parts(&rule.resource).1.unwrap_or_default())?;
     if ![EVERYBODY, ANONYMOUS].contains(&rule.principal.as_str()) {
         check_user_name(&rule.principal)?;
     }
@@ -147,7 +149,18 @@ pub fn check_password(password: &str) -> Result<(), Invalid> {
 
 /// Refuses a name that a token cannot have.
 pub fn check_token_name(name: &str) -> Result<(), Invalid> {
-    check_length("a token's name", name, TOKEN_NAME_BYTES_MAX)
+    check_length("a token's name", name, TOKEN_NAME_BYTES_MAX)?;
+    check_no_credential(name)
+}
+
+/// Refuses a new name that contains a token or a secret key, because names are stored and listed.
+pub fn check_no_credential(name: &str) -> Result<(), Invalid> {
+    match redact::contains_credential(name) {
+        true => Err(Invalid(
+            "a name must not contain a token or a secret key".to_owned(),
+        )),
+        false => Ok(()),
+    }
 }
 
 fn check_topics(pattern: &str) -> Result<(), Invalid> {

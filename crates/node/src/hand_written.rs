@@ -1,29 +1,87 @@
-//! Files that people write: settings and maps of nodes.
+//! Files that people write: settings, fleet files and maps of nodes.
+//!
+//! Such a file may hold secrets, or be the file of a secret that was named by mistake. So an error gives the position of
+//! the mistake, and never quotes its line.
 
 use std::fmt;
 use std::path::Path;
 
+use redact::Registry;
 use serde::de::DeserializeOwned;
+use toml::{Table, Value};
 
 /// Such a file is small; whatever is larger is another file named by mistake. A map of a thousand nodes
 /// has 50 KB.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Reads a file as people save it, and makes of its text what `parse` does. An error says why in words
-/// that go behind the name of the file.
+/// Reads a file in any common encoding, and parses its text. The caller adds the name of the file to an error.
 pub fn read<T, E: fmt::Display>(
     path: &Path,
     parse: impl FnOnce(&str) -> Result<T, E>,
 ) -> Result<T, String> {
-    let text = textfile::read(path, BYTES_MAX).map_err(said)?;
-    parse(&text).map_err(said)
+    let text = textfile::read(path, BYTES_MAX).map_err(described)?;
+    parse(&text).map_err(described)
 }
 
-/// The same for JSON.
+/// Reads a file of JSON.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
     read(path, |text| http_api::read_json(text.as_bytes()))
 }
 
-fn said(error: impl fmt::Display) -> String {
-    http_api::plain_words(error.to_string().trim_end().to_owned())
+/// Parses TOML into `T` and into a table, and registers the passwords in it for redaction.
+pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<(T, Table), String> {
+    let table: Table = toml::from_str(text).map_err(|error| located(&error, text, false))?;
+    let mut registry = Registry::default();
+    for (key, value) in strings(&table) {
+        registry.add(key, value);
+    }
+    redact::register(registry);
+    let parsed = toml::from_str(text).map_err(|error| located(&error, text, true))?;
+    Ok((parsed, table))
+}
+
+/// Returns all strings in a table and below it, each with its own key.
+pub fn strings(table: &Table) -> Vec<(&str, &str)> {
+    let (mut found, mut pending) = (Vec::new(), Vec::from_iter(table));
+    while let Some((key, value)) = pending.pop() {
+        match value {
+            Value::String(text) => found.push((key.as_str(), text.as_str())),
+            Value::Array(items) => pending.extend(items.iter().map(|item| (key, item))),
+            Value::Table(table) => pending.extend(table),
+            _ => {}
+        }
+    }
+    found
+}
+
+/// Formats an error with its position. In valid TOML, the text before `=` is a key, and is named too.
+fn located(error: &toml::de::Error, text: &str, is_toml: bool) -> String {
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+        return error.message().to_owned();
+    };
+    let line = before.rsplit('\n').next().unwrap_or_default();
+    let (number, column) = (before.split('\n').count(), line.chars().count() + 1);
+    let key = line.split_once('=').filter(|_| is_toml);
+    let key = key
+        .map(|(key, _)| format!(" ({})", key.trim()))
+        .unwrap_or_default();
+    format!("line {number}, column {column}{key}: {}", error.message())
+}
+
+fn described(error: impl fmt::Display) -> String {
+    without_value(http_api::plain_words(
+        error.to_string().trim_end().to_owned(),
+    ))
+}
+
+/// Removes the value from serde's `invalid type: string "VALUE", expected …`.
+fn without_value(message: String) -> String {
+    let shortened = message
+        .split_once("invalid type: ")
+        .and_then(|(before, rest)| {
+            let (found, expected) = rest.rsplit_once(", expected ")?;
+            let kind = found.split(['"', '`']).next()?.trim_end();
+            Some(format!("{before}invalid type: {kind}, expected {expected}"))
+        });
+    shortened.unwrap_or(message)
 }

@@ -13,7 +13,7 @@ use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
 
 use crate::join::PeerAddress;
-use crate::{Engine, ListenAddress};
+use crate::{Engine, KEY_VARIABLE, ListenAddress};
 
 /// Over the options that protect the port for clients.
 const SECURITY: &str = "TLS and users";
@@ -183,6 +183,22 @@ pub struct ServeOptions {
 }
 
 impl ServeOptions {
+    /// Returns the names of the environment variables that configure a node.
+    pub fn variables() -> Vec<String> {
+        let serve = Self::augment_args(clap::Command::new("serve"));
+        let names = serve
+            .get_arguments()
+            .filter_map(|option| option.get_env()?.to_str());
+        names.chain([KEY_VARIABLE]).map(str::to_owned).collect()
+    }
+
+    /// Returns those of the [variables](Self::variables) that are set and not empty.
+    pub fn variables_in_environment() -> Vec<String> {
+        let mut names = Self::variables();
+        names.retain(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
+        names
+    }
+
     /// These options; where they say nothing, those.
     pub fn over(self, below: Self) -> Self {
         Self {

@@ -22,6 +22,8 @@ pub struct Settings {
     /// The same, if they stand on the command line itself: for what must not be done to the server
     /// that somebody named once for all commands.
     pub server_on_command_line: Option<UrlText>,
+    /// The keys in `[serve]` of the settings file, so that commands that start nodes without it can name them.
+    pub serve_keys: Vec<String>,
     /// How to log in.
     pub access: AccessOptions,
     /// How to show.

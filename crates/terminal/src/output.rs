@@ -175,12 +175,12 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
     cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
 }
 
-/// Says something to the person beside the output: progress, warnings, what happens next. What a
-/// server said may be part of it, so it is made harmless. Suggested commands get the user's connection options.
+/// Prints an error, a warning or progress on standard error, with secrets masked and control characters escaped.
+/// Suggested commands get the user's connection options.
 pub fn note(text: &str) {
     let text = &advice::adapt(text, advice::program());
     // There is nobody to tell that standard error is closed.
-    let _ = writeln!(io::stderr(), "{}", harmless(text));
+    let _ = writeln!(io::stderr(), "{}", harmless(&redact::redacted(text)));
 }
 
 /// Shows the notice of a producer.

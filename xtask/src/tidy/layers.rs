@@ -21,7 +21,8 @@ const LAW: &[(&str, &str)] = &[
     ("catalog", "model wire overlay"),
     ("replica", "model catalog"),
     ("groups", "model wire"),
-    ("login", "model wire catalog"),
+    ("redact", ""),
+    ("login", "model wire catalog redact"),
     ("textfile", ""),
     ("tls", "model textfile"),
     ("durable", "system"),
@@ -31,7 +32,7 @@ const LAW: &[(&str, &str)] = &[
     ("peer", "model wire memory catalog textfile durable"),
     (
         "broker",
-        "model wire system memory compress overlay catalog replica groups login durable statedb seglog",
+        "redact model wire system memory compress overlay catalog replica groups login durable statedb seglog",
     ),
     ("listener", "model wire system memory compress tls"),
     ("grpc-api", ""),
@@ -39,18 +40,18 @@ const LAW: &[(&str, &str)] = &[
     ("door", "model wire memory login broker listener http-api"),
     (
         "door-http",
-        "model wire memory compress textfile login broker listener door http-api",
+        "redact model wire memory compress textfile login broker listener door http-api",
     ),
     (
         "door-grpc",
-        "model wire memory broker listener door http-api grpc-api",
+        "redact model wire memory broker listener door http-api grpc-api",
     ),
     ("envelope", ""),
-    ("client", "model wire tls http-api envelope"),
-    ("terminal", "model system textfile http-api client"),
+    ("client", "redact model wire tls http-api envelope"),
+    ("terminal", "redact model system textfile http-api client"),
     (
         "node",
-        "model wire system memory overlay catalog textfile durable seglog control peer login tls broker listener door http-api door-http door-grpc client terminal",
+        "redact model wire system memory overlay catalog textfile durable seglog control peer login tls broker listener door http-api door-http door-grpc client terminal",
     ),
     ("harness", "model system http-api client terminal"),
     (
@@ -59,9 +60,9 @@ const LAW: &[(&str, &str)] = &[
     ),
     (
         "local",
-        "model durable http-api client terminal node harness",
+        "redact model durable http-api client terminal node harness",
     ),
-    ("fleet", "terminal node"),
+    ("fleet", "redact terminal node"),
     ("analysis", ""),
     (
         "measure",
@@ -69,7 +70,7 @@ const LAW: &[(&str, &str)] = &[
     ),
     (
         "hark",
-        "model catalog login control peer broker http-api door-http client terminal node pubsub local fleet measure",
+        "redact model catalog login control peer broker http-api door-http client terminal node pubsub local fleet measure",
     ),
     (
         "sim",

@@ -38,6 +38,9 @@ impl Access {
         is_new: bool,
     ) -> Result<UserDescription, AccessError> {
         login::check_user_name(name)?;
+        if is_new {
+            login::check_no_credential(name)?;
+        }
         let is_first = is_new && self.catalog_to_change().await?.users().next().is_none();
         if is_first {
             // Nodes of older releases must be up: after a restart they would not ask whether they missed the first user.

@@ -23,6 +23,7 @@ pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32
     if topic.name.is_internal() {
         return Err(TopicError::Reserved);
     }
+    login::check_no_credential(topic.name.as_str()).map_err(|why| TopicError::Setting(why.0))?;
     if partitions == 0 || partitions > PARTITIONS_PER_TOPIC_MAX {
         return Err(TopicError::Partitions(partitions));
     }

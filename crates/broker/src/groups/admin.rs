@@ -10,7 +10,7 @@ use super::Groups;
 use super::beginning::with_empty_logs;
 use super::coordinator::Coordinator;
 use super::error::{refused, stopping};
-use super::member::name;
+use super::member::{name, new_name};
 use crate::api::{GroupCommit, GroupDescription, GroupMember, Start};
 use crate::error::GroupError;
 
@@ -132,7 +132,7 @@ impl Groups {
         topic: &TopicName,
         start: &Start,
     ) -> Result<GroupDescription, GroupError> {
-        let group = name::<GroupName>(group)?;
+        let group = new_name::<GroupName>(group)?;
         self.group(coordinator, group.as_str())?;
         let first = self.read.topic_to_read_from(topic, start).await?;
         let current = self.read.topic_to_read(topic).await?;

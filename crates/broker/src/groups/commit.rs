@@ -12,7 +12,7 @@ use wire::cursor::Cursor;
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::refused;
-use super::member::name;
+use super::member::new_name;
 use super::slot::{Membership, Slot};
 use crate::api::{Commit, is_to_come};
 use crate::error::{FetchError, GroupError};
@@ -195,7 +195,7 @@ impl Groups {
             None => {
                 let positions =
                     positions_of(&*self.topic_of(&commit.cursor).await?, &commit.cursor);
-                let group = name::<GroupName>(&commit.group)?;
+                let group = new_name::<GroupName>(&commit.group)?;
                 self.set_positions(coordinator, &group, positions).await?;
                 self.node.counts.commits.add(1);
                 Ok(())

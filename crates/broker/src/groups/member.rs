@@ -31,8 +31,8 @@ impl Coordinator {
 
     /// The same for a consumer that is going to join.
     pub(super) fn slot(&self, group: &str, consumer: &str) -> Result<Arc<Slot>, GroupError> {
-        let group = name::<GroupName>(group)?;
-        let consumer = name::<InstanceId>(consumer)?;
+        let group = new_name::<GroupName>(group)?;
+        let consumer = new_name::<InstanceId>(consumer)?;
         Ok(self.slots.slot(&group, &consumer, self.node.now()))
     }
 
@@ -235,6 +235,15 @@ pub(super) fn name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
         return Err(GroupError::InvalidName);
     }
     text.parse().map_err(|_| GroupError::InvalidName)
+}
+
+/// Parses a name that will be stored and listed, and so must not contain a secret.
+pub(super) fn new_name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
+    let name = name(text)?;
+    match redact::contains_credential(text) {
+        true => Err(GroupError::InvalidName),
+        false => Ok(name),
+    }
 }
 
 pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError> {

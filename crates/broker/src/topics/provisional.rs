@@ -27,7 +27,9 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 impl Topics {
     /// Returns true if a first publish creates this topic even without a majority.
     pub(crate) fn would_create_gossiped(&self, name: &TopicName) -> bool {
-        self.would_create(name) && self.node.options.default_mode == Mode::Gossip
+        self.would_create(name)
+            && self.node.options.default_mode == Mode::Gossip
+            && !redact::contains_credential(name.as_str())
     }
 
     /// Returns true if only this node's view has the topic, and not the agreed catalog.

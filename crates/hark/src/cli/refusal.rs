@@ -1,38 +1,71 @@
-//! What the parser answers instead of a command line to run: help, the version, or an error. It repeats arguments and
-//! variables as they are, so they are made harmless here.
+//! Prints the parser's help, version or error. They repeat arguments and variables, so secrets are masked and control
+//! characters are escaped.
 
 use std::ffi::OsString;
 
 use clap::builder::Styles;
+use clap::error::{ContextKind, ContextValue};
 use client::url::UrlText;
+use redact::{MASK, Registry};
 use terminal::exit::Outcome;
 use terminal::output::{Format, Out, note};
 use terminal::text::harmless;
 
-use super::{command, read};
+use super::{command, read, secrets};
 
 /// Prints the answer to these arguments, and ends the process.
 pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {
-    // Colours are control characters too, so they are told apart by an answer without them.
-    let plain = read(command().styles(Styles::plain()), arguments);
-    let said = plain.err().map(|error| error.render().ansi().to_string());
-    let said = said.unwrap_or_default();
-    let shown = harmless(&without_logins(&said, arguments));
-    if shown == said {
+    // Colours are control characters too, so the arguments are parsed again without them.
+    let Err(plain) = read(command().styles(Styles::plain()), arguments) else {
+        error.exit();
+    };
+    let shown = harmless(&redacted(&plain, arguments));
+    if shown == plain.render().ansi().to_string() {
         error.exit();
     }
-    // Nobody is left to tell that the output is closed.
+    // A closed output cannot be reported.
     let _ = print(shown.trim_end(), error.use_stderr());
     std::process::exit(error.exit_code());
 }
 
-/// An address may stand without `http://` where an option was forgotten.
-fn without_logins(said: &str, arguments: &[OsString]) -> String {
-    let texts = arguments.iter().filter_map(|argument| argument.to_str());
-    let addresses = texts.filter(|text| text.contains('@'));
-    addresses.fold(said.to_owned(), |said, address| {
-        said.replace(address, &UrlText::from(address).to_string())
-    })
+/// Renders an error without secrets. Parsing has failed, so any argument or variable may contain a password.
+pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
+    let arguments = Vec::from_iter(arguments.iter().map(|it| it.to_string_lossy().into_owned()));
+    let mut text = error.render().ansi().to_string();
+    if let Some(word) = word_after_user(error, &arguments) {
+        text = text.replace(&format!("'{word}'"), &format!("'{MASK}'"));
+    }
+    let mut registry = Registry::default();
+    for (name, value) in secrets::variables() {
+        registry.add(&name, &value);
+    }
+    for argument in &arguments {
+        registry.add("", argument);
+        registry.add("", argument.trim_start_matches('-'));
+        // An address may lack its scheme, and its login may be a single word.
+        if argument.contains('@') {
+            text = text.replace(argument, &UrlText::from(argument.as_str()).to_string());
+        }
+    }
+    registry.redact(&text).into_owned()
+}
+
+/// Returns an unexpected word that follows the name of a user, as in `hark user add ann PASSWORD`.
+fn word_after_user<'a>(error: &'a clap::Error, arguments: &[String]) -> Option<&'a str> {
+    let unexpected = error.get(ContextKind::InvalidSubcommand);
+    let ContextValue::String(word) = unexpected.or_else(|| error.get(ContextKind::InvalidArg))?
+    else {
+        return None;
+    };
+    let before = arguments.get(..arguments.iter().rposition(|it| it == word)?)?;
+    let follows_name = match before {
+        [.., option, _] if option == "--user" => true,
+        [.., option] if option.starts_with("--user=") => true,
+        // The word after `user` is its subcommand.
+        [earlier @ .., _] => earlier.iter().any(|it| it == "user"),
+        [] => false,
+    };
+    (follows_name && !word.starts_with('-')).then_some(word.as_str())
 }
 
 fn print(shown: &str, is_error: bool) -> Outcome {

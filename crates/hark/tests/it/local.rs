@@ -105,3 +105,56 @@ fn a_node_that_ends_at_its_start_says_why() {
     let start = local.run(&["start", "0"]).exits(1);
     start.warns("is in use");
 }
+
+#[test]
+fn no_setting_of_serve_is_dropped_silently() {
+    let directory = tempfile::tempdir().unwrap();
+    let local = Local(directory.path());
+    let (config, base) = (directory.path().join("hark.toml"), free_base(1).to_string());
+    let up = |settings: &str, variables: &[(&str, &str)]| {
+        std::fs::write(&config, format!("[serve]\n{settings}")).unwrap();
+        let mut up = hark(&["local", "up", "--nodes", "1", "--base-port", &base]);
+        up.arg("--dir").arg(local.0).arg("--config").arg(&config);
+        run(up.envs(variables.iter().copied()))
+    };
+    up("", &[("HARK_TLS_ONLY", "1")])
+        .exits(2)
+        .warns("leave out HARK_TLS_ONLY");
+    up("tls-only = true", &[])
+        .exits(2)
+        .warns("leave out tls-only");
+
+    let variables = [
+        ("HARK_TLS_ONLY", "no"),
+        ("HARK_RACK", "a"),
+        ("HARK_REQUIRE_LOGIN", "1"),
+    ];
+    let started = up("retention = '1d'\ntls-only = false", &variables).exits(0);
+    started.warns("ignoring HARK_RACK:");
+    started.warns("ignoring retention in [serve]");
+    run(&mut hark(&[
+        "--server",
+        &format!("127.0.0.1:{base}"),
+        "topic",
+        "list",
+    ]))
+    .exits(77);
+
+    local.run(&["stop", "0"]).exits(0);
+    local
+        .run(&["start", "0"])
+        .exits(0)
+        .warns("starts without HARK_REQUIRE_LOGIN");
+}
+
+#[test]
+fn a_fleet_names_the_settings_that_do_not_reach_its_nodes() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("fleet.toml");
+    let text = "env.HARK_TLS_ONLY = true\n[hosts.service]\n[hosts.process]\ndir = 'hark'";
+    std::fs::write(&file, text).unwrap();
+    let mut start = hark(&["fleet", "start", "--dry-run", "--file"]);
+    let answer = run(start.arg(&file).env("HARK_RETENTION", "1d")).exits(0);
+    answer.warns("ignoring HARK_TLS_ONLY in env on service:");
+    answer.warns("ignoring HARK_RETENTION:");
+}

@@ -33,6 +33,7 @@ mod patterns;
 mod reading;
 mod ready;
 mod sealed;
+mod secrets;
 mod several;
 mod simulate;
 mod support;

@@ -1,9 +1,9 @@
-//! The fields of an event, made harmless. Any of them may be what a stranger said: an address, a name, a reason. None
-//! can begin a line of its own, or make a terminal obey.
+//! Formats the fields of an event. Any of them may come from a client, so secrets are masked and control characters are
+//! escaped.
 
 use std::fmt::{self, Debug};
 
-use client::url::without_passwords;
+use redact::redacted;
 use terminal::text::escaped;
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::RecordFields;
@@ -46,7 +46,7 @@ impl Visit for Written<'_> {
         let written = write!(
             self.to,
             "{space}{name}{equals}{}",
-            escaped(&without_passwords(&value))
+            escaped(&redacted(&value))
         );
         self.is_begun = true;
         self.result = self.result.and(written);

@@ -1,0 +1,37 @@
+//! Warnings about settings of `hark serve` that do not reach the nodes which a command starts.
+
+use node::ServeOptions;
+use terminal::context::Settings;
+use terminal::output::note;
+
+use crate::file::{Host, names};
+
+/// Names the settings of this machine, and those in the `env` of services.
+pub(crate) fn warn(hosts: &[&Host], settings: &Settings) {
+    let mut local = ServeOptions::variables_in_environment();
+    local.extend(
+        settings
+            .serve_keys
+            .iter()
+            .map(|key| format!("[serve] {key}")),
+    );
+    if !local.is_empty() {
+        note(&format!(
+            "hark: ignoring {}: the nodes of a fleet take their settings from their own machines",
+            local.join(", ")
+        ));
+    }
+    for variable in ServeOptions::variables()
+        .iter()
+        .map(String::as_str)
+        .chain(["HARK_CONFIG"])
+    {
+        let is_ignored = |host: &&Host| host.dir.is_none() && host.env.contains_key(variable);
+        let services = names(hosts.iter().copied().filter(is_ignored));
+        if !services.is_empty() {
+            note(&format!(
+                "hark: ignoring {variable} in env on {services}: a service takes its settings from /etc/hark/hark.toml"
+            ));
+        }
+    }
+}

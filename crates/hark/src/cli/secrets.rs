@@ -1,0 +1,202 @@
+//! Secrets in the wrong place: in an argument, a variable or a setting that expects something else.
+
+use std::ffi::OsStr;
+use std::path::Path;
+
+use clap::{Arg, ArgMatches, Command};
+use redact::Registry;
+use terminal::exit::{Failure, Outcome};
+
+/// Options that name the file of a secret, and so are often given the secret itself.
+const SECRET_FILES: [&str; 8] = [
+    "client-key",
+    "encryption-key-file",
+    "first-user-file",
+    "open",
+    "password-file",
+    "tls-key",
+    "token-file",
+    "user-password-file",
+];
+/// Arguments that are the user's data or commands, and may contain anything.
+const DATA: [&str; 6] = ["message", "key", "header", "exec", "command", "words"];
+/// Options that refuse a secret with advice of their own.
+const CHECKED_LATER: [&str; 3] = ["token-file", "open", "seal"];
+/// Arguments whose ordinary values may look like `NAME:PASSWORD`.
+const WITH_COLONS: [&str; 3] = ["group", "consumer", "transactional-id"];
+/// Commands that must accept the name of whatever an earlier release has stored.
+const REMOVALS: [&str; 3] = ["delete", "remove", "revoke"];
+
+/// The values of a command's arguments, variables and settings.
+#[derive(Default)]
+pub(crate) struct Values {
+    values: Vec<Value>,
+    is_removal: bool,
+}
+
+struct Value {
+    /// The long option or the key, or the id of a positional argument.
+    name: String,
+    /// How an error refers to it.
+    label: String,
+    text: String,
+}
+
+impl Values {
+    /// Collects the values of a command and of its subcommands.
+    pub(super) fn add_matches(&mut self, command: &Command, matches: &ArgMatches) {
+        for argument in command.get_arguments() {
+            let id = argument.get_id().as_str();
+            let texts = matches.try_get_raw(id).ok().flatten().into_iter().flatten();
+            self.values.extend(texts.map(|text| Value {
+                name: argument.get_long().unwrap_or(id).to_owned(),
+                label: label(argument),
+                text: text.to_string_lossy().into_owned(),
+            }));
+        }
+        if let Some((name, matches)) = matches.subcommand()
+            && let Some(command) = command.find_subcommand(name)
+        {
+            self.is_removal = REMOVALS.contains(&name);
+            self.add_matches(command, matches);
+            if name == "group" {
+                let names = self.values.iter_mut().filter(|value| value.name == "name");
+                names.for_each(|value| value.name = "group".to_owned());
+            }
+        }
+    }
+
+    /// Collects the values of a settings file.
+    pub(crate) fn add_settings(&mut self, settings: &toml::Table) {
+        for (key, text) in node::hand_written::strings(settings) {
+            self.values.push(Value {
+                name: key.to_owned(),
+                label: format!("the setting {key}"),
+                text: text.to_owned(),
+            });
+        }
+    }
+
+    /// Returns the passwords among the values.
+    pub(crate) fn passwords(&self) -> Registry {
+        let mut registry = Registry::default();
+        for value in self.other_than(&[&DATA[..], &WITH_COLONS].concat()) {
+            registry.add(&value.name, &value.text);
+        }
+        registry
+    }
+
+    /// Refuses a token or a key, before it becomes the name of a file, a node or a topic.
+    pub(crate) fn refuse_credentials(&self) -> Outcome {
+        let exempt = [&DATA[..], &CHECKED_LATER].concat();
+        let mut checked = self.other_than(&exempt).filter(|_| !self.is_removal);
+        let Some(value) = checked.find(|value| redact::contains_credential(value.without_login()))
+        else {
+            return Ok(());
+        };
+        let label = &value.label;
+        Err(match SECRET_FILES.contains(&value.name.as_str()) {
+            true => Failure::config(format!(
+                "{label} takes the name of a file, not the secret itself"
+            )),
+            false => Failure::usage(format!(
+                "{label} contains a token or a secret key, and must not; secrets belong in files, HARK_TOKEN or HARK_STORAGE_KEY"
+            )),
+        })
+    }
+
+    /// Rewords the failure to open a secret's file if its name may be the secret.
+    pub(crate) fn conceal(&self, failure: Failure) -> Failure {
+        let is_repeated = |value: &&Value| {
+            failure.message.contains("os error")
+                && failure.message.contains(&value.text)
+                && may_be_secret(&value.name, value.text.as_ref())
+        };
+        match self.values.iter().find(is_repeated) {
+            Some(Value { label, .. }) => Failure::new(
+                failure.exit,
+                format!(
+                    "{label} takes the name of a file, and no file has that name; it is not shown, because it may be the secret itself"
+                ),
+            ),
+            None => failure,
+        }
+    }
+
+    fn other_than(&self, names: &[&str]) -> impl Iterator<Item = &Value> {
+        self.values
+            .iter()
+            .filter(move |value| !names.contains(&value.name.as_str()))
+    }
+}
+
+impl Value {
+    /// Leaves out the login of a URL, which may be a token.
+    fn without_login(&self) -> &str {
+        let is_url = ["server", "discovery"].contains(&self.name.as_str());
+        let parts = self.text.rsplit_once('@').filter(|_| is_url);
+        parts.map_or(&self.text, |(_, host)| host)
+    }
+}
+
+impl std::fmt::Debug for Values {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Values").finish_non_exhaustive()
+    }
+}
+
+/// Returns the secrets in `HARK_PASSWORD`, `HARK_TOKEN` and `HARK_STORAGE_KEY`.
+pub(crate) fn in_environment() -> Registry {
+    let mut registry = Registry::default();
+    for (_, value) in variables().filter(|(name, _)| redact::is_secret_name(name)) {
+        registry.add_secret(&value);
+    }
+    registry
+}
+
+/// Returns the variables whose names begin with `HARK_`.
+pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
+    let all = std::env::vars_os().map(|(name, value)| {
+        (
+            name.to_string_lossy().into_owned(),
+            value.to_string_lossy().into_owned(),
+        )
+    });
+    all.filter(|(name, _)| name.starts_with("HARK_"))
+}
+
+/// Removes the values of variables that may be secrets from the help.
+pub(super) fn hide_in_help(command: Command) -> Command {
+    let command = command.mut_args(|option| {
+        let Some(value) = option.get_env().and_then(std::env::var_os) else {
+            return option;
+        };
+        let (text, mut registry) = (value.to_string_lossy(), in_environment());
+        registry.add("", &text);
+        let name = option.get_long().unwrap_or_default();
+        match may_be_secret(name, &value) || registry.redact(&text) != text {
+            true => option.hide_env_values(true),
+            false => option,
+        }
+    });
+    command.mut_subcommands(hide_in_help)
+}
+
+fn may_be_secret(option: &str, value: &OsStr) -> bool {
+    SECRET_FILES.contains(&option)
+        && !value.is_empty()
+        && value != "-"
+        && !redact::is_plausible_path(Path::new(value))
+}
+
+fn label(argument: &Arg) -> String {
+    let placeholder = argument.get_value_names().and_then(<[_]>::first);
+    match (argument.get_long(), placeholder) {
+        (Some(long), _) => format!("--{long}"),
+        (None, Some(placeholder)) => format!("<{placeholder}>"),
+        (None, None) => format!("<{}>", argument.get_id()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

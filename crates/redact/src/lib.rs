@@ -1,0 +1,59 @@
+//! Removes secrets from errors and log lines, where they leave the program.
+//!
+//! Tokens and keys are recognised by their shape, also when they are truncated or mistyped. Passwords have no shape: they
+//! are recognised by their context, such as a URL, or because the process has [registered](register) them.
+//!
+//! Data, such as messages and new tokens, never passes through this crate.
+
+mod password;
+mod registry;
+mod shape;
+mod url;
+
+use std::borrow::Cow;
+
+pub use password::{is_plausible_path, is_secret_name};
+pub use registry::{Registry, redacted, register};
+pub use shape::contains_credential;
+pub use url::{masked_urls, without_passwords};
+
+/// The replacement of a secret.
+pub const MASK: &str = "***";
+
+/// Masks the secrets that their shape or context reveals.
+///
+/// Answers to clients use this instead of [`redacted`], which would confirm a client's guess of a registered password.
+pub fn without_secrets(text: &str) -> Cow<'_, str> {
+    let text = without_passwords(text);
+    let mut secrets = shape::find(&text);
+    secrets.extend(password::assigned(&text));
+    match secrets.is_empty() {
+        true => text,
+        false => Cow::Owned(mask(&text, secrets)),
+    }
+}
+
+/// Returns the first `chars_max` characters of a message without secrets. The cost does not depend on the rest.
+pub fn excerpt(message: &str, chars_max: usize) -> String {
+    // The end of a secret that the limit cuts may be needed to recognise it.
+    let examined = message.get(..message.floor_char_boundary(8 * chars_max));
+    let masked = without_secrets(examined.unwrap_or_default());
+    masked.chars().take(chars_max).collect()
+}
+
+/// Replaces these ranges, which may overlap.
+fn mask(text: &str, mut secrets: Vec<std::ops::Range<usize>>) -> String {
+    secrets.sort_by_key(|secret| secret.start);
+    let (mut masked, mut end) = (String::new(), None);
+    for secret in secrets {
+        if end.is_none_or(|end| end < secret.start) {
+            masked.push_str(text.get(end.unwrap_or(0)..secret.start).unwrap_or_default());
+            masked.push_str(MASK);
+        }
+        end = end.max(Some(secret.end));
+    }
+    masked + text.get(end.unwrap_or(0)..).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,102 @@
+//! Recognises passwords by their context.
+
+use std::ops::Range;
+use std::path::Path;
+
+use crate::shape::ends_with;
+
+/// Endings of the names of variables, options and fields that hold a secret.
+const SECRET_NAMES: [&str; 6] = [
+    "password",
+    "passwd",
+    "token",
+    "secret",
+    "storage_key",
+    "storage-key",
+];
+/// After a colon, less than this is more likely a mistyped port than a password.
+const PASSWORD_MIN: usize = 6;
+const FILE_EXTENSIONS: [&str; 8] = [
+    "txt", "token", "key", "pem", "pw", "pass", "password", "secret",
+];
+
+/// Returns true if a variable, option or field of this name holds a secret, as `HARK_PASSWORD` does.
+pub fn is_secret_name(name: &str) -> bool {
+    SECRET_NAMES.iter().any(|ending| ends_with(name, ending))
+}
+
+/// Returns true if the value of an option for a secret's file cannot be the secret itself: it exists, or looks like a path.
+pub fn is_plausible_path(path: &Path) -> bool {
+    let is_directory = |parent: &Path| parent.parent().is_some() && parent.is_dir();
+    let has_extension = FILE_EXTENSIONS
+        .iter()
+        .any(|it| path.extension() == Some(it.as_ref()));
+    path.symlink_metadata().is_ok()
+        || path.ancestors().skip(1).any(is_directory)
+        || path.starts_with("~")
+        || has_extension && !path.to_string_lossy().contains(':')
+}
+
+/// Finds the values of `password=VALUE` and `"password": "VALUE"`, for all names of secrets.
+pub(crate) fn assigned(text: &str) -> Vec<Range<usize>> {
+    let (mut values, mut end) = (Vec::new(), 0);
+    for (at, _) in text.match_indices(['=', ':']) {
+        if at >= end
+            && let Some(value) = value_after(text, at)
+        {
+            end = value.end;
+            values.push(value);
+        }
+    }
+    values
+}
+
+fn value_after(text: &str, separator: usize) -> Option<Range<usize>> {
+    let (name, rest) = text.split_at_checked(separator)?;
+    let (name, rest, ends): (_, _, &[char]) = match rest.strip_prefix('=') {
+        Some(rest) => (name, rest, &[' ', '\n', '&', '"', '\'', '`']),
+        None => {
+            let rest = rest.get(1..)?.trim_start().strip_prefix('"')?;
+            (name.strip_suffix('"')?, rest, &['"'])
+        }
+    };
+    let value = is_secret_name(name).then(|| rest.split(ends).next())??;
+    let is_placeholder = value
+        .chars()
+        .all(|it| it.is_ascii_uppercase() || "…,.;".contains(it));
+    let start = text.len() - rest.len();
+    (!is_placeholder).then(|| start..start + value.len())
+}
+
+/// Returns the password in a whole argument of the form `NAME:PASSWORD`, `NAME:PASSWORD@HOST` or `password=PASSWORD`.
+pub(crate) fn in_argument(argument: &str) -> Option<&str> {
+    if let Some((name, value)) = argument.split_once('=') {
+        if is_secret_name(name) {
+            return Some(value);
+        } else if name.starts_with("--") {
+            return in_login(value);
+        }
+    }
+    in_login(argument)
+}
+
+fn in_login(text: &str) -> Option<&str> {
+    if let Some((_, rest)) = text.split_once("://") {
+        return Some(rest.rsplit_once('@')?.0.split_once(':')?.1);
+    }
+    let (name, rest) = text.split_once(':')?;
+    let is_name = |it: char| it.is_alphanumeric() || "._-@".contains(it);
+    if !name.starts_with(char::is_alphabetic) || !name.chars().all(is_name) {
+        return None;
+    }
+    let password = rest.rsplit_once('@').map_or(rest, |(password, _)| password);
+    let port = rest.split(['/', ',']).next()?;
+    let is_address = text.parse::<std::net::Ipv6Addr>().is_ok()
+        || rest.starts_with(':')
+        || port.parse::<u16>().is_ok();
+    (!is_address && rest.len() >= PASSWORD_MIN).then_some(if password.len() >= PASSWORD_MIN {
+        password
+    } else {
+        rest
+    })
+}

@@ -1,0 +1,99 @@
+//! The passwords that this process was given, so that they are masked wherever a message repeats them.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::{PoisonError, RwLock};
+
+use crate::password::{in_argument, is_secret_name};
+use crate::{mask, shape, without_secrets};
+
+/// Shorter secrets occur in messages by chance.
+const SECRET_MIN: usize = 6;
+/// Lower-case letters alone may be a word of a message. Masking that word would reveal the password.
+const WORD_MAX: usize = 11;
+
+/// Like the arguments and the environment that fill it, this belongs to the whole process.
+static PROCESS: RwLock<Registry> = RwLock::new(Registry {
+    secrets: Vec::new(),
+});
+
+/// Known secrets, in lower case because host names are repeated that way.
+#[derive(Default)]
+pub struct Registry {
+    secrets: Vec<String>,
+}
+
+/// Adds these secrets to those that [`redacted`] masks.
+pub fn register(registry: Registry) {
+    let mut process = PROCESS.write().unwrap_or_else(PoisonError::into_inner);
+    process.secrets.extend(registry.secrets);
+}
+
+/// Masks the [registered](register) secrets, and those that their shape or context reveals.
+pub fn redacted(text: &str) -> Cow<'_, str> {
+    PROCESS
+        .read()
+        .unwrap_or_else(PoisonError::into_inner)
+        .redact(text)
+}
+
+impl Registry {
+    /// Adds the value of a variable, option or setting if its name says that it is a secret, or else the secrets in it.
+    pub fn add(&mut self, name: &str, value: &str) {
+        // A message may repeat a token in lower case, which has lost its shape.
+        for secret in shape::find(value) {
+            self.add_secret(value.get(secret).unwrap_or_default());
+        }
+        if is_secret_name(name) {
+            self.add_secret(value);
+        } else if let Some(password) = in_argument(value) {
+            match is_distinctive(password) {
+                true => self.add_secret(password),
+                false if value.contains("://") => {}
+                false => self.add_secret(value),
+            }
+        }
+    }
+
+    /// Adds a secret, unless messages may contain it by chance.
+    pub fn add_secret(&mut self, secret: &str) {
+        let secret = secret.trim();
+        if is_distinctive(secret) {
+            // Parsers repeat a value in quotes, with escapes.
+            let quoted = secret.replace('\\', "\\\\").replace('"', "\\\"");
+            let escaped = secret.escape_debug().to_string();
+            let mut forms = vec![secret, &quoted, &escaped];
+            forms.dedup();
+            self.secrets
+                .extend(forms.into_iter().map(str::to_ascii_lowercase));
+        }
+    }
+
+    /// Masks these secrets, and those that their shape or context reveals.
+    pub fn redact<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        if self.secrets.is_empty() {
+            return without_secrets(text);
+        }
+        let lower = text.to_ascii_lowercase();
+        let found = self
+            .secrets
+            .iter()
+            .flat_map(|secret| lower.match_indices(secret));
+        let found = Vec::from_iter(found.map(|(at, secret)| at..at + secret.len()));
+        match found.is_empty() {
+            true => without_secrets(text),
+            false => Cow::Owned(without_secrets(&mask(text, found)).into_owned()),
+        }
+    }
+}
+
+impl fmt::Debug for Registry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Registry").finish_non_exhaustive()
+    }
+}
+
+fn is_distinctive(secret: &str) -> bool {
+    let is_word = secret.len() <= WORD_MAX && secret.bytes().all(|it| it.is_ascii_lowercase());
+    secret.len() >= SECRET_MIN && !is_word
+}

@@ -1,0 +1,199 @@
+//! Recognises tokens and keys: long hexadecimal numbers, base64 that reads like no words, and PEM.
+
+use std::ops::Range;
+
+const TOKEN_PREFIX: &str = "hark_";
+const SEALING_KEY_PREFIX: &str = "hark-secret-";
+const PUBLIC_KEY_PREFIX: &str = "hark-public-";
+const PEM_MARKER: &str = "PRIVATE KEY-----";
+/// Shorter fragments of a secret are too short to recognise, and of little use.
+const FRAGMENT_MIN: usize = 8;
+/// Base64 without a known prefix. Ids that applications generate, such as UUIDs in base64, have up to 22 characters.
+const BASE64_MIN: usize = 24;
+/// Ids of topics and clusters have this many hexadecimal digits; keys have 64.
+const ID_DIGITS: usize = 32;
+/// A token has at least 43 characters after its prefix, and a key 64. This many make it certain.
+const CREDENTIAL_MIN: usize = 40;
+
+/// Returns true if the text contains a token, a sealing key, a storage key or a private key, whole or nearly so.
+///
+/// This is stricter than redaction, because it is the reason to refuse a name: a hash, for example, is a valid name.
+pub fn contains_credential(text: &str) -> bool {
+    let mut prefixed = tokens(text).chain(keys(text)).chain(private_keys(text));
+    prefixed.any(|secret| secret.len() >= CREDENTIAL_MIN && has_prefix(text, &secret))
+}
+
+/// Returns the positions of everything that may be a token or a key.
+pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
+    let mut secrets = Vec::from_iter(tokens(text).chain(keys(text)).chain(private_keys(text)));
+    secrets.extend(base64(text));
+    secrets.sort_by_key(|secret| secret.start);
+    // A stray character splits a secret, and the rest may be too short to be recognised alone.
+    let mut end = 0;
+    for secret in &mut secrets {
+        if secret.end > end {
+            end = with_fragments(text, secret.end);
+            secret.end = end;
+        }
+    }
+    secrets
+}
+
+fn tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
+    runs(text, is_base64url).filter_map(|(at, run)| {
+        let body = match ends_with(before(text, at), "Basic ") {
+            true => run,
+            false => run.split_once(TOKEN_PREFIX)?.1,
+        };
+        let end = at + run.len();
+        is_random_fragment(body).then(|| end - body.len()..end)
+    })
+}
+
+fn keys(text: &str) -> impl Iterator<Item = Range<usize>> {
+    runs(text, |byte| byte.is_ascii_alphanumeric()).filter_map(|(at, run)| {
+        let before = before(text, at);
+        let is_key = match has_key_prefix(before) {
+            true => run.len() >= FRAGMENT_MIN,
+            false => run.len() > ID_DIGITS + 1 && !ends_with(before, PUBLIC_KEY_PREFIX),
+        };
+        (is_key && is_hexadecimal(run)).then(|| at..at + run.len())
+    })
+}
+
+/// Finds the bodies of PEM keys. Their line ends may be real, escaped, or replaced by spaces.
+fn private_keys(text: &str) -> impl Iterator<Item = Range<usize>> {
+    text.match_indices(PEM_MARKER).filter_map(|(at, marker)| {
+        let start = at + marker.len();
+        let is_body = |byte: &u8| is_base64(*byte) || b"=\\ \r\n".contains(byte);
+        let length = text
+            .as_bytes()
+            .get(start..)?
+            .iter()
+            .take_while(|it| is_body(it));
+        let end = start + length.count();
+        let mut lines = runs(text.get(start..end)?, is_base64);
+        lines
+            .any(|(_, line)| line.len() >= BASE64_MIN)
+            .then_some(start..end)
+    })
+}
+
+fn base64(text: &str) -> impl Iterator<Item = Range<usize>> {
+    // In the standard alphabet a path is one run, so it takes more to count as a secret.
+    let standard = runs(text, is_base64).filter(|(_, run)| run.len() >= CREDENTIAL_MIN);
+    let url_safe = runs(text, is_base64url).filter(|(_, run)| run.len() >= BASE64_MIN);
+    let random = standard
+        .chain(url_safe)
+        .filter(|(_, run)| 5 * readable(run) < 3 * run.len());
+    // OpenSSH writes the fingerprints of host keys like this.
+    let secret = random.filter(|(at, _)| !is_fingerprint(before(text, *at)));
+    secret.map(|(at, run)| at..at + run.len())
+}
+
+fn is_fingerprint(before: &str) -> bool {
+    let digest = before
+        .bytes()
+        .rev()
+        .take(CREDENTIAL_MIN)
+        .take_while(|byte| is_base64(*byte));
+    before
+        .get(..before.len() - digest.count())
+        .is_some_and(|it| it.ends_with("SHA256:"))
+}
+
+/// Returns the end of the fragments that follow `end`, each after a single character.
+fn with_fragments(text: &str, mut end: usize) -> usize {
+    while let Some(rest) = text.get(end + 1..) {
+        let length = rest.bytes().take_while(|byte| is_base64url(*byte)).count();
+        let run = before(rest, length);
+        if !(is_random_fragment(run) || length >= FRAGMENT_MIN && is_hexadecimal(run)) {
+            break;
+        }
+        end += 1 + length;
+    }
+    end
+}
+
+fn has_prefix(text: &str, secret: &Range<usize>) -> bool {
+    let before = before(text, secret.start);
+    let key_id = before
+        .strip_suffix(':')
+        .and_then(|it| it.rsplit(['=', ' ', '\n']).next());
+    key_id.is_some_and(|id| id.parse::<u32>().is_ok())
+        || [TOKEN_PREFIX, SEALING_KEY_PREFIX, PEM_MARKER]
+            .iter()
+            .any(|it| ends_with(before, it))
+}
+
+/// Returns true after `hark-secret-`, and after the `ID:` of a storage key.
+fn has_key_prefix(before: &str) -> bool {
+    let is_key_id = |rest: &str| {
+        let word = rest.rsplit(|it: char| !it.is_ascii_alphanumeric()).next();
+        word.is_some_and(|word| word.parse::<u32>().is_ok())
+    };
+    ends_with(before, SEALING_KEY_PREFIX) || before.strip_suffix(':').is_some_and(is_key_id)
+}
+
+/// Allows one typo in 16 characters. A decimal number is no key.
+fn is_hexadecimal(run: &str) -> bool {
+    let typos = run.bytes().filter(|byte| !byte.is_ascii_hexdigit()).count();
+    let has = |class: fn(&u8) -> bool| run.as_bytes().iter().any(class);
+    typos <= run.len() / 16 && has(u8::is_ascii_digit) && has(u8::is_ascii_alphabetic)
+}
+
+fn is_random_fragment(run: &str) -> bool {
+    run.len() >= FRAGMENT_MIN && 4 * readable(run) < 3 * run.len()
+}
+
+/// Counts the characters that a person may have chosen: parts without mixed case, and the words of camel case. In random
+/// base64, that is about one character in seven.
+fn readable(run: &str) -> usize {
+    let unreadable = |part: &str| {
+        let has = |class: fn(&u8) -> bool| part.as_bytes().iter().any(class);
+        if !(has(u8::is_ascii_lowercase) && has(u8::is_ascii_uppercase)) {
+            return 0;
+        }
+        let words = runs(part, |byte| byte.is_ascii_lowercase())
+            .filter(|(_, word)| word.len() >= 3 && word.contains(['a', 'e', 'i', 'o', 'u', 'y']));
+        // With the capital letter before each.
+        let lengths = words.map(|(at, word)| word.len() + usize::from(at > 0));
+        part.len() - lengths.sum::<usize>()
+    };
+    run.len()
+        - run
+            .split(['-', '_', '+', '/'])
+            .map(unreadable)
+            .sum::<usize>()
+}
+
+/// Returns the longest sequences of an ASCII alphabet, each with its position.
+fn runs(text: &str, is_member: fn(u8) -> bool) -> impl Iterator<Item = (usize, &str)> {
+    let mut end = 0;
+    let chunks = text
+        .as_bytes()
+        .chunk_by(move |a, b| is_member(*a) == is_member(*b));
+    chunks.filter_map(move |chunk| {
+        let start = end;
+        end += chunk.len();
+        is_member(*chunk.first()?).then_some((start, text.get(start..end)?))
+    })
+}
+
+fn before(text: &str, at: usize) -> &str {
+    text.get(..at).unwrap_or_default()
+}
+
+/// Ignores case.
+pub(crate) fn ends_with(text: &str, suffix: &str) -> bool {
+    let end = text.get(text.len().saturating_sub(suffix.len())..);
+    end.is_some_and(|end| end.eq_ignore_ascii_case(suffix))
+}
+
+const fn is_base64(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/')
+}
+
+const fn is_base64url(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
+}
