@@ -4,6 +4,7 @@
 //! without.
 
 use thiserror::Error;
+use zeroize::Zeroizing;
 
 /// Unicode's byte order mark. In UTF-8 it says nothing.
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -65,6 +66,17 @@ pub fn decoded(bytes: &[u8]) -> Result<String, NotText> {
         text.remove(0);
     }
     Ok(text)
+}
+
+/// Returns the ASCII characters of a text in any encoding, and drops all others.
+///
+/// This is for formats such as PEM, whose files are concatenated from parts in UTF-8, UTF-16 and Latin-1.
+#[must_use]
+pub fn ascii(bytes: &[u8]) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(bytes.len()));
+    let kept = bytes.iter().filter(|byte| matches!(byte, 1..0x80));
+    text.extend(kept.copied().map(char::from));
+    text
 }
 
 impl Utf16 {

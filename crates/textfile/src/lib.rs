@@ -7,6 +7,7 @@ mod encoding;
 mod secret;
 mod stream;
 
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -15,38 +16,71 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 pub use directory::{OpenDirectory, close_to_others};
-pub use encoding::{IsUtf16, NotText, decoded, utf_8_text, without_byte_order_mark};
+pub use encoding::{IsUtf16, NotText, ascii, decoded, utf_8_text, without_byte_order_mark};
 pub use secret::Exposed;
 pub use stream::Utf8Reader;
+
+/// A file that may be binary.
+pub struct RawFile {
+    /// Its contents.
+    pub bytes: Zeroizing<Vec<u8>>,
+    /// An error unless the file is fit to hold a secret.
+    pub privacy: Result<(), TextFileError>,
+}
 
 /// Reads a file of at most `bytes_max` bytes. A byte order mark is left out, and UTF-16 is decoded.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Zeroizing<String>, TextFileError> {
     text(File::open(path)?, bytes_max)
 }
 
-/// The same for a secret, which other users of the machine must not be able to read.
+/// Reads a secret in the same way. Other users of the machine must not be able to read it.
 pub fn read_secret(path: &Path, bytes_max: usize) -> Result<Zeroizing<String>, TextFileError> {
     let file = File::open(path)?;
+    check_privacy(&file)?;
+    text(file, bytes_max)
+}
+
+/// Reads a file of at most `bytes_max` bytes without decoding it.
+pub fn read_bytes(path: &Path, bytes_max: usize) -> Result<RawFile, TextFileError> {
+    let file = File::open(path)?;
+    Ok(RawFile {
+        privacy: check_privacy(&file),
+        bytes: bytes(file, bytes_max)?,
+    })
+}
+
+/// Omits the contents.
+impl fmt::Debug for RawFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RawFile").finish_non_exhaustive()
+    }
+}
+
+fn check_privacy(file: &File) -> Result<(), TextFileError> {
     let metadata = file.metadata()?;
     if !metadata.is_file() {
         return Err(TextFileError::NotAFile);
     }
-    secret::check(&metadata)?;
-    text(file, bytes_max)
+    Ok(secret::check(file, &metadata)?)
 }
 
-/// The buffer for the bytes never grows, so that no copy of a secret stays behind in freed memory.
 fn text(file: File, bytes_max: usize) -> Result<Zeroizing<String>, TextFileError> {
+    Ok(Zeroizing::new(decoded(&bytes(file, bytes_max)?)?))
+}
+
+/// The buffer of a regular file is allocated once, so that no copy of a secret stays behind in freed memory.
+fn bytes(file: File, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, TextFileError> {
     let length = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
     if length > bytes_max {
         return Err(TextFileError::TooLong { max: bytes_max });
     }
-    let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 64));
+    let capacity = if length == 0 { bytes_max } else { length };
+    let mut bytes = Zeroizing::new(Vec::with_capacity(capacity + 64));
     file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > bytes_max {
         return Err(TextFileError::TooLong { max: bytes_max });
     }
-    Ok(Zeroizing::new(decoded(&bytes)?))
+    Ok(bytes)
 }
 
 /// Why a file was not read. The caller names the file.

@@ -1,15 +1,24 @@
-//! Who may read a secret: its owner and, as Kubernetes mounts secrets, the group of the process.
+//! Checks who may read a secret: its owner, the user of the process, and the groups of the process, with which Kubernetes
+//! mounts secrets.
 
-use std::fs::Metadata;
+use std::fs::{File, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 
-use rustix::process::{getegid, getgroups};
+use rustix::process::{getegid, geteuid, getgroups};
 use thiserror::Error;
 
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
 
-/// Whom a secret is open to, by its permission bits.
+/// The extended attribute in which Linux keeps a POSIX access control list (ACL), and the tags of its entries.
+const ACL_ATTRIBUTE: &str = "system.posix_acl_access";
+const ACL_USER: u16 = 2;
+const ACL_OWNING_GROUP: u16 = 4;
+const ACL_GROUP: u16 = 8;
+/// Room for 127 entries. A longer list is treated like none.
+const ACL_BYTES_MAX: usize = 1024;
+
+/// The users to whom a secret is exposed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Exposed {
     /// Every user of the machine.
@@ -32,14 +41,65 @@ pub enum Exposed {
         /// The number of the group.
         group: u32,
     },
+    /// A user or a group in the file's ACL.
+    #[error(
+        "the file's access control list lets {kind} {id} use it, and this process does not run as that {kind}: run \
+         setfacl -m {kind}:{entry}:- on it",
+        entry = if *is_owning_group { String::new() } else { id.to_string() }
+    )]
+    ByAcl {
+        /// `user` or `group`.
+        kind: &'static str,
+        /// Its number.
+        id: u32,
+        /// Whether it is the group of the file, whose entry has no number.
+        is_owning_group: bool,
+    },
 }
 
-/// Refuses a file that users outside the process's own groups can read or change.
-pub(crate) fn check(metadata: &Metadata) -> Result<(), Exposed> {
-    judge(metadata.mode() & 0o7777, metadata.gid(), |group| {
+/// Refuses a file that other users than those of the process can read or change.
+pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), Exposed> {
+    let is_own = |group| {
         let others = getgroups().unwrap_or_default();
         getegid().as_raw() == group || others.iter().any(|own| own.as_raw() == group)
-    })
+    };
+    let (mode, group) = (metadata.mode() & 0o7777, metadata.gid());
+    let verdict = judge(mode, group, is_own);
+    let mut acl = [0; ACL_BYTES_MAX];
+    if let Err(Exposed::ToGroup { .. }) = verdict
+        && let Ok(length) = rustix::fs::fgetxattr(file, ACL_ATTRIBUTE, &mut acl[..])
+        && let Some(entries) = acl.get(4..length)
+    {
+        let users = [0, metadata.uid(), geteuid().as_raw()];
+        return judge_acl(entries, (mode, group), &users, is_own);
+    }
+    verdict
+}
+
+/// Checks the entries of an ACL. With an ACL, the group bits of the mode are only a mask for its entries.
+fn judge_acl(
+    entries: &[u8],
+    (mode, group): (u32, u32),
+    users: &[u32],
+    is_own: impl Fn(u32) -> bool,
+) -> Result<(), Exposed> {
+    let mask = (mode & GROUP) >> 3;
+    for &[tag_0, tag_1, rights, _, id @ ..] in entries.as_chunks::<8>().0 {
+        let (tag, id) = (u16::from_le_bytes([tag_0, tag_1]), u32::from_le_bytes(id));
+        let (kind, id) = match tag {
+            _ if u32::from(rights) & mask == 0 => continue,
+            ACL_USER if !users.contains(&id) => ("user", id),
+            ACL_GROUP if !is_own(id) => ("group", id),
+            ACL_OWNING_GROUP if !is_own(group) => ("group", group),
+            _ => continue,
+        };
+        return Err(Exposed::ByAcl {
+            kind,
+            id,
+            is_owning_group: tag == ACL_OWNING_GROUP,
+        });
+    }
+    Ok(())
 }
 
 fn judge(mode: u32, group: u32, is_own: impl FnOnce(u32) -> bool) -> Result<(), Exposed> {
@@ -71,6 +131,28 @@ mod tests {
         for (mode, group, expected) in cases {
             let judged = judge(mode, group, |group| group == 7);
             assert_eq!(judged.is_ok(), expected, "{mode:o} of group {group}");
+        }
+    }
+
+    #[test]
+    fn an_acl_may_name_the_user_and_the_groups_of_the_process() {
+        // The mode, one entry as tag, rights and id, and the advice. The process is user 3 in group 7.
+        let rows = [
+            (0o440, ACL_USER, 4, 3, None),
+            (0o440, ACL_GROUP, 4, 7, None),
+            (0o440, ACL_OWNING_GROUP, 0, u32::MAX, None),
+            (0o440, ACL_USER, 2, 9, None),
+            (0o440, ACL_USER, 4, 9, Some("-m user:9:-")),
+            (0o460, ACL_GROUP, 2, 9, Some("-m group:9:-")),
+            (0o440, ACL_OWNING_GROUP, 4, u32::MAX, Some("-m group::-")),
+        ];
+        for (mode, tag, rights, id, advice) in rows {
+            let entry = [&tag.to_le_bytes()[..], &[rights, 0], &id.to_le_bytes()].concat();
+            match (judge_acl(&entry, (mode, 5), &[3], |it| it == 7), advice) {
+                (Ok(()), None) => {}
+                (Err(error), Some(advice)) if error.to_string().contains(advice) => {}
+                (verdict, _) => panic!("{entry:?}: {verdict:?}"),
+            }
         }
     }
 
