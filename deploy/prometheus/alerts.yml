@@ -111,16 +111,16 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires within two weeks"
-          description: "Replace the files of --tls-cert and --tls-key. The node needs no restart."
+          summary: "A certificate of {{ $labels.instance }} expires within two weeks"
+          description: "hark status names it, and says how to replace it."
 
       - alert: HarkCertificateExpires
         expr: hark_tls_certificate_expiry_timestamp_seconds - time() < 2 * 86400
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires within two days, or has expired"
-          description: "Replace the files of --tls-cert and --tls-key. The node needs no restart."
+          summary: "A certificate of {{ $labels.instance }} expires within two days, or has expired"
+          description: "hark status names it, and says how to replace it."
 
       - alert: HarkClockIsWrong
         expr: abs(hark_clock_ahead_seconds) > 1

@@ -1,30 +1,24 @@
-//! Any bytes as a certificate. A name that is read stands in them.
+//! Any bytes as a certificate, and as a file with certificates and keys. A certificate that is found reads the same alone.
 
 #![no_main]
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
-use peer::pki::Authority;
-use tls::Subject;
+use peer::pki::{Authority, Holder};
+use tls::{Contents, Subject};
 
 begin_with!(|| {
     let authority = Authority::generate().unwrap();
-    let lines = authority
-        .certificate()
-        .lines()
-        .filter(|line| !line.starts_with('-'));
-    vec![STANDARD.decode(lines.collect::<String>()).unwrap()]
+    let node = authority.issue(Holder::Any).unwrap();
+    let pem = [node.key.as_str(), node.certificate.as_str(), authority.certificate()].concat();
+    let certificates = Contents::of(pem.as_bytes()).certificates;
+    let ders = certificates.iter().map(|it| it.der.to_vec());
+    ders.chain([pem.into_bytes()]).collect::<Vec<_>>()
 });
 
 fuzz_target!(|input: &[u8]| {
-    let name = in_proportion(input, || Subject::of(input)).and_then(|it| it.name);
-    if let Some(name) = name.filter(|name| !name.is_empty()) {
-        assert!(
-            input
-                .windows(name.len())
-                .any(|part| part == name.as_bytes())
-        );
+    in_proportion(input, || Subject::of(input));
+    for found in in_proportion(input, || Contents::of(input)).certificates {
+        assert_eq!(Subject::of(&found.der), Some(found.subject));
     }
 });

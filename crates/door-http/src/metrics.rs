@@ -57,10 +57,10 @@ fn logins(page: &mut Page, door: &Door, counters: &Counters) {
     .value(u8::from(door.client().login_mode() == LoginMode::Off));
     page.counter("logins_failed", "Logins that were refused")
         .value(counters.logins_failed + door.logins_refused());
-    if let Some(tls) = door.listener().tls() {
-        let help = "When the certificate for clients expires, in seconds since 1970";
+    if let Some(expires) = door.certificates_expire() {
+        let help = "When the first of the node's certificates and authorities expires, in seconds since 1970";
         page.gauge("tls_certificate_expiry_timestamp_seconds", help)
-            .value(tls.server.expires().as_millis() / 1000);
+            .value(expires.as_millis() / 1000);
     }
 }
 

@@ -55,7 +55,8 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         certificate_expires: door
             .listener()
             .tls()
-            .map(|tls| tls.server.expires().as_millis()),
+            .and_then(|tls| tls.server.report().expires())
+            .map(|end| end.as_millis()),
         warnings: door.warnings(),
         started: status.started.as_millis(),
         uptime_ms: u64::try_from(status.uptime.as_millis()).unwrap_or(u64::MAX),

@@ -9,13 +9,14 @@ mod tally;
 mod visitor;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
 
 use broker::{AccessError, Caller, Client, LoginMode, Principal, Share};
 use futures_util::future::BoxFuture;
 use listener::{Budget, Connection, Handler, LimitError, Limits, Listener, Readers, Reuse, Tls};
+use model::Timestamp;
+use tls::Report;
 use tokio::net::TcpListener;
 
 pub use follow::{Follower, Item, Member, cost};
@@ -23,9 +24,6 @@ pub use forwarded::{TrustedProxy, forwarded_client};
 pub use read_options::{ReadOptions, parse_start};
 pub use tally::Tally;
 pub use visitor::Visitor;
-
-/// How long before the end of its certificate a node warns.
-const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// The node as one request sees it. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -39,6 +37,7 @@ struct Shared {
     name: String,
     address: SocketAddr,
     listener: Listener,
+    node_certificates: OnceLock<Arc<Report>>,
     budget: Budget,
     readers: Readers,
     share: Share,
@@ -70,6 +69,7 @@ impl Door {
             grpc_calls: Tally::default(),
             logins_missing: AtomicU64::new(0),
             trusted_proxies,
+            node_certificates: OnceLock::new(),
             name,
             address,
             listener,
@@ -77,6 +77,13 @@ impl Door {
         });
         let client = Arc::new(client);
         Self { shared, client }
+    }
+
+    /// Includes the certificates for other nodes in the warnings and the expiry.
+    #[must_use]
+    pub fn with_node_certificates(self, report: Arc<Report>) -> Self {
+        self.shared.node_certificates.get_or_init(|| report);
+        self
     }
 
     /// Serves `port` until `shutdown` completes.
@@ -192,15 +199,14 @@ impl Door {
             ),
             _ => None,
         };
-        let expiry = tls.and_then(|tls| match tls.server.expires() {
-            end if end <= now => Some("the certificate of --tls-cert has expired"),
-            end if end <= now.after(EXPIRY_NOTICE) => {
-                Some("the certificate of --tls-cert expires within two weeks")
-            }
-            _ => None,
-        });
-        let all = exposure.into_iter().chain(expiry);
-        all.map(str::to_owned).collect()
+        let exposure = exposure.map(str::to_owned);
+        let certificates = self.certificates().flat_map(|it| it.warnings(now));
+        exposure.into_iter().chain(certificates).collect()
+    }
+
+    /// Returns the earliest expiry of the node's certificates and authorities, for clients and for other nodes.
+    pub fn certificates_expire(&self) -> Option<Timestamp> {
+        self.certificates().filter_map(|it| it.expires()).min()
     }
 
     /// Waits for a read in one of the slots for readers, unless the door closes first.
@@ -220,6 +226,12 @@ impl Door {
             result = wait => Ok(result),
             () = self.listener().closing() => Err(LimitError::Closing),
         }
+    }
+
+    fn certificates(&self) -> impl Iterator<Item = Arc<Report>> {
+        let for_clients = self.listener().tls().map(|tls| tls.server.report());
+        let for_nodes = self.shared.node_certificates.get().cloned();
+        for_clients.into_iter().chain(for_nodes)
     }
 
     fn of(&self, visitor: &Visitor, principal: Principal) -> Self {

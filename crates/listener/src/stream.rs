@@ -117,6 +117,7 @@ fn log_failed_handshake(tcp: &TcpStream, error: &io::Error, listener: &Listener)
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(why)) => {
             listener.count_refused_certificate();
+            let why = format!("it {}", tls::describe(why));
             tracing::warn!(client, %why, "login failed: the client's certificate is refused");
         }
         _ => tracing::debug!(client, %error, "a TLS handshake failed"),

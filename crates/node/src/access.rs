@@ -6,7 +6,8 @@ use std::time::Duration;
 use broker::{Client, Fault, LoginOptions, UserChanges};
 use listener::Tls;
 use login::{Secret, Token};
-use system::OsEntropy;
+use model::Clock as _;
+use system::{OsEntropy, SystemClock};
 use terminal::access::read_secret;
 use terminal::exit::{Failure, Outcome};
 use terminal::time::rfc3339;
@@ -68,14 +69,18 @@ impl AccessPlan {
 }
 
 /// Uses certificates that are replaced while the node runs.
-pub(crate) async fn watch_certificates(tls: ServerTls) {
+pub(crate) async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
     loop {
         sleep(LOOK_EVERY).await;
-        let files = tls.clone();
-        match tokio::task::spawn_blocking(move || files.reload()).await {
+        let (files, now) = (tls.clone(), clock.wall());
+        match tokio::task::spawn_blocking(move || files.reload(now)).await {
             Ok(Ok(true)) => {
-                let expires = rfc3339(tls.expires().as_millis());
+                let report = tls.report();
+                let expires = report.expires().map(|it| rfc3339(it.as_millis()));
                 tracing::info!(expires, "loaded the changed files for TLS");
+                for warning in report.warnings(now) {
+                    tracing::warn!("{warning}");
+                }
             }
             Ok(Err(error)) => {
                 tracing::warn!(%error, "the files for TLS have changed; keeping the old ones");
@@ -139,6 +144,7 @@ fn first_user(path: &Path) -> Outcome<(String, Secret)> {
         .0
         .split_once(':')
         .ok_or_else(|| wrong("write NAME:PASSWORD"))?;
+    let name = name.trim();
     let checked = login::check_user_name(name).and_then(|()| login::check_password(password));
     checked.map_err(|invalid| wrong(&invalid.0))?;
     Ok((name.to_owned(), password.to_owned().into()))

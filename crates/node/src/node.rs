@@ -106,7 +106,7 @@ impl Node {
         drop(opened.send(broker.rpc()));
 
         // The door, and what runs in the background.
-        let door = door(&plan, own.http, &broker);
+        let door = door(&plan, own.http, &broker).with_node_certificates(security.report());
         let hear = hearing(&control, &links);
         let listeners = http.listen()?;
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
@@ -114,7 +114,7 @@ impl Node {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, hear.clone()));
         }
         if let Some(tls) = &plan.access.tls {
-            tasks.spawn(access::watch_certificates(tls.server.clone()));
+            tasks.spawn(access::watch_certificates(tls.server.clone(), clock));
         }
         if let Some(user) = plan.access.first_user.take() {
             tasks.spawn(access::add_first_user(Client::clone(&broker), user));

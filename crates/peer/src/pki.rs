@@ -11,8 +11,8 @@
 //!     ca.crt  client.crt  client.key
 //! ```
 //!
-//! Files that hold a secret are readable by their owner alone, and so is a new or empty directory. Nothing is ever
-//! written over. What a full disk has stopped can be done again.
+//! Files that hold a secret are readable by their owner alone, and so is a new or empty directory. Only a
+//! renewal overwrites a file. What a full disk has stopped can be done again.
 
 mod clients;
 pub(crate) mod files;
@@ -28,7 +28,7 @@ use rcgen::{
 
 use textfile::OpenDirectory;
 
-pub use self::clients::{ClientSide, make_for_clients};
+pub use self::clients::{ClientSide, make_for_clients, renew_server};
 use self::files::Readers;
 
 use crate::ClusterKey;
@@ -40,7 +40,9 @@ pub(crate) const NODE_CERTIFICATE: &str = "node.crt";
 pub(crate) const NODE_KEY: &str = "node.key";
 pub(crate) const CLUSTER_KEY: &str = "cluster.key";
 
-/// Every certificate is good for this long; there is nothing yet that renews them.
+const AUTHORITY_NAME: &str = "Hark cluster authority";
+
+/// The validity of the authority, and of certificates for nodes and users.
 const VALID_YEARS: i32 = 20;
 
 /// Whom a certificate is for.
@@ -198,7 +200,17 @@ impl Authority {
 
     /// The one that is kept in this directory.
     pub fn load(dir: &Path) -> Result<Self, SecurityError> {
-        let certificate = files::read_text(&dir.join(AUTHORITY_CERTIFICATE))?;
+        let path = dir.join(AUTHORITY_CERTIFICATE);
+        // New certificates name their issuer so, and would not be accepted under another authority.
+        let is_ours = |it: &tls::Certificate| it.subject.name.as_deref() == Some(AUTHORITY_NAME);
+        let authorities = tls::Authorities::read(&path, tls::Purpose::Server)?;
+        if !authorities.certificates().iter().any(is_ours) {
+            let reason = "`hark init` signs only with an authority that it has made; use another directory, or issue the \
+                          certificates with the tool that made this one";
+            let reason = reason.to_owned();
+            return Err(SecurityError::Content { path, reason });
+        }
+        let certificate = files::read_text(&path)?;
         Ok(Self {
             certificate: certificate.to_string(),
             key: read_authority_key(dir)?,
@@ -227,34 +239,41 @@ impl Authority {
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        self.sign(&holder.dns_name(), names, purposes, years)
+        let mut params = leaf_params(&holder.dns_name(), names, purposes)?;
+        set_validity(&mut params, years);
+        self.sign_new_key(&params)
     }
 
-    fn sign(
-        &self,
-        common_name: &str,
-        names: Vec<String>,
-        purposes: Vec<ExtendedKeyUsagePurpose>,
-        years: (i32, i32),
-    ) -> Result<Identity, SecurityError> {
+    fn sign_new_key(&self, params: &CertificateParams) -> Result<Identity, SecurityError> {
         let key = KeyPair::generate().map_err(making)?;
-        let mut params = CertificateParams::new(names).map_err(making)?;
-        set_validity(&mut params, years);
-        params
-            .distinguished_name
-            .push(DnType::CommonName, common_name);
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = purposes;
-        let authority = authority_params();
-        let issuer = Issuer::from_params(&authority, &self.key);
-        let certificate = params.signed_by(&key, &issuer).map_err(making)?;
         Ok(Identity {
-            certificate: certificate.pem(),
+            certificate: self.sign(params, &key)?,
             key: key.serialize_pem().into(),
         })
     }
+
+    /// Returns the certificate as PEM.
+    fn sign(&self, params: &CertificateParams, key: &KeyPair) -> Result<String, SecurityError> {
+        let authority = authority_params();
+        let issuer = Issuer::from_params(&authority, &self.key);
+        Ok(params.signed_by(key, &issuer).map_err(making)?.pem())
+    }
+}
+
+fn leaf_params(
+    common_name: &str,
+    names: Vec<String>,
+    purposes: Vec<ExtendedKeyUsagePurpose>,
+) -> Result<CertificateParams, SecurityError> {
+    let mut params = CertificateParams::new(names).map_err(making)?;
+    params
+        .distinguished_name
+        .push(DnType::CommonName, common_name);
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.use_authority_key_identifier_extension = true;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = purposes;
+    Ok(params)
 }
 
 /// The directory with the certificate of the node: `dir` itself, or one in it.
@@ -339,7 +358,7 @@ fn authority_params() -> CertificateParams {
     params.distinguished_name = rcgen::DistinguishedName::new();
     params
         .distinguished_name
-        .push(DnType::CommonName, "Hark cluster authority");
+        .push(DnType::CommonName, AUTHORITY_NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

@@ -12,6 +12,7 @@ use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use thiserror::Error;
+use tls::{Authorities, Identity, KeyedChain, Purpose, Report, TlsError};
 
 use crate::pki::{self, files};
 use crate::{ClusterKeys, KeyError};
@@ -30,6 +31,7 @@ pub struct Security {
     plain_anywhere: bool,
     /// The only node that the certificate is good for.
     node: Option<NodeId>,
+    report: Option<Arc<Report>>,
 }
 
 /// TLS 1.3, both ways.
@@ -51,6 +53,7 @@ impl Security {
             keys: None,
             plain_anywhere: false,
             node: None,
+            report: None,
         }
     }
 
@@ -63,6 +66,7 @@ impl Security {
             keys: None,
             plain_anywhere: true,
             node: None,
+            report: None,
         }
     }
 
@@ -70,11 +74,20 @@ impl Security {
     /// `cluster.key`), or the one that holds those of all nodes, of which `id` tells which.
     pub fn load(dir: &Path, id: Option<NodeId>) -> Result<Self, SecurityError> {
         let dir = pki::node_dir(dir, id)?;
-        let authority = files::read_certificates(&dir.join(pki::AUTHORITY_CERTIFICATE))?;
-        let chain = files::read_certificates(&dir.join(pki::NODE_CERTIFICATE))?;
-        let key = files::read_private_key(&dir.join(pki::NODE_KEY))?;
+        let authorities =
+            Authorities::read(&dir.join(pki::AUTHORITY_CERTIFICATE), Purpose::Server)?;
+        let identity = Identity {
+            certificate: dir.join(pki::NODE_CERTIFICATE),
+            key: dir.join(pki::NODE_KEY),
+        };
+        let own = identity.read()?;
         let keys = files::read_cluster_keys(&dir.join(pki::CLUSTER_KEY))?;
-        Ok(Self::tls(authority, chain, key)?.with_keys(keys))
+        let report = Some(Arc::new(report(&own, &authorities)));
+        let roots = authorities.certificates().iter().map(|it| it.der.clone());
+        Ok(Self {
+            report,
+            ..Self::tls(roots.collect(), own.certificates(), own.key)?.with_keys(keys)
+        })
     }
 
     /// TLS: who is trusted, and the certificate of this node with its key.
@@ -91,6 +104,7 @@ impl Security {
             keys: None,
             plain_anywhere: false,
             node,
+            report: None,
         })
     }
 
@@ -114,6 +128,12 @@ impl Security {
     #[must_use]
     pub const fn node(&self) -> Option<NodeId> {
         self.node
+    }
+
+    /// Returns the expiry dates and defects of the certificates that were loaded from files.
+    #[must_use]
+    pub fn report(&self) -> Arc<Report> {
+        self.report.clone().unwrap_or_default()
     }
 
     /// Whether connections with this address are allowed.
@@ -180,6 +200,25 @@ impl Tls {
     }
 }
 
+fn report(own: &KeyedChain, authorities: &Authorities) -> Report {
+    let (mut report, remedy) = (Report::default(), "replace node.crt, and restart the node");
+    let purposes = [Purpose::Server, Purpose::Client];
+    report.add_chain("--cluster-dir", own, &purposes, remedy);
+    report.add_authorities("ca.crt of --cluster-dir", authorities);
+    let hosts = &own.leaf().hosts;
+    let has_id = hosts
+        .iter()
+        .any(|it| it == ANY_ID_NAME || named_id(it).is_some());
+    let has_wildcard = hosts.iter().any(|it| it == "*.hark.internal");
+    if !names(&own.leaf().der, None) || !(has_id || has_wildcard) {
+        report.add_defect(format!(
+            "other nodes will refuse the certificate of --cluster-dir; issue it again with the alternative names \
+             {NODE_NAME} and either node-ID.hark.internal or, for any id, {ANY_ID_NAME}"
+        ));
+    }
+    report
+}
+
 /// Whether a certificate, of which TLS has seen that the authority signed it, is that of this node; or,
 /// without an id, of any node.
 pub(crate) fn names(certificate: &CertificateDer<'_>, id: Option<NodeId>) -> bool {
@@ -237,6 +276,9 @@ pub enum SecurityError {
         /// What is wrong.
         reason: String,
     },
+    /// A file with certificates or a private key.
+    #[error(transparent)]
+    Certificates(#[from] TlsError),
     /// The cluster key.
     #[error("{}: {source}", path.display())]
     Key {

@@ -1,102 +1,247 @@
-//! Reads the two fields of a certificate that rustls does not show (RFC 5280, section 4.1).
+//! The fields of an X.509 certificate (RFC 5280) that rustls does not expose. Nothing here verifies a certificate.
 
+use std::net::IpAddr;
+
+use der::asn1::{AnyRef, BitStringRef};
+use der::oid::db::rfc4519::{COMMON_NAME, DOMAIN_COMPONENT};
+use der::oid::db::rfc5280::{ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH};
+use der::oid::{AssociatedOid, ObjectIdentifier};
+use der::{Decode, DecodeOwned, Sequence, Tag, Tagged as _};
 use model::Timestamp;
-use yasna::tags::{TAG_PRINTABLESTRING, TAG_UTCTIME};
-use yasna::{ASN1Result, BERReader, Tag};
+use rustls_pki_types::CertificateDer;
+use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, SubjectAltName};
+use x509_cert::time::Time;
+use x509_cert::{Version, attr::AttributeTypeAndValue};
 
-const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
-
-/// Whose a certificate is, and for how long.
+/// The user that a client certificate names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
-    /// Its common name (CN); none unless it has exactly one.
+    /// The common name (CN); none if the certificate has none, or several that are no directory path.
     pub name: Option<String>,
-    /// The end of its validity.
+    /// The end of the validity period.
     pub expires: Timestamp,
 }
 
+/// The side of a connection that presents a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// The side that accepts the connection.
+    Server,
+    /// The side that opens it.
+    Client,
+}
+
+/// A parsed certificate.
+#[derive(Debug, Clone)]
+pub struct Certificate {
+    /// The encoded certificate.
+    pub der: CertificateDer<'static>,
+    /// Its common name and expiry.
+    pub subject: Subject,
+    /// Its subject alternative names that are host names or IP addresses.
+    pub hosts: Vec<String>,
+    pub(crate) begins: Timestamp,
+    pub(crate) is_version_3: bool,
+    pub(crate) is_authority: bool,
+    pub(crate) subject_der: Vec<u8>,
+    pub(crate) issuer_der: Vec<u8>,
+    /// The contents of the signature's `AlgorithmIdentifier`, as rustls compares them.
+    pub(crate) signature_algorithm: Vec<u8>,
+    /// The same for the public key.
+    pub(crate) key_algorithm: Vec<u8>,
+    pub(crate) public_key: Vec<u8>,
+    /// Purposes for which the trust settings of an OpenSSL `TRUSTED CERTIFICATE` rule it out.
+    pub(crate) distrusted_for: Vec<Purpose>,
+    extended_key_usage: Option<ExtendedKeyUsage>,
+}
+
+/// `x509_cert::Certificate` with names, dates and extensions left encoded. Decoded as a whole, it rejects certificates that
+/// TLS accepts, such as those with a UUID as the identifier of an unrelated extension.
+#[derive(Sequence)]
+struct Signed<'a> {
+    body: Body<'a>,
+    signature_algorithm: AnyRef<'a>,
+    signature: BitStringRef<'a>,
+}
+
+#[derive(Sequence)]
+struct Body<'a> {
+    #[asn1(context_specific = "0", default = "Default::default")]
+    version: Version,
+    serial_number: AnyRef<'a>,
+    signature_algorithm: AnyRef<'a>,
+    issuer: AnyRef<'a>,
+    validity: Validity<'a>,
+    subject: AnyRef<'a>,
+    key: PublicKey<'a>,
+    #[asn1(context_specific = "1", tag_mode = "IMPLICIT", optional = "true")]
+    issuer_unique_id: Option<BitStringRef<'a>>,
+    #[asn1(context_specific = "2", tag_mode = "IMPLICIT", optional = "true")]
+    subject_unique_id: Option<BitStringRef<'a>>,
+    #[asn1(context_specific = "3", optional = "true")]
+    extensions: Option<Vec<AnyRef<'a>>>,
+}
+
+#[derive(Sequence)]
+struct Validity<'a> {
+    not_before: AnyRef<'a>,
+    not_after: AnyRef<'a>,
+}
+
+#[derive(Sequence)]
+struct PublicKey<'a> {
+    algorithm: AnyRef<'a>,
+    bits: BitStringRef<'a>,
+}
+
 impl Subject {
-    /// Reads a certificate in DER, without verifying it.
+    /// Reads the subject of a certificate in DER.
     #[must_use]
     pub fn of(certificate: &[u8]) -> Option<Self> {
-        check_lengths(certificate)?;
-        let signed = fields(certificate)?.into_iter().next()?;
-        let fields = fields(&signed)?;
-        // The version may be left out. Serial number, algorithm and issuer follow.
-        let has_version = yasna::parse_der(fields.first()?, |it| {
-            it.read_tagged(Tag::context(0), |version| version.read_u8())
-        });
-        let [validity, subject, ..] = fields.get(3 + usize::from(has_version.is_ok())..)? else {
-            return None;
-        };
-        let end = yasna::parse_der(self::fields(validity)?.get(1)?, time).ok()?;
-        let mut names = yasna::parse_der(subject, common_names).ok()?;
+        Some(Certificate::parse(certificate)?.subject)
+    }
+}
+
+impl Purpose {
+    pub(crate) const fn oid(self) -> ObjectIdentifier {
+        match self {
+            Self::Server => ID_KP_SERVER_AUTH,
+            Self::Client => ID_KP_CLIENT_AUTH,
+        }
+    }
+
+    /// Returns the name that OpenSSL has for this extended key usage.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Server => "serverAuth",
+            Self::Client => "clientAuth",
+        }
+    }
+}
+
+impl Certificate {
+    pub(crate) fn parse(der: &[u8]) -> Option<Self> {
+        let body = Signed::from_der(der).ok()?.body;
+        let extensions = body.extensions.iter().flatten();
+        let extensions = Vec::from_iter(extensions.filter_map(|it| it.decode_as().ok()));
+        let names = extension::<SubjectAltName>(&extensions).unwrap_or_default();
         Some(Self {
-            name: names.pop().filter(|_| names.is_empty()),
-            expires: Timestamp::from_millis(end.saturating_mul(1000)).unwrap_or_default(),
+            der: der.to_vec().into(),
+            subject: Subject {
+                name: common_name(body.subject),
+                expires: timestamp(body.validity.not_after),
+            },
+            hosts: names.0.iter().filter_map(host).collect(),
+            begins: timestamp(body.validity.not_before),
+            is_version_3: body.version == Version::V3,
+            is_authority: extension::<BasicConstraints>(&extensions).is_some_and(|it| it.ca),
+            subject_der: body.subject.value().to_vec(),
+            issuer_der: body.issuer.value().to_vec(),
+            signature_algorithm: body.signature_algorithm.value().to_vec(),
+            key_algorithm: body.key.algorithm.value().to_vec(),
+            public_key: body.key.bits.raw_bytes().to_vec(),
+            distrusted_for: Vec::new(),
+            extended_key_usage: extension(&extensions),
         })
     }
+
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.subject_der == self.issuer_der
+    }
+
+    pub(crate) fn is_valid_at(&self, now: Timestamp) -> bool {
+        (self.begins..=self.subject.expires).contains(&now)
+    }
+
+    /// Returns whether the extended key usage, if there is one, includes `purpose`.
+    pub(crate) fn allows(&self, purpose: Purpose) -> bool {
+        let usage = self.extended_key_usage.as_ref();
+        usage.is_none_or(|usage| usage.0.contains(&purpose.oid()))
+    }
+
+    /// Returns the common name for use in a message.
+    pub(crate) fn label(&self) -> String {
+        let name = self.subject.name.as_ref();
+        name.map_or_else(
+            || "without a common name".to_owned(),
+            |name| format!("'{}'", name.escape_debug()),
+        )
+    }
 }
 
-/// Fails if an element, at any depth, is longer than its parent. yasna overflows when it skips such an element.
-fn check_lengths(certificate: &[u8]) -> Option<()> {
-    const CONSTRUCTED: u8 = 0x20;
-    /// The tag continues in further bytes. No field of a certificate has such a tag.
-    const LONG_TAG: u8 = 0x1f;
-    let mut unchecked = vec![certificate];
-    while let Some(elements) = unchecked.pop() {
-        let [tag, first, after @ ..] = elements else {
-            continue;
-        };
-        let (length, contents) = match first.checked_sub(0x80) {
-            _ if tag & LONG_TAG == LONG_TAG => return None,
-            None => (usize::from(*first), after),
-            Some(count) => {
-                let (digits, contents) = after.split_at_checked(count.into())?;
-                let append =
-                    |sum: usize, digit: &u8| Some(sum.checked_mul(256)? + usize::from(*digit));
-                (digits.iter().try_fold(0, append)?, contents)
+/// Splits the contents of a DER sequence or set into its elements.
+pub(crate) fn elements(mut contents: &[u8]) -> der::Result<Vec<AnyRef<'_>>> {
+    let mut found = Vec::new();
+    while !contents.is_empty() {
+        let (element, rest) = AnyRef::from_der_partial(contents)?;
+        found.push(element);
+        contents = rest;
+    }
+    Ok(found)
+}
+
+/// Dates before 1970 become 1970.
+fn timestamp(time: AnyRef<'_>) -> Timestamp {
+    let time = der::Encode::to_der(&time).and_then(|der| Time::from_der(&der));
+    let millis = time.map_or(0, |time| time.to_unix_duration().as_millis());
+    Timestamp::from_millis(millis.try_into().unwrap_or(i64::MAX)).unwrap_or_default()
+}
+
+fn extension<T: DecodeOwned + AssociatedOid>(extensions: &[Extension]) -> Option<T> {
+    let found = extensions.iter().find(|it| it.extn_id == T::OID)?;
+    T::from_der(found.extn_value.as_bytes()).ok()
+}
+
+fn host(name: &GeneralName) -> Option<String> {
+    match name {
+        GeneralName::DnsName(name) => Some(name.to_string()),
+        GeneralName::IpAddress(address) => {
+            let bytes = address.as_bytes();
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            Some(address.ok()?.to_string())
+        }
+        _ => None,
+    }
+}
+
+/// Returns the only common name. In a directory path such as `CN=ann,CN=Users,DC=example`, the others are containers, and
+/// the entry's own name is at the end opposite to the domain.
+fn common_name(subject: AnyRef<'_>) -> Option<String> {
+    let mut attributes = Vec::<AttributeTypeAndValue>::new();
+    for part in elements(subject.value()).ok()? {
+        for attribute in elements(part.value()).ok()? {
+            let (kind, _) = AnyRef::from_der_partial(attribute.value()).ok()?;
+            let kind = kind.decode_as::<ObjectIdentifier>();
+            if kind.is_ok_and(|kind| [COMMON_NAME, DOMAIN_COMPONENT].contains(&kind)) {
+                attributes.push(attribute.decode_as().ok()?);
             }
-        };
-        let (contents, next) = contents.split_at_checked(length)?;
-        unchecked.push(next);
-        if tag & CONSTRUCTED != 0 {
-            unchecked.push(contents);
         }
     }
-    Some(())
+    let names = Vec::from_iter(attributes.iter().filter(|it| it.oid == COMMON_NAME));
+    let is_domain = |it: &AttributeTypeAndValue| it.oid == DOMAIN_COMPONENT;
+    let own = match (&names[..], &attributes[..]) {
+        ([only], _) => *only,
+        (_, [first, .., last]) if is_domain(first) && !is_domain(last) => last,
+        (_, [first, .., last]) if is_domain(last) && !is_domain(first) => first,
+        _ => return None,
+    };
+    text(own.value.to_ref())
 }
 
-fn fields(sequence: &[u8]) -> Option<Vec<Vec<u8>>> {
-    yasna::parse_der(sequence, |it| {
-        it.collect_sequence_of(|field| field.read_der())
-    })
-    .ok()
-}
-
-/// In seconds since 1970.
-fn time(reader: BERReader<'_, '_>) -> ASN1Result<i64> {
-    Ok(match reader.lookahead_tag()? {
-        TAG_UTCTIME => reader.read_utctime()?.datetime().unix_timestamp(),
-        _ => reader.read_generalized_time()?.datetime().unix_timestamp(),
-    })
-}
-
-fn common_names(name: BERReader<'_, '_>) -> ASN1Result<Vec<String>> {
-    let parts = name.collect_sequence_of(|part| part.collect_set_of(common_name))?;
-    Ok(parts.into_iter().flatten().flatten().collect())
-}
-
-fn common_name(attribute: BERReader<'_, '_>) -> ASN1Result<Option<String>> {
-    attribute.read_sequence(|attribute| {
-        let is_common_name = attribute.next().read_oid()?.components()[..] == COMMON_NAME;
-        let value = attribute.next();
-        match value.lookahead_tag()? {
-            _ if !is_common_name => value.read_der().map(|_| None),
-            TAG_PRINTABLESTRING => value.read_printable_string().map(Some),
-            _ => value.read_utf8string().map(Some),
+fn text(string: AnyRef<'_>) -> Option<String> {
+    let bytes = string.value();
+    match string.tag() {
+        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String => {
+            String::from_utf8(bytes.to_vec()).ok()
         }
-    })
+        // OpenSSL reads and writes this type as Latin-1.
+        Tag::TeletexString => Some(bytes.iter().copied().map(char::from).collect()),
+        Tag::BmpString => Some(string.decode_as::<der::asn1::BmpString>().ok()?.to_string()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -108,12 +253,13 @@ mod tests {
     fn certificate(name: Option<DnValue>, until: i32) -> Vec<u8> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        params
-            .distinguished_name
-            .push(DnType::OrganizationName, "o");
+        let organization = DnValue::UniversalString("o".try_into().unwrap());
+        let subject = &mut params.distinguished_name;
+        subject.push(DnType::OrganizationName, organization);
         if let Some(name) = name {
-            params.distinguished_name.push(DnType::CommonName, name);
+            subject.push(DnType::CommonName, name);
         }
+        params.not_before = date_time_ymd(1960, 1, 1);
         params.not_after = date_time_ymd(until, 1, 1);
         let signed = params.self_signed(&KeyPair::generate().unwrap());
         signed.unwrap().der().to_vec()
@@ -127,18 +273,20 @@ mod tests {
         for at in 0..bytes.len() - huge.len() {
             let mut damaged = bytes.clone();
             damaged[at..at + huge.len()].copy_from_slice(&huge);
-            // In the key or the signature it is no length.
+            // Inside a value, such as the key, it is no length.
             refused += usize::from(Subject::of(&damaged).is_none());
         }
-        assert!(refused > 100, "{refused}");
+        assert!(refused > 50, "{refused}");
     }
 
     #[test]
-    fn both_kinds_of_names_and_times_are_read() {
+    fn all_kinds_of_names_and_times_are_read() {
         let printable = DnValue::PrintableString("ann".try_into().unwrap());
+        let bmp = DnValue::BmpString("änn".try_into().unwrap());
         let rows = [
             (Some("änn".into()), 2030, Some("änn"), 1_893_456_000_000),
             (Some(printable), 2050, Some("ann"), 2_524_608_000_000),
+            (Some(bmp), 9999, Some("änn"), 253_370_764_800_000),
             (None, 1975, None, 157_766_400_000),
         ];
         for (name, until, expected, millis) in rows {

@@ -1,17 +1,19 @@
-//! A client's side.
+//! The TLS configuration of a client.
 
-use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+use model::Timestamp;
 use rustls::client::WebPkiServerVerifier;
-use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::UnixTime;
 
-use crate::files::{about, authorities, certificates};
-use crate::verifier::{AnyCertificate, Verifier, reason};
-use crate::{Identity, TlsError, provider};
+use crate::files::about;
+use crate::verifier::{AnyCertificate, Verifier};
+use crate::{Authorities, Identity, Purpose, Report, TlsError, provider};
 
-/// Whose certificates a client accepts.
+/// The server certificates that a client accepts.
 #[derive(Debug, Clone, Copy)]
 pub enum Trust<'a> {
     /// No certificates: the client uses plain HTTP only.
@@ -24,7 +26,7 @@ pub enum Trust<'a> {
     Anybody,
 }
 
-/// The configuration of a client, which shows `identity` to servers that ask for a certificate.
+/// Builds the configuration of a client, which presents `identity` to servers that ask for a certificate.
 pub fn client_config(
     trust: Trust<'_>,
     identity: Option<&Identity>,
@@ -50,62 +52,31 @@ pub fn client_config(
     let Some(identity) = identity else {
         return Ok(builder.with_no_client_auth());
     };
-    let (chain, key) = identity.read()?;
-    let config = builder.with_client_auth_cert(chain, key);
-    config.map_err(|error| identity.unusable(error))
+    let own = identity.read()?;
+    let config = builder.with_client_auth_cert(own.certificates(), own.key);
+    config.map_err(about(&identity.certificate))
+}
+
+impl Identity {
+    /// Returns the reasons for which a server may refuse this client certificate. A TLS alert does not carry them.
+    #[must_use]
+    pub fn problems_as_client(&self) -> Vec<String> {
+        let mut report = Report::default();
+        if let Ok(own) = self.read() {
+            report.add_chain("--client-cert", &own, &[Purpose::Client], "renew it");
+        }
+        report.problems(Timestamp::default().after(Duration::from_secs(UnixTime::now().as_secs())))
+    }
 }
 
 pub(crate) fn verifier(path: &Path) -> Result<Verifier, TlsError> {
-    let usual =
-        WebPkiServerVerifier::builder_with_provider(Arc::new(authorities(path)?), provider());
+    let authorities = Authorities::read(path, Purpose::Server)?;
+    authorities.check_keys()?;
+    let roots = Arc::new(authorities.roots()?);
+    let usual = WebPkiServerVerifier::builder_with_provider(roots, provider());
+    let trusted = authorities.certificates.into_iter().map(|it| it.der);
     Ok(Verifier {
         usual: usual.build().map_err(about(path))?,
-        trusted: certificates(path)?,
+        trusted: trusted.collect(),
     })
-}
-
-/// What to tell a person, if TLS is the cause of this error.
-#[must_use]
-pub fn explain(error: &(dyn Error + 'static)) -> Option<String> {
-    use AlertDescription as Alert;
-    Some(match cause(error)? {
-        rustls::Error::InvalidCertificate(
-            CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => {
-            "its certificate is signed by an unknown authority; name that with --ca FILE".to_owned()
-        }
-        rustls::Error::InvalidCertificate(why)
-            if reason(why) == Some(&webpki::Error::CaUsedAsEndEntity) =>
-        {
-            "its certificate is self-signed; name that file with --ca".to_owned()
-        }
-        rustls::Error::InvalidCertificate(why) => format!("its certificate is refused: {why}"),
-        rustls::Error::AlertReceived(Alert::CertificateExpired) => {
-            "it refuses the client certificate, which has expired or is not valid yet".to_owned()
-        }
-        rustls::Error::AlertReceived(Alert::HandshakeFailure) => {
-            "it does not speak TLS; use http://, or start it with --tls-cert".to_owned()
-        }
-        rustls::Error::AlertReceived(
-            alert @ (Alert::UnknownCA
-            | Alert::DecryptError
-            | Alert::BadCertificate
-            | Alert::UnsupportedCertificate
-            | Alert::CertificateUnknown),
-        ) => format!(
-            "it refuses the client certificate ({alert:?}); is its authority in --tls-client-ca?"
-        ),
-        // Such as the plain answer of a node that has no connection left: that may pass.
-        _ => return None,
-    })
-}
-
-fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
-    // The source of an `io::Error` skips the error that it wraps.
-    let wrapped = error.downcast_ref().and_then(std::io::Error::get_ref);
-    match (error.downcast_ref(), wrapped) {
-        (Some(found), _) => Some(found),
-        (None, Some(inner)) => cause(inner),
-        (None, None) => cause(error.source()?),
-    }
 }

@@ -1,8 +1,16 @@
-//! TLS between clients and nodes, in versions 1.2 and 1.3. Nodes among themselves use `peer`.
+//! Certificates and keys in files, and TLS 1.2 and 1.3 between clients and nodes. Connections between nodes are in `peer`,
+//! which reads its files with this crate.
 
+mod advice;
 mod certificate;
+mod chain;
 mod client;
+mod contents;
+mod explain;
 mod files;
+mod key;
+mod pem;
+mod report;
 mod server;
 mod verifier;
 
@@ -10,9 +18,12 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-pub use certificate::Subject;
-pub use client::{Trust, client_config, explain};
-pub use files::{Identity, TlsError};
+pub use certificate::{Certificate, Purpose, Subject};
+pub use client::{Trust, client_config};
+pub use contents::Contents;
+pub use explain::{CLIENT_CERTIFICATE_REFUSED, describe, explain};
+pub use files::{Authorities, Fingerprint, Identity, KeyedChain, TlsError};
+pub use report::Report;
 pub use server::{ServerFiles, ServerTls};
 
 fn provider() -> Arc<CryptoProvider> {

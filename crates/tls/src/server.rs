@@ -1,19 +1,22 @@
-//! A node's side. Its files can be replaced while it runs; open connections stay as they are.
+//! The TLS configuration of a node's port for clients. Its files can be replaced while the node runs; open connections are
+//! not affected.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use model::Timestamp;
-use model::limits::TLS_FILE_BYTES_MAX;
 use parking_lot::{Mutex, RwLock};
-use ring::digest::{Context, SHA256};
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
 
-use crate::files::{about, authorities};
-use crate::{Identity, Subject, TlsError, provider};
+use crate::chain::Chain;
+use crate::files::about;
+use crate::{Authorities, Fingerprint, Identity, Purpose, Report, TlsError, provider};
 
-/// What a node needs for TLS.
+const REMEDY: &str =
+    "replace the file; `hark init --hosts HOST --renew` renews a certificate that it has made";
+
+/// The files that a node needs for TLS.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerFiles {
     /// Its certificate and key.
@@ -24,182 +27,137 @@ pub struct ServerFiles {
 
 /// The current configuration. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct ServerTls(Arc<Shared>);
+pub struct ServerTls(Arc<Reloadable>);
 
 #[derive(Debug)]
-struct Shared {
+struct Reloadable {
     files: ServerFiles,
     current: RwLock<Loaded>,
-    /// A hash of the files when they were last tried.
-    tried: Mutex<Vec<u8>>,
+    last_read: Mutex<LastRead>,
+}
+
+#[derive(Debug)]
+struct LastRead {
+    fingerprint: Fingerprint,
+    /// A configuration that was held back. It may become valid, or the current one may expire.
+    pending: Option<Loaded>,
 }
 
 #[derive(Debug)]
 struct Loaded {
     config: Arc<ServerConfig>,
-    expires: Timestamp,
+    chain: Chain,
+    report: Arc<Report>,
+}
+
+/// How many clients can accept a chain, from none to all.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Usability {
+    InvalidLeaf,
+    /// Only clients that know another path to their root.
+    InvalidIssuer,
+    Valid,
 }
 
 impl ServerTls {
-    /// Reads the files.
+    /// Reads the files. A certificate that clients will refuse is loaded too, and appears in the [`Report`].
     pub fn load(files: ServerFiles) -> Result<Self, TlsError> {
-        Ok(Self(Arc::new(Shared {
-            tried: Mutex::new(files.hash()),
+        let last_read = LastRead {
+            fingerprint: files.fingerprint(),
+            pending: None,
+        };
+        Ok(Self(Arc::new(Reloadable {
+            last_read: Mutex::new(last_read),
             current: RwLock::new(files.load()?),
             files,
         })))
     }
 
-    /// Reads the files again, and says whether they have changed. Files that cannot be used are reported once, and the
-    /// configuration stays: a certificate and its key are seldom replaced in the same moment.
-    pub fn reload(&self) -> Result<bool, TlsError> {
-        let (hash, mut tried) = (self.0.files.hash(), self.0.tried.lock());
-        if *tried == hash {
-            return Ok(false);
+    /// Reads the files if they have changed, and returns whether the configuration was replaced.
+    ///
+    /// It stays if the files cannot be loaded, as when only one of them has been replaced so far, or if they are less usable
+    /// at the time `now` than the current ones. That is reported once for each change.
+    pub fn reload(&self, now: Timestamp) -> Result<bool, TlsError> {
+        let (fingerprint, mut last) = (self.0.files.fingerprint(), self.0.last_read.lock());
+        let has_changed = last.fingerprint != fingerprint;
+        if has_changed {
+            (last.fingerprint, last.pending) = (fingerprint, None);
+            last.pending = Some(self.0.files.load()?);
         }
-        *tried = hash;
-        let loaded = self.0.files.load()?;
-        *self.0.current.write() = loaded;
-        Ok(true)
+        let current = self.0.current.read().usability(now);
+        if let Some(next) = last.pending.take_if(|next| next.usability(now) >= current) {
+            *self.0.current.write() = next;
+            return Ok(true);
+        }
+        match &last.pending {
+            Some(held) if has_changed => Err(TlsError(held.report.problems(now).join(". "))),
+            _ => Ok(false),
+        }
     }
 
-    /// For the next connection.
+    /// Returns the configuration for the next connection.
     #[must_use]
     pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.0.current.read().config)
     }
 
-    /// The end of the validity of the node's certificate.
+    /// Returns the report on the node's chain and on the authorities of clients.
     #[must_use]
-    pub fn expires(&self) -> Timestamp {
-        self.0.current.read().expires
+    pub fn report(&self) -> Arc<Report> {
+        Arc::clone(&self.0.current.read().report)
+    }
+}
+
+impl Loaded {
+    fn usability(&self, now: Timestamp) -> Usability {
+        let Chain { leaf, issuers, .. } = &self.chain;
+        if !leaf.is_valid_at(now) || !leaf.allows(Purpose::Server) {
+            Usability::InvalidLeaf
+        } else if issuers
+            .iter()
+            .any(|it| !it.is_valid_at(now) && !it.is_self_issued())
+        {
+            Usability::InvalidIssuer
+        } else {
+            Usability::Valid
+        }
     }
 }
 
 impl ServerFiles {
     fn load(&self) -> Result<Loaded, TlsError> {
+        let (own, mut report) = (self.identity.read()?, Report::default());
+        report.add_chain("--tls-cert", &own, &[Purpose::Server], REMEDY);
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| TlsError(error.to_string()))?;
         let builder = match &self.client_authorities {
             None => builder.with_no_client_auth(),
             Some(path) => {
-                let roots = Arc::new(authorities(path)?);
+                let authorities = Authorities::read(path, Purpose::Client)?;
+                report.add_authorities("--tls-client-ca", &authorities);
+                let roots = Arc::new(authorities.roots()?);
                 let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
                 let verifier = verifier.allow_unauthenticated().build();
                 builder.with_client_cert_verifier(verifier.map_err(about(path))?)
             }
         };
-        let (chain, key) = self.identity.read()?;
-        let subject = chain.first().and_then(|first| Subject::of(first));
-        let unreadable = || about(&self.identity.certificate)("its first certificate is damaged");
-        let expires = subject.ok_or_else(unreadable)?.expires;
-        let config = builder.with_single_cert(chain, key);
-        let mut config = config.map_err(|error| self.identity.unusable(error))?;
+        let config = builder.with_single_cert(own.certificates(), own.key);
+        let mut config = config.map_err(about(&self.identity.certificate))?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         Ok(Loaded {
             config: Arc::new(config),
-            expires,
+            chain: own.chain,
+            report: Arc::new(report),
         })
     }
 
-    /// Of the contents, and of why a file is not read. Times of files say nothing where links are swapped.
-    fn hash(&self) -> Vec<u8> {
-        let public = [
-            Some(&self.identity.certificate),
-            self.client_authorities.as_ref(),
-        ];
-        let public = public.into_iter().flatten();
-        let texts = public.map(|path| textfile::read(path, TLS_FILE_BYTES_MAX));
-        let key = textfile::read_secret(&self.identity.key, TLS_FILE_BYTES_MAX);
-        let mut hash = Context::new(&SHA256);
-        for text in texts.chain([key]) {
-            match text {
-                Ok(text) => hash.update(text.as_bytes()),
-                Err(error) => hash.update(error.to_string().as_bytes()),
-            }
-        }
-        hash.finish().as_ref().to_vec()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-    use std::path::Path;
-
-    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
-
-    use super::*;
-
-    /// A certificate that expires in this year, and its key.
-    fn pair(until: i32) -> (String, String) {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-        params.not_after = date_time_ymd(until, 1, 1);
-        (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
-    }
-
-    fn write(dir: &Path, certificate: &str, key: &str, mode: u32) -> ServerFiles {
-        let identity = Identity {
-            certificate: dir.join("crt"),
-            key: dir.join("key"),
-        };
-        std::fs::write(&identity.certificate, certificate).unwrap();
-        std::fs::write(&identity.key, key).unwrap();
-        std::fs::set_permissions(&identity.key, std::fs::Permissions::from_mode(mode)).unwrap();
-        ServerFiles {
-            identity,
-            client_authorities: None,
-        }
-    }
-
-    #[test]
-    fn files_work_as_people_save_them_or_the_error_names_the_cause() {
-        let (dir, (certificate, key)) = (tempfile::tempdir().unwrap(), pair(2040));
-        let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
-        let both = format!("subject=any\n{certificate}{key}");
-        let locked = key.replace("PRIVATE", "ENCRYPTED PRIVATE");
-        let rows = [
-            (&windows(&certificate), &windows(&key), 0o600, ""),
-            (&both, &both, 0o400, ""),
-            (&key, &certificate, 0o600, "crt: there is no certificate"),
-            (
-                &certificate,
-                &certificate,
-                0o600,
-                "key: there is no private",
-            ),
-            (
-                &certificate,
-                &pair(2040).1,
-                0o600,
-                "not the key of the first",
-            ),
-            (&certificate, &locked, 0o600, "has a passphrase"),
-            (&certificate, &key, 0o644, "chmod"),
-        ];
-        for (certificate, key, mode, expected) in rows {
-            let _ = std::fs::remove_file(dir.path().join("key"));
-            let error = ServerTls::load(write(dir.path(), certificate, key, mode)).err();
-            let error = error.map(|it| it.to_string()).unwrap_or_default();
-            assert!(error.contains(expected), "{expected}: {error}");
-            assert_eq!(error.is_empty(), expected.is_empty(), "{error}");
-        }
-    }
-
-    #[test]
-    fn a_new_certificate_is_used_once_its_key_is_there() {
-        let (dir, old, new) = (tempfile::tempdir().unwrap(), pair(2040), pair(2041));
-        let tls = ServerTls::load(write(dir.path(), &old.0, &old.1, 0o600)).unwrap();
-        let before = tls.expires();
-        assert_eq!(tls.reload(), Ok(false));
-
-        write(dir.path(), &new.0, &old.1, 0o600);
-        assert!(tls.reload().is_err());
-        assert_eq!((tls.reload(), tls.expires()), (Ok(false), before));
-
-        write(dir.path(), &new.0, &new.1, 0o600);
-        assert_eq!(tls.reload(), Ok(true));
-        assert!(tls.expires() > before);
+    fn fingerprint(&self) -> Fingerprint {
+        let Identity { certificate, key } = &self.identity;
+        Fingerprint::of(
+            [certificate, key]
+                .into_iter()
+                .chain(&self.client_authorities),
+        )
     }
 }

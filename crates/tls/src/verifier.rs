@@ -11,19 +11,17 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::files::Chain;
-
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub(crate) usual: Arc<WebPkiServerVerifier>,
-    pub(crate) trusted: Chain,
+    pub(crate) trusted: Vec<CertificateDer<'static>>,
 }
 
 /// A verifier that only checks that the server has the key of its certificate.
 #[derive(Debug)]
 pub(crate) struct AnyCertificate(pub(crate) Arc<CryptoProvider>);
 
-/// The reason behind an error that rustls has no name for.
+/// Returns the reason behind an error that rustls has no name for.
 pub(crate) fn reason(error: &CertificateError) -> Option<&webpki::Error> {
     match error {
         CertificateError::Other(other) => other.0.downcast_ref(),

@@ -29,7 +29,7 @@ const LAW: &[(&str, &str)] = &[
     ("statedb", "durable"),
     ("seglog", "model wire system textfile durable statedb"),
     ("control", "model wire catalog statedb"),
-    ("peer", "model wire memory catalog textfile durable"),
+    ("peer", "model wire memory catalog textfile tls durable"),
     (
         "broker",
         "redact model wire system memory compress overlay catalog replica groups login durable statedb seglog",
@@ -37,7 +37,10 @@ const LAW: &[(&str, &str)] = &[
     ("listener", "model wire system memory compress tls"),
     ("grpc-api", ""),
     ("http-api", "model"),
-    ("door", "model wire memory login broker listener http-api"),
+    (
+        "door",
+        "model wire memory login tls broker listener http-api",
+    ),
     (
         "door-http",
         "redact model wire memory compress textfile login broker listener door http-api",

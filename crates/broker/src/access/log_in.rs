@@ -211,6 +211,11 @@ impl Access {
                 Err(ended) => ended.to_string(),
             },
             (None, Proof::Token(_)) => "the token is unknown, or was revoked".to_owned(),
+            (None, Proof::Certificate { user, .. }) if user.is_empty() => {
+                "the certificate names no user: issue it with exactly one common name (CN) in its subject, or with a \
+                 directory path such as CN=ann,CN=Users,DC=example; alternative names are not used"
+                    .to_owned()
+            }
             (None, Proof::Certificate { user, .. }) => {
                 format!("the certificate is for '{user}', and there is no such user")
             }

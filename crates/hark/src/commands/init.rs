@@ -46,7 +46,8 @@ pub(crate) struct InitArgs {
     /// One certificate that is valid for every id, for nodes whose id the cluster chooses.
     #[arg(long, env = "HARK_INIT_ANY", group = "whom")]
     pub any: bool,
-    /// One certificate for --tls-cert, valid for these host names or addresses and for loopback.
+    /// One certificate for --tls-cert, valid for these host names or addresses and for loopback,
+    /// for 790 days.
     #[arg(
         long,
         env = "HARK_INIT_HOSTS",
@@ -66,10 +67,16 @@ pub(crate) struct InitArgs {
     /// error.
     #[arg(long, env = "HARK_INIT_IF_MISSING", value_parser = BoolishValueParser::new())]
     pub if_missing: bool,
+    /// Renew the certificate of --hosts. It keeps its key and its names, and gains new ones.
+    #[arg(long, env = "HARK_INIT_RENEW", value_parser = BoolishValueParser::new())]
+    pub renew: bool,
 }
 
 /// Makes it, and says what goes where.
 pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
+    if args.renew {
+        return renew(&args, settings);
+    }
     let (mut holders, sides) = (args.holders()?, args.sides()?);
     if args.if_missing {
         holders.retain(|holder| !args.dir.join(holder.dir_name()).exists());
@@ -96,6 +103,24 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
             ))?;
         }
         Format::Table => out.line(&text(&args.dir, &made, &sides))?,
+    }
+    out.flush()
+}
+
+fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
+    if !args.holders()?.is_empty() || !args.users.is_empty() || args.if_missing {
+        return Err(Failure::usage(
+            "--renew takes only --hosts and --dir; certificates of nodes and users are valid for 20 years",
+        ));
+    }
+    let certificate = pki::renew_server(&args.dir, &args.hosts).map_err(refused)?;
+    let mut out = Out::new(settings.format)?;
+    match settings.format {
+        Format::Json => out.json(&json!({ "dir": args.dir, "renewed": certificate }))?,
+        Format::Table => out.line(&format!(
+            "Renewed {}.\nCopy it over the --tls-cert of each node. The key is unchanged, and no restart is needed.",
+            certificate.display()
+        ))?,
     }
     out.flush()
 }
@@ -198,7 +223,8 @@ fn usage(side: &ClientSide, dir: &std::path::Path) -> String {
     match side {
         ClientSide::Server(_) => format!(
             "\nTLS for clients; give them ca.crt:\n  hark serve --tls-cert {certificate} --tls-key {key} \
-             --tls-client-ca {ca}\n  hark --ca {ca} status\n"
+             --tls-client-ca {ca}\n  hark --ca {ca} status\n\
+             The certificate is valid for 790 days; --renew renews it.\n"
         ),
         ClientSide::User(name) => format!(
             "\nUser {name} logs in with:\n  hark --ca {ca} --client-cert {certificate} --client-key {key} user list\n"

@@ -1,18 +1,29 @@
 //! Certificates for the port of clients, signed by the cluster's authority. None has the name that nodes demand of each other.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use rustls_pki_types::ServerName;
 
 use super::files::{self, Readers};
-use super::{AUTHORITY_CERTIFICATE, Authority, Identity, make_dirs, open_authority, years};
+use super::{
+    AUTHORITY_CERTIFICATE, Authority, Identity, leaf_params, make_dirs, making, open_authority,
+    set_validity, years,
+};
 use crate::security::SecurityError;
 
 /// So that commands on a node's own machine reach it.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// How the names in the certificates of nodes end.
 const OF_NODES: &str = "hark.internal";
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// A server certificate is valid from this long ago, because clocks differ.
+const SERVER_BACKDATED: Duration = DAY.saturating_mul(30);
+/// Its validity from now on. Apple's systems refuse server certificates that are valid for more than 825 days in all.
+const SERVER_VALID: Duration = DAY.saturating_mul(790);
 
 /// Whom a certificate for the port of clients is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,17 +44,44 @@ impl ClientSide {
         }
     }
 
-    /// Its directory in `dir`; an error if it cannot be made.
+    /// Returns its directory in `dir`; an error if that exists.
     pub fn place(&self, dir: &Path) -> Result<PathBuf, SecurityError> {
+        match self.directory(dir)? {
+            taken if taken.exists() => Err(SecurityError::Exists(taken)),
+            path => Ok(path),
+        }
+    }
+
+    fn directory(&self, dir: &Path) -> Result<PathBuf, SecurityError> {
         if let Self::Server(hosts) = self {
             hosts.iter().try_for_each(|host| check_host(host))?;
         }
         let is_plain = |c: char| c.is_alphanumeric() || "._-@".contains(c);
         let name = self.name().replace(|c| !is_plain(c), "_");
-        match dir.join(format!("{}-{name}", self.stem())) {
-            taken if taken.exists() => Err(SecurityError::Exists(taken)),
-            path => Ok(path),
+        Ok(dir.join(format!("{}-{name}", self.stem())))
+    }
+
+    /// Returns the contents of its certificate, valid from now on.
+    fn params(&self) -> Result<CertificateParams, SecurityError> {
+        let Self::Server(hosts) = self else {
+            let mut params = leaf_params(self.name(), Vec::new(), vec![ClientAuth])?;
+            set_validity(&mut params, years());
+            return Ok(params);
+        };
+        let mut names = Vec::new();
+        for name in hosts.iter().cloned().chain(LOOPBACK.map(str::to_owned)) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
         }
+        let mut params = leaf_params(self.name(), names, vec![ServerAuth])?;
+        let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+        let now = date_time_ymd(1970, 1, 1) + since_1970.unwrap_or_default();
+        (params.not_before, params.not_after) = (now - SERVER_BACKDATED, now + SERVER_VALID);
+        // By default it is derived from the key, and Firefox refuses a renewal that repeats a serial number.
+        let serial = getrandom::u64().map_err(|error| SecurityError::Making(error.to_string()))?;
+        params.serial_number = Some(serial.into());
+        Ok(params)
     }
 
     fn name(&self) -> &str {
@@ -61,15 +99,9 @@ impl Authority {
         side: &ClientSide,
         years: (i32, i32),
     ) -> Result<Identity, SecurityError> {
-        let (names, purpose) = match side {
-            ClientSide::Server(hosts) => {
-                let own = LOOPBACK.map(str::to_owned).into_iter();
-                let own = own.filter(|name| !hosts.contains(name));
-                (hosts.iter().cloned().chain(own).collect(), ServerAuth)
-            }
-            ClientSide::User(_) => (Vec::new(), ClientAuth),
-        };
-        self.sign(side.name(), names, vec![purpose], years)
+        let mut params = side.params()?;
+        set_validity(&mut params, years);
+        self.sign_new_key(&params)
     }
 }
 
@@ -77,13 +109,36 @@ impl Authority {
 pub fn make_for_clients(dir: &Path, sides: &[(ClientSide, PathBuf)]) -> Result<(), SecurityError> {
     let (authority, ..) = open_authority(dir)?;
     make_dirs(sides, |side, draft| {
-        let (identity, stem) = (authority.issue_for(side, years())?, side.stem());
+        let (identity, stem) = (authority.sign_new_key(&side.params()?)?, side.stem());
         files::make_dir(draft)?;
         let write = |name: &str, text, readers| files::write(&draft.join(name), text, readers);
         write(AUTHORITY_CERTIFICATE, &authority.certificate, Readers::All)?;
         write(&format!("{stem}.crt"), &identity.certificate, Readers::All)?;
         write(&format!("{stem}.key"), &identity.key, Readers::Owner)
     })
+}
+
+/// Replaces the server certificate that was made for the first of `hosts`, and returns its path.
+///
+/// The new one has the names of the old one and all `hosts`. The key stays, so a running node never sees a mismatched pair.
+pub fn renew_server(dir: &Path, hosts: &[String]) -> Result<PathBuf, SecurityError> {
+    let own = ClientSide::Server(hosts.to_vec()).directory(dir)?;
+    let identity = tls::Identity {
+        certificate: own.join("server.crt"),
+        key: own.join("server.key"),
+    };
+    if !own.exists() {
+        return Err(SecurityError::NoCertificate(format!(
+            "there is no {} to renew; name the same host first as when it was made, or leave out --renew",
+            own.display()
+        )));
+    }
+    let (old, authority) = (identity.read()?, Authority::load(dir)?);
+    let key = KeyPair::from_pem(&files::read_secret(&identity.key)?).map_err(making)?;
+    let params = ClientSide::Server([hosts, &old.leaf().hosts].concat()).params()?;
+    let renewed = authority.sign(&params, &key)?;
+    files::replace(&identity.certificate, &renewed, Readers::All)?;
+    Ok(identity.certificate)
 }
 
 fn check_host(host: &str) -> Result<(), SecurityError> {

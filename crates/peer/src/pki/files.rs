@@ -6,8 +6,6 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use model::limits::PEER_SECURITY_FILE_BYTES_MAX;
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use textfile::{OpenDirectory, TextFileError};
 use zeroize::Zeroizing;
 
@@ -83,6 +81,11 @@ pub(super) fn create(path: &Path, text: &str, readers: Readers) -> Result<(), Se
     durable::create(path, text.as_bytes(), readers.mode()).map_err(failed("write", path))
 }
 
+/// Replaces a file atomically.
+pub(super) fn replace(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
+    durable::replace(path, text.as_bytes(), readers.mode()).map_err(failed("write", path))
+}
+
 /// Writes a file into a new directory, which is removed if that fails.
 pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
     let mut options = OpenOptions::new();
@@ -92,26 +95,6 @@ pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Sec
         file.sync_all()
     });
     written.map_err(failed("write", path))
-}
-
-/// The certificates in a file, at least one.
-pub(crate) fn read_certificates(
-    path: &Path,
-) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
-    let text = read_text(path)?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    match certificates {
-        Ok(found) if !found.is_empty() => Ok(found),
-        Ok(_) => Err(content(path, "there is no certificate in it")),
-        Err(error) => Err(content(path, &format!("not PEM: {error}"))),
-    }
-}
-
-/// The private key in a file.
-pub(crate) fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, SecurityError> {
-    let text = read_secret(path)?;
-    PrivateKeyDer::from_pem_slice(text.as_bytes())
-        .map_err(|error| content(path, &format!("not a private key: {error}")))
 }
 
 /// The keys of a cluster in a file.

@@ -65,7 +65,7 @@ fn fault(why: &CertificateError) -> String {
             "is of another authority; give all nodes certificates that one authority has signed"
                 .to_owned()
         }
-        why => format!("cannot be used: {why}"),
+        why => tls::describe(why),
     }
 }
 

@@ -302,7 +302,7 @@ fn files_that_cannot_be_used_are_named() {
         (
             "no key",
             spoil("node.key", &|path| std::fs::remove_file(path).unwrap()),
-            "cannot read DIR/node.key: No such file or directory (os error 2)",
+            "DIR/node.key: No such file or directory (os error 2)",
         ),
         (
             "no certificate",
@@ -312,12 +312,12 @@ fn files_that_cannot_be_used_are_named() {
         (
             "an empty certificate",
             spoil("node.crt", &write("")),
-            "DIR/node.crt: there is no certificate in it",
+            "DIR/node.crt: there is no certificate in it, in PEM or DER",
         ),
         (
             "a key that is none",
             spoil("node.key", &write("secret")),
-            "DIR/node.key: not a private key: no items found",
+            "DIR/node.key: there is no private key in it, in PEM or DER",
         ),
         (
             "a cluster key that is none",
@@ -327,9 +327,9 @@ fn files_that_cannot_be_used_are_named() {
         (
             "a file without end",
             spoil("ca.crt", &|path| {
-                std::fs::write(path, vec![b' '; 1 << 20]).unwrap();
+                std::fs::write(path, vec![b' '; 2 << 20]).unwrap();
             }),
-            "DIR/ca.crt: the file is too long: at most 262144 bytes are expected here",
+            "DIR/ca.crt: the file is too long: at most 1048576 bytes are expected here",
         ),
     ];
     for (what, found, expected) in cases {
@@ -358,6 +358,27 @@ fn certificates_and_keys_are_read_as_editors_save_them_and_as_kubernetes_mounts_
         set_mode(&node.join(name), 0o440);
     }
     Security::load(&node, None).unwrap();
+}
+
+#[test]
+fn a_foreign_authority_signs_nothing_and_a_foreign_node_certificate_is_reported() {
+    let dir = tempdir().unwrap();
+    pki::make(dir.path(), &[Holder::Any]).unwrap();
+    let node = dir.path().join("node-any");
+    let warnings = || {
+        let now = model::Clock::wall(&system::SystemClock::new());
+        Security::load(&node, None).unwrap().report().warnings(now)
+    };
+    assert_eq!(warnings(), [""; 0]);
+
+    let foreign = rcgen::generate_simple_self_signed(["node.example".to_owned()]).unwrap();
+    std::fs::write(node.join("node.crt"), foreign.cert.der()).unwrap();
+    std::fs::write(node.join("node.key"), foreign.signing_key.serialize_der()).unwrap();
+    assert!(warnings().concat().contains("peer.hark.internal"));
+
+    std::fs::write(dir.path().join("ca.crt"), foreign.cert.pem()).unwrap();
+    let error = pki::make(dir.path(), &[Holder::Node(NodeId(1))]).unwrap_err();
+    assert!(error.to_string().contains("signs only with"), "{error}");
 }
 
 #[test]

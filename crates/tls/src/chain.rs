@@ -1,0 +1,51 @@
+//! Orders the certificates of a file into a chain.
+
+use std::collections::BTreeSet;
+
+use crate::certificate::Certificate;
+
+/// The longest certification path that is followed. rustls accepts fewer.
+const PATH_MAX: usize = 16;
+
+/// A certificate and the others from its file.
+#[derive(Debug, Clone)]
+pub(crate) struct Chain {
+    pub(crate) leaf: Certificate,
+    /// Its issuer, the issuer of that, and so on. Among renewals of one authority, the one that expires last.
+    pub(crate) issuers: Vec<Certificate>,
+    /// The remaining certificates. They are sent too, because a peer may need a cross-signed one.
+    pub(crate) others: Vec<Certificate>,
+}
+
+impl Chain {
+    /// Follows issuer names from `leaf` through `others`, and removes duplicates.
+    pub(crate) fn new(leaf: Certificate, mut others: Vec<Certificate>) -> Self {
+        let mut seen = BTreeSet::from([leaf.der.to_vec()]);
+        others.retain(|it| seen.insert(it.der.to_vec()));
+        let mut issuers = Vec::new();
+        while issuers.len() < PATH_MAX {
+            let last = issuers.last().unwrap_or(&leaf);
+            match issuer_of(last, &others) {
+                Some(at) => issuers.push(others.remove(at)),
+                None => break,
+            }
+        }
+        Self {
+            leaf,
+            issuers,
+            others,
+        }
+    }
+
+    /// Returns the leaf and its issuers.
+    pub(crate) fn path(&self) -> impl Iterator<Item = &Certificate> {
+        [&self.leaf].into_iter().chain(&self.issuers)
+    }
+}
+
+fn issuer_of(certificate: &Certificate, candidates: &[Certificate]) -> Option<usize> {
+    let candidates = candidates.iter().enumerate();
+    let issuers = candidates.filter(|(_, it)| it.subject_der == certificate.issuer_der);
+    let (at, _) = issuers.max_by_key(|(_, it)| it.subject.expires)?;
+    (!certificate.is_self_issued()).then_some(at)
+}

@@ -1,0 +1,176 @@
+//! Problems with certificates that can be loaded: they expire, or peers will refuse them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use der::DateTime;
+use model::Timestamp;
+
+use crate::advice::{reissue, unusable_authority};
+use crate::certificate::{Certificate, Purpose};
+use crate::files::{Authorities, KeyedChain};
+
+/// How long before the expiry of a certificate its warning begins.
+const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// The validity periods and defects of a set of certificates.
+#[derive(Debug, Clone, Default)]
+pub struct Report {
+    periods: Vec<Period>,
+    defects: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+struct Period {
+    /// The certificate and its option, as the subject of a sentence.
+    certificate: String,
+    begins: Timestamp,
+    expires: Timestamp,
+    remedy: &'static str,
+}
+
+impl Report {
+    /// Adds the chain in the file of `option`, which is presented for these `purposes`. `remedy` says how to renew it.
+    pub fn add_chain(
+        &mut self,
+        option: &str,
+        identity: &KeyedChain,
+        purposes: &[Purpose],
+        remedy: &'static str,
+    ) {
+        let (leaf, own) = (identity.leaf(), format!("the certificate of {option}"));
+        for (defect, extension) in leaf_defects(leaf, purposes) {
+            let advice = reissue(&identity.files, extension.as_deref());
+            self.add_defect(format!("{own} {defect}; {advice}"));
+        }
+        self.add_period(own, leaf, remedy);
+        for issuer in &identity.chain.issuers {
+            let name = format!("the authority {} in {option}", issuer.label());
+            // The signature on a root certificate is never verified.
+            if let Some(defect) = signature_defect(issuer).filter(|_| !issuer.is_self_issued()) {
+                self.add_defect(format!("{name} {defect}; issue it again with SHA-256"));
+            }
+            self.add_key_defect(option, issuer);
+            self.add_period(name, issuer, "put its renewed certificate into the file");
+        }
+    }
+
+    /// Adds the authorities in the file of `option`. An authority that is there with its renewal counts once.
+    pub fn add_authorities(&mut self, option: &str, authorities: &Authorities) {
+        let mut by_expiry = Vec::from_iter(&authorities.certificates);
+        by_expiry.sort_by_key(|it| it.subject.expires);
+        let latest = by_expiry.into_iter().map(|it| (&it.subject_der, it));
+        for authority in BTreeMap::from_iter(latest).into_values() {
+            let name = format!("the authority {} in {option}", authority.label());
+            self.add_key_defect(option, authority);
+            self.add_period(name, authority, "renew it, or remove it from the file");
+        }
+    }
+
+    /// Adds a warning that does not depend on the time.
+    pub fn add_defect(&mut self, warning: String) {
+        self.defects.push(warning);
+    }
+
+    /// Returns the earliest expiry of all certificates.
+    #[must_use]
+    pub fn expires(&self) -> Option<Timestamp> {
+        self.periods.iter().map(|period| period.expires).min()
+    }
+
+    /// Returns the reasons for which a peer may refuse the certificates at the time `now`.
+    #[must_use]
+    pub fn problems(&self, now: Timestamp) -> Vec<String> {
+        self.within(now, Duration::ZERO)
+    }
+
+    /// Returns the problems, and the certificates that expire within two weeks.
+    #[must_use]
+    pub fn warnings(&self, now: Timestamp) -> Vec<String> {
+        self.within(now, EXPIRY_NOTICE)
+    }
+
+    fn within(&self, now: Timestamp, notice: Duration) -> Vec<String> {
+        let dates = self.periods.iter().filter_map(|it| it.warning(now, notice));
+        dates.chain(self.defects.iter().cloned()).collect()
+    }
+
+    fn add_key_defect(&mut self, option: &str, authority: &Certificate) {
+        let defect = unusable_authority(authority).map(|why| format!("{option}: {why}"));
+        self.defects.extend(defect);
+    }
+
+    fn add_period(&mut self, name: String, certificate: &Certificate, remedy: &'static str) {
+        self.periods.push(Period {
+            certificate: name,
+            begins: certificate.begins,
+            expires: certificate.subject.expires,
+            remedy,
+        });
+    }
+}
+
+impl Period {
+    fn warning(&self, now: Timestamp, notice: Duration) -> Option<String> {
+        let date = |time: Timestamp| date(time.as_millis().unsigned_abs() / 1000);
+        let (name, remedy) = (&self.certificate, self.remedy);
+        if self.expires < now {
+            Some(format!(
+                "{name} has expired, on {}; {remedy}",
+                date(self.expires)
+            ))
+        } else if now < self.begins {
+            let (begins, now) = (date(self.begins), date(now));
+            Some(format!(
+                "{name} is not valid before {begins}, and this machine's clock says {now}"
+            ))
+        } else if self.expires < now.after(notice) {
+            Some(format!(
+                "{name} expires within two weeks, on {}; {remedy}",
+                date(self.expires)
+            ))
+        } else {
+            None
+        }
+    }
+}
+
+/// Formats seconds since 1970 as in RFC 3339.
+pub(crate) fn date(seconds: u64) -> String {
+    let time = DateTime::from_unix_duration(Duration::from_secs(seconds));
+    time.unwrap_or(DateTime::INFINITY).to_string()
+}
+
+/// Returns each defect with the extension that corrects it.
+fn leaf_defects(leaf: &Certificate, purposes: &[Purpose]) -> Vec<(String, Option<String>)> {
+    let mut defects = Vec::from_iter(signature_defect(leaf).map(|defect| (defect, None)));
+    let mut add = |defect: String, extension: String| defects.push((defect, Some(extension)));
+    if let Some(lacking) = purposes.iter().find(|&&it| !leaf.allows(it)) {
+        let all = Vec::from_iter(purposes.iter().map(|it| it.name())).join(",");
+        add(
+            format!("lacks the extended key usage {}", lacking.name()),
+            format!("extendedKeyUsage={all}"),
+        );
+    }
+    if purposes.contains(&Purpose::Server) && leaf.hosts.is_empty() {
+        add(
+            "has no subject alternative name (SAN), and most clients ignore the common name"
+                .to_owned(),
+            "subjectAltName=DNS:HOST".to_owned(),
+        );
+    }
+    // Clients accept a self-signed server certificate that they are given as their authority.
+    if leaf.is_authority && !(leaf.is_self_issued() && purposes == [Purpose::Server]) {
+        add(
+            "is marked as an authority (CA:TRUE)".to_owned(),
+            "basicConstraints=CA:FALSE".to_owned(),
+        );
+    }
+    defects
+}
+
+fn signature_defect(certificate: &Certificate) -> Option<String> {
+    let algorithm = &certificate.signature_algorithm;
+    (!certificate.has_supported_signature())
+        .then(|| crate::explain::unsupported_signature(algorithm))
+}

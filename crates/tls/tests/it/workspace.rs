@@ -1,0 +1,152 @@
+//! A directory in which scripts make files, and a handshake in memory that tries them.
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::Timestamp;
+use rustls::{ClientConnection, Connection, ServerConnection};
+use rustls_pki_types::UnixTime;
+use tempfile::TempDir;
+use tls::{Identity, ServerFiles, ServerTls, Subject, TlsError, Trust};
+
+const PRELUDE: &str = include_str!("prelude.sh");
+
+/// Has the authority `ca.crt`, its copy `trusted`, and `crt` and `key` for the host `node`.
+pub(crate) struct Workspace(TempDir);
+
+/// A script that changes the files; a part of the complaint about them, or nothing if they work; and a script to run after
+/// the advised commands, if those are to be tried.
+pub(crate) type Row<'a> = (&'a str, &'a str, Option<&'a str>);
+
+impl Workspace {
+    pub(crate) fn new() -> Option<Self> {
+        Self::with("OpenSSL 3", "true")
+    }
+
+    /// Returns a workspace if OpenSSL is installed and `probe` succeeds.
+    pub(crate) fn with(tool: &str, probe: &str) -> Option<Self> {
+        // Advised commands must quote this name.
+        let it = Self(TempDir::with_prefix("it's a test").unwrap());
+        let probe = format!("[[ $(openssl version) == 'OpenSSL '[3-9]* ]] && {probe}");
+        if !it.succeeds(&probe) {
+            assert!(std::env::var_os("HARK_TEST_ALL").is_none(), "{tool}");
+            // Past the capture of a test's output.
+            let line = format!("skipped: this test needs {tool}\n");
+            io::stderr().write_all(line.as_bytes()).unwrap();
+            return None;
+        }
+        it.run("authority ca $P256; cp ca.crt trusted; new_key $P256");
+        it.run("mkdir original; cp ca.* trusted crt key original");
+        Some(it)
+    }
+
+    fn succeeds(&self, script: &str) -> bool {
+        self.output(script).is_ok_and(|it| it.status.success())
+    }
+
+    #[track_caller]
+    pub(crate) fn run(&self, script: &str) {
+        let output = self.output(script).unwrap();
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{script}: {printed}");
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    pub(crate) fn identity(&self, certificate: &str, key: &str) -> Identity {
+        Identity {
+            certificate: self.path(certificate),
+            key: self.path(key),
+        }
+    }
+
+    /// Loads `crt` and `key`.
+    pub(crate) fn server(&self, client_authorities: Option<&str>) -> Result<ServerTls, TlsError> {
+        ServerTls::load(ServerFiles {
+            identity: self.identity("crt", "key"),
+            client_authorities: client_authorities.map(|name| self.path(name)),
+        })
+    }
+
+    /// Tries each row on the original files. `attempt` returns all complaints about them.
+    pub(crate) fn check(&self, rows: &[Row<'_>], attempt: impl Fn(&Self) -> String) {
+        let mut failures = Vec::new();
+        for &(script, expected, after_advice) in rows {
+            self.run(&format!("rm -f new.* store; cp -p original/* .; {script}"));
+            let mut complaint = attempt(self);
+            if !complaint.contains(expected) || complaint.is_empty() != expected.is_empty() {
+                failures.push(format!("{script}\n  gives: {complaint}"));
+            } else if let Some(after_advice) = after_advice {
+                let commands = Vec::from_iter(complaint.split('`').skip(1).step_by(2));
+                let commands = commands.join("\n").replace("HOST", "node");
+                self.run(&format!("{commands}\n{after_advice}"));
+                complaint = attempt(self);
+                if !complaint.is_empty() {
+                    failures.push(format!("{script}\n  gives after the advice: {complaint}"));
+                }
+            }
+        }
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
+    }
+
+    /// Serves `crt` and `key` to a client that trusts `trusted`, and returns the complaints of both.
+    pub(crate) fn as_server(&self) -> String {
+        let server = match self.server(None) {
+            Ok(server) => server,
+            Err(error) => return error.to_string(),
+        };
+        let mut complaints = server.report().problems(now());
+        complaints.extend(self.connect(&server, None).err());
+        complaints.join("\n")
+    }
+
+    /// Returns the client that the server has verified, or the client's error.
+    pub(crate) fn connect(
+        &self,
+        server: &ServerTls,
+        identity: Option<&Identity>,
+    ) -> Result<Option<Subject>, String> {
+        let config = tls::client_config(Trust::File(&self.path("trusted")), identity);
+        let config = Arc::new(config.map_err(|error| error.to_string())?);
+        let client = ClientConnection::new(config, "node".try_into().unwrap());
+        let mut client = Connection::from(client.unwrap());
+        let mut server = Connection::from(ServerConnection::new(server.config()).unwrap());
+        for _ in 0..3 {
+            // The server reports its errors to the client.
+            let _ = transfer(&mut client, &mut server);
+            transfer(&mut server, &mut client)
+                .map_err(|error| tls::explain(&error).unwrap_or_else(|| error.to_string()))?;
+        }
+        assert!(!client.is_handshaking() && !server.is_handshaking());
+        let presented = server.peer_certificates();
+        Ok(presented.map(|chain| Subject::of(&chain[0]).unwrap()))
+    }
+
+    fn output(&self, script: &str) -> io::Result<Output> {
+        let mut bash = Command::new("bash");
+        bash.arg("-c").arg(format!("{PRELUDE}\n{script}"));
+        bash.current_dir(self.0.path()).output()
+    }
+}
+
+pub(crate) fn now() -> Timestamp {
+    Timestamp::default().after(Duration::from_secs(UnixTime::now().as_secs()))
+}
+
+fn transfer(from: &mut Connection, to: &mut Connection) -> Result<(), rustls::Error> {
+    let mut bytes = Vec::new();
+    while from.wants_write() {
+        from.write_tls(&mut bytes).unwrap();
+    }
+    let mut unread = &bytes[..];
+    while !unread.is_empty() {
+        to.read_tls(&mut unread).unwrap();
+        to.process_new_packets()?;
+    }
+    Ok(())
+}
