@@ -1,32 +1,44 @@
-//! How a client proves who it is, and where it may send that.
+//! The credentials of a client, and the servers to which it may send them.
 
+use std::fmt::Debug;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use http_api::SecretText;
 use reqwest::{ClientBuilder, RequestBuilder, Url};
-use tls::{Identity, TlsError, Trust};
+use tls::{Fingerprint, Identity, TlsError, Trust};
 
 /// A login and certificates. The default has none, and trusts the authorities of the system.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
     /// Sent with each request.
     pub login: Option<Login>,
+    /// The file from which the login was read, if it can be read again.
+    pub login_file: Option<Arc<dyn LoginFile>>,
+    /// Whether logins in the URLs of servers are ignored. Otherwise they have precedence.
+    pub overrides_url_login: bool,
     /// A file with the authorities that sign the servers' certificates.
     pub authorities: Option<PathBuf>,
-    /// Whether the servers' certificates go unverified. Only for a port whose owner is known by other means.
+    /// Whether the servers' certificates go unverified. Only for requests that hold no secret.
     pub accepts_any_certificate: bool,
     /// The client's certificate and key.
     pub identity: Option<Identity>,
 }
 
 /// A secret that names a user.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Login {
     /// A name and a password.
     Password(String, SecretText),
     /// A token.
     Token(SecretText),
+}
+
+/// A file with a secret that may be replaced while the client runs.
+pub trait LoginFile: Debug + Send + Sync {
+    /// Returns the login that the file holds now, if it holds one.
+    fn read(&self) -> Option<Login>;
 }
 
 impl Access {
@@ -36,6 +48,13 @@ impl Access {
             true => "https",
             false => "http",
         }
+    }
+
+    /// Hashes the files of certificates and keys.
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
+        let own = self.identity.iter();
+        let own = own.flat_map(|it| [&it.certificate, &it.key]);
+        Fingerprint::of(own.chain(&self.authorities))
     }
 
     /// Reads certificates only if some server uses TLS.

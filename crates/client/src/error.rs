@@ -71,6 +71,12 @@ impl CallError {
         }
     }
 
+    /// Returns whether some servers are unreachable and TLS has refused a certificate at others. A caller that retries
+    /// should report this, because waiting will not help with the latter.
+    pub fn has_refused_certificate(&self) -> bool {
+        matches!(self, Self::Unreachable(why) if why.contains(" certificate"))
+    }
+
     /// Whether the client has to log in, or lacks a right.
     pub fn is_about_login(&self) -> bool {
         matches!(self.code(), Some("not_authenticated" | "not_authorized"))

@@ -52,11 +52,13 @@ impl Client {
                 biased;
                 Some(answer) = answers.next() => match answer {
                     Ok(answer) => return decode(&answer),
-                    Err(error) if !error.may_pass() => return Err(error),
+                    Err(error) if !error.may_pass() && !matches!(error, CallError::Insecure(_)) => return Err(error),
                     Err(error) => {
                         // What may have been done must be known of.
                         let error = match failure.take() {
                             Some(earlier) if CallError::may_be_done(&earlier) => earlier,
+                            // A refused certificate is final only if every attempt ends with one.
+                            Some(earlier) if !error.may_pass() => earlier,
                             _ => error,
                         };
                         if answers.is_empty() {

@@ -7,6 +7,7 @@
 mod access;
 mod backoff;
 pub mod batcher;
+mod credentials;
 mod error;
 pub mod escape;
 mod hedge;
@@ -32,11 +33,12 @@ use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use self::credentials::Credentials;
 use self::hedge::Hedging;
 use self::servers::{Server, Servers};
 use self::wait_limit::WaitLimit;
 use crate::url::{ServerUrl, UrlText};
-pub use access::{Access, Login, plain_http};
+pub use access::{Access, Login, LoginFile, plain_http};
 pub use backoff::Backoff;
 pub use error::{CallError, InvalidServer};
 pub use overview::Overview;
@@ -67,11 +69,10 @@ type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 /// A client of one cluster. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Client {
-    http: reqwest::Client,
+    credentials: Arc<Credentials>,
     servers: Arc<Mutex<Servers>>,
     hedging: Arc<Hedging>,
     wait_limit: Arc<Mutex<Option<WaitLimit>>>,
-    access: Arc<Access>,
 }
 
 impl Client {
@@ -82,25 +83,16 @@ impl Client {
 
     /// The same with a login and certificates.
     pub fn with_access(servers: &UrlText, access: Access) -> Result<Self, InvalidServer> {
-        let servers = parse_servers(servers, access.default_scheme())?;
+        let mut servers = parse_servers(servers, access.default_scheme())?;
+        if access.overrides_url_login {
+            servers = servers.iter().map(ServerUrl::without_login).collect();
+        }
         let uses_tls = servers.iter().any(|it| it.exposed().scheme() == "https");
-        let http = access
-            .http(uses_tls)
-            .map_err(|error| InvalidServer(error.to_string()))?;
-        let http = http
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
-            // Servers answer commands that name none as the first release understood it.
-            .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
-            .redirect(reqwest::redirect::Policy::none())
-            .build()
-            .map_err(|error| InvalidServer(format!("cannot start the HTTP client: {error}")))?;
         Ok(Self {
-            http,
+            credentials: Arc::new(Credentials::new(access, uses_tls)?),
             servers: Arc::new(Mutex::new(Servers::new(servers))),
             hedging: Arc::default(),
             wait_limit: Arc::default(),
-            access: Arc::new(access),
         })
     }
 

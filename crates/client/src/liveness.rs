@@ -49,7 +49,8 @@ impl Client {
         let base = self.servers.lock().base_of(server);
         let base = base.as_ref().unwrap_or(server).without_login();
         let url = url_of(&base, &["healthz".to_owned()]);
-        let asked = self.http.get(url).timeout(SIGN_TIMEOUT).send().await;
+        let asked = self.credentials.http().get(url);
+        let asked = asked.timeout(SIGN_TIMEOUT).send().await;
         !asked.is_err_and(|error| error.is_timeout())
     }
 }

@@ -55,7 +55,7 @@ impl Client {
             Err(error) => Err(error),
         };
         overview.map_err(|error| match error {
-            CallError::Unreachable(why) | CallError::Insecure(why) => CallError::Unreachable(why),
+            error @ (CallError::Unreachable(_) | CallError::Insecure(_)) => error,
             error => CallError::Unreachable(format!("{server}: {error}")),
         })
     }

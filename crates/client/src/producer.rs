@@ -67,6 +67,7 @@ pub struct Producer<'a> {
     retry: Retry,
     /// Whether the person knows that something is being tried again.
     warned: Cell<bool>,
+    warned_of_certificate: Cell<bool>,
     notify: fn(Notice<'_>),
     /// Nothing is tried again any more.
     stopped: Cell<bool>,
@@ -122,6 +123,7 @@ impl<'a> Producer<'a> {
             acks,
             retry,
             warned: Cell::new(false),
+            warned_of_certificate: Cell::new(false),
             notify,
             stopped: Cell::new(false),
             under_way: RefCell::default(),
@@ -156,6 +158,7 @@ impl<'a> Producer<'a> {
             let error = match answer {
                 Ok(receipt) => {
                     self.warned.set(false);
+                    self.warned_of_certificate.set(false);
                     return Ok(receipt);
                 }
                 Err(error) => error,
@@ -200,7 +203,9 @@ impl<'a> Producer<'a> {
         if self.stopped.get() || !error.may_pass() || !backoff.has_time_after(error) {
             return false;
         }
-        if !self.warned.replace(true) {
+        let is_new_cause =
+            error.has_refused_certificate() && !self.warned_of_certificate.replace(true);
+        if !self.warned.replace(true) || is_new_cause {
             (self.notify)(Notice::Retrying(error));
         }
         backoff.pause(error).await && !self.stopped.get()

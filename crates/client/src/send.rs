@@ -10,12 +10,12 @@ use crate::url::ServerUrl;
 use crate::{CallError, Client, Request, STREAM_TIMEOUT, read_body};
 
 impl Client {
-    pub(crate) async fn send(
+    pub(crate) async fn send_once(
         &self,
         server: &ServerUrl,
         request: &Request,
     ) -> Result<Response, CallError> {
-        let has_secret = request.has_secret || self.access.login.is_some() || server.has_login();
+        let has_secret = request.has_secret || self.credentials.has_login() || server.has_login();
         let is_exposed = has_secret && !keeps_secrets(server.exposed());
         let begun = Instant::now();
         let mut response = match server.has_login() {
@@ -47,7 +47,11 @@ impl Client {
     ) -> Result<Response, CallError> {
         let bare = server.without_login();
         let response = self
-            .transmit(&bare, request.build(&self.http, &bare), request)
+            .transmit(
+                &bare,
+                request.build(&self.credentials.http(), &bare),
+                request,
+            )
             .await?;
         let mut challenges = response.headers().get_all(WWW_AUTHENTICATE).iter();
         if challenges.any(|it| it == r#"Bearer realm="hark""#) {
@@ -60,8 +64,8 @@ impl Client {
     }
 
     async fn send_to(&self, server: &ServerUrl, request: &Request) -> Result<Response, CallError> {
-        let mut built = request.build(&self.http, server);
-        if let Some(login) = self.access.login.as_ref().filter(|_| !server.has_login()) {
+        let mut built = request.build(&self.credentials.http(), server);
+        if let Some(login) = self.credentials.login().filter(|_| !server.has_login()) {
             built = login.add_to(built);
         }
         self.transmit(server, built, request).await
@@ -114,13 +118,9 @@ mod tests {
             }
         });
         let url = format!("http://ann:secret@far.localhost:{}", address.port());
-        let client = Client {
-            http: crate::plain_http()
-                .resolve("far.localhost", address)
-                .build()
-                .unwrap(),
-            ..Client::new(&url.into()).unwrap()
-        };
+        let client = Client::new(&url.into()).unwrap();
+        let http = crate::plain_http().resolve("far.localhost", address);
+        client.credentials.set_http(http.build().unwrap());
         client
             .ask_bytes(&Request::get(&["status"]))
             .await

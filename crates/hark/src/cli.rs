@@ -145,7 +145,7 @@ fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap:
     let matches = command.try_get_matches_from_mut(arguments)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
-    cli.common.login.names_user = matches.value_source("user") == Some(ValueSource::CommandLine);
+    cli.common.login.origins = terminal::access::Origins::of(&matches);
     cli.connection = connection_options(&matches);
     cli.values.add_matches(&command, &matches);
     Ok(cli)

@@ -8,7 +8,7 @@ use listener::Tls;
 use login::{Secret, Token};
 use model::Clock as _;
 use system::{OsEntropy, SystemClock};
-use terminal::access::read_secret;
+use terminal::access::{read_secret, warn_of_white_space};
 use terminal::exit::{Failure, Outcome};
 use terminal::time::rfc3339;
 use tls::{Identity, ServerFiles, ServerTls};
@@ -145,6 +145,7 @@ fn first_user(path: &Path) -> Outcome<(String, Secret)> {
         .split_once(':')
         .ok_or_else(|| wrong("write NAME:PASSWORD"))?;
     let name = name.trim();
+    warn_of_white_space(password);
     let checked = login::check_user_name(name).and_then(|()| login::check_password(password));
     checked.map_err(|invalid| wrong(&invalid.0))?;
     Ok((name.to_owned(), password.to_owned().into()))

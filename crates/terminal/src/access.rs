@@ -1,23 +1,26 @@
 //! How a command logs in. Secrets come from files, the environment or the keyboard, never from the command line, which
 //! every user of the machine can read.
 
-use std::fs::File;
-use std::io::{IsTerminal as _, Read, stderr, stdin};
+mod origin;
+mod secret;
+
+use std::io::{IsTerminal as _, stderr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
-use client::{Access, Identity, Login};
+use client::{Access, Identity, Login, LoginFile};
 use http_api::SecretText;
-use model::limits::PASSWORD_BYTES_MAX;
 use serde::Deserialize;
 
+pub use self::origin::Origins;
+use self::origin::{Method, Origin};
+pub use self::secret::{new_password, read_secret, warn_of_white_space};
 use crate::exit::{Failure, Outcome};
 use crate::prompt::prompt_password;
 
 const PASSWORD_VARIABLE: &str = "HARK_PASSWORD";
 const TOKEN_VARIABLE: &str = "HARK_TOKEN";
-/// Room for a name and a password in UTF-16.
-const FILE_BYTES_MAX: u64 = 4 * PASSWORD_BYTES_MAX as u64;
 const LOGIN: &str = "Login";
 
 /// Options of every command, and keys of the table `[login]`.
@@ -43,32 +46,38 @@ pub struct AccessOptions {
     /// The key of --client-cert [default: in the same file].
     #[arg(long, global = true, env = "HARK_CLIENT_KEY", value_name = "FILE", help_heading = LOGIN)]
     pub client_key: Option<PathBuf>,
-    /// Whether the user stands on the command line itself, and so counts before a token in the environment.
+    /// Where these options were given.
     #[arg(skip)]
     #[serde(skip)]
-    pub names_user: bool,
+    pub origins: Origins,
+}
+
+/// The secrets in the environment.
+#[derive(Default)]
+struct Variables {
+    token: Option<SecretText>,
+    password: Option<SecretText>,
+}
+
+/// A file with a token, or with the password of `user`.
+#[derive(Debug)]
+struct SecretFile {
+    path: PathBuf,
+    user: Option<String>,
 }
 
 impl AccessOptions {
-    /// These options; where they say nothing, those.
+    /// Fills the options that are not set from those of the settings `file`.
     #[must_use]
-    pub fn over(self, below: Self) -> Self {
-        // A secret in the file of settings must not replace one from the environment, or turn a user into another.
-        let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-        let has_login = self.user.is_some() || is_set(TOKEN_VARIABLE);
-        let password_file = below
-            .user_password_file
-            .filter(|_| !is_set(PASSWORD_VARIABLE));
+    pub fn over(self, file: Self) -> Self {
         Self {
-            token_file: self
-                .token_file
-                .or_else(|| below.token_file.filter(|_| !has_login)),
-            user: self.user.or(below.user),
-            user_password_file: self.user_password_file.or(password_file),
-            names_user: self.names_user,
-            ca: self.ca.or(below.ca),
-            client_cert: self.client_cert.or(below.client_cert),
-            client_key: self.client_key.or(below.client_key),
+            user: self.user.or(file.user),
+            user_password_file: self.user_password_file.or(file.user_password_file),
+            token_file: self.token_file.or(file.token_file),
+            ca: self.ca.or(file.ca),
+            client_cert: self.client_cert.or(file.client_cert),
+            client_key: self.client_key.or(file.client_key),
+            origins: self.origins,
         }
     }
 
@@ -86,96 +95,127 @@ impl AccessOptions {
             certificate: certificate.clone(),
             key: self.client_key.as_ref().unwrap_or(certificate).clone(),
         });
+        let variables = Variables {
+            token: variable(TOKEN_VARIABLE)?,
+            password: variable(PASSWORD_VARIABLE)?,
+        };
+        let chosen = self.choose(&variables);
+        let (login, file) = match chosen.map(|(_, method)| method) {
+            Some(Method::TokenFile) => (None, self.token_file()?),
+            Some(Method::TokenVariable) => (variables.token.map(token).transpose()?, None),
+            Some(Method::Password) => self.password(variables.password)?,
+            Some(Method::Certificate) | None => (None, None),
+        };
+        let from_file = file.as_ref().map(SecretFile::login).transpose()?;
+        // A pipe or standard input can be read only once.
+        let file = file.filter(|file| file.path != Path::new("-") && file.path.is_file());
         Ok(Access {
-            login: self.login()?,
+            login: login.or(from_file),
+            login_file: file.map(|file| Arc::new(file) as _),
+            overrides_url_login: chosen.is_some_and(|(origin, _)| origin > self.origins.server),
             authorities: self.ca.clone(),
             accepts_any_certificate: false,
             identity,
         })
     }
 
-    fn login(&self) -> Outcome<Option<Login>> {
-        if let Some(file) = &self.token_file {
-            if file.to_string_lossy().starts_with("hark_") && !file.exists() {
+    /// Returns the login with the highest precedence. A user and a password count with the higher of their origins.
+    fn choose(&self, variables: &Variables) -> Option<(Origin, Method)> {
+        let Origins {
+            user,
+            password_file,
+            token_file,
+            client_cert,
+            ..
+        } = self.origins;
+        let in_environment = |it: &Option<SecretText>| it.as_ref().map(|_| Origin::Environment);
+        let password = self.user_password_file.as_ref().map(|_| password_file);
+        let password = password.max(in_environment(&variables.password));
+        let with_user = match self.user {
+            Some(_) => password.max(Some(user)),
+            None => password.filter(|it| *it == Origin::CommandLine),
+        };
+        let offered = [
+            (
+                self.token_file.as_ref().map(|_| token_file),
+                Method::TokenFile,
+            ),
+            (in_environment(&variables.token), Method::TokenVariable),
+            (with_user, Method::Password),
+            (
+                self.client_cert.as_ref().map(|_| client_cert),
+                Method::Certificate,
+            ),
+        ];
+        let offered = offered.into_iter();
+        let best = offered
+            .filter_map(|(origin, method)| Some((origin?, method)))
+            .max();
+        // A password without a user is reported if there is no other login.
+        best.or_else(|| Some((password?, Method::Password)))
+    }
+
+    fn token_file(&self) -> Outcome<Option<SecretFile>> {
+        match self.token_file.clone() {
+            Some(path) if path.to_string_lossy().starts_with("hark_") && !path.exists() => {
                 let why =
                     format!("--token-file names a file; the token itself goes in {TOKEN_VARIABLE}");
-                return Err(Failure::config(why));
+                Err(Failure::config(why))
             }
-            return token(&read_secret(file)?.0).map(Some);
+            path => Ok(path.map(|path| SecretFile { path, user: None })),
         }
-        if let Some(text) = variable(TOKEN_VARIABLE)?.filter(|_| !self.names_user) {
-            return token(&text).map(Some);
-        }
-        let password = match &self.user_password_file {
-            Some(file) => Some(read_secret(file)?),
-            None => variable(PASSWORD_VARIABLE)?.map(SecretText),
-        };
-        let why = match (self.user.clone(), password) {
-            (None, None) => return Ok(None),
-            (Some(user), _) if user.contains(':') => {
+    }
+
+    /// Returns the login of the user, or the file from which to read it.
+    fn password(
+        &self,
+        variable: Option<SecretText>,
+    ) -> Outcome<(Option<Login>, Option<SecretFile>)> {
+        let is_overridden = variable.is_some() && self.origins.password_file == Origin::File;
+        let file = self.user_password_file.clone().filter(|_| !is_overridden);
+        let why = match (self.user.clone(), file, variable) {
+            (None, ..) => {
+                "there is a password, but no user: set HARK_USER, or use --user".to_owned()
+            }
+            (Some(user), ..) if user.contains(':') => {
                 format!("--user takes only a name; the password goes in {PASSWORD_VARIABLE}")
             }
-            (Some(user), Some(password)) => return Ok(Some(Login::Password(user, password))),
-            // The keyboard is found also when standard input has messages.
-            (Some(user), None) if stderr().is_terminal() => {
-                let password = prompt_password(&format!("Password of {user}:"), false)?;
-                return Ok(Some(Login::Password(user, password)));
+            (user, Some(path), _) => return Ok((None, Some(SecretFile { path, user }))),
+            (Some(user), None, Some(password)) => {
+                return Ok((Some(Login::Password(user, password)), None));
             }
-            (Some(user), None) => {
+            // The keyboard is found also when standard input has messages.
+            (Some(user), None, None) if stderr().is_terminal() => {
+                let password = prompt_password(&format!("Password of {user}:"), false)?;
+                return Ok((Some(Login::Password(user, password)), None));
+            }
+            (Some(user), None, None) => {
                 format!(
                     "user '{user}' needs a password: set {PASSWORD_VARIABLE}, or use --user-password-file"
                 )
-            }
-            (None, Some(_)) => {
-                "there is a password, but no user: set HARK_USER, or use --user".to_owned()
             }
         };
         Err(Failure::config(why))
     }
 }
 
-/// A password that is to be set: from a file, or typed twice.
-pub fn new_password(file: Option<&Path>) -> Outcome<SecretText> {
-    match file {
-        Some(file) if file != "-" || !stdin().is_terminal() => read_secret(file),
-        _ if stdin().is_terminal() && stderr().is_terminal() => {
-            prompt_password("New password:", true)
+impl SecretFile {
+    fn login(&self) -> Outcome<Login> {
+        let secret = read_secret(&self.path)?;
+        match &self.user {
+            Some(user) => Ok(Login::Password(user.clone(), secret)),
+            None => token(secret),
         }
-        _ => Err(Failure::usage(
-            "there is no terminal to ask for the password: use --password-file FILE, or - for standard input",
-        )),
     }
 }
 
-/// The one line of a file or a pipe, without its line end; `-` is standard input.
-pub fn read_secret(path: &Path) -> Outcome<SecretText> {
-    let (source, name): (Box<dyn Read>, _) = match path == "-" {
-        true => (Box::new(stdin()), "standard input".to_owned()),
-        false => {
-            let name = path.display().to_string();
-            let file =
-                File::open(path).map_err(|error| Failure::config(format!("{name}: {error}")))?;
-            (Box::new(file), name)
-        }
-    };
-    one_line(source).map_err(|why| Failure::config(format!("{name}: {why}")))
-}
-
-fn one_line(source: impl Read) -> Result<SecretText, String> {
-    let mut bytes = Vec::new();
-    let read = source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
-    if read.map_err(|error| error.to_string())? as u64 > FILE_BYTES_MAX {
-        return Err("it is too long for a password or a token".to_owned());
-    }
-    let text = textfile::decoded(&bytes).map_err(|error| error.to_string())?;
-    match text.trim_end_matches(['\r', '\n']) {
-        "" => Err("it is empty".to_owned()),
-        line if line.contains(['\r', '\n']) => Err("it has more than one line".to_owned()),
-        line => Ok(SecretText(line.to_owned())),
+impl LoginFile for SecretFile {
+    fn read(&self) -> Option<Login> {
+        self.login().ok()
     }
 }
 
-fn token(text: &str) -> Outcome<Login> {
+fn token(SecretText(text): SecretText) -> Outcome<Login> {
     match text.trim() {
         token if token.bytes().all(|byte| byte.is_ascii_graphic()) => {
             Ok(Login::Token(SecretText(token.to_owned())))
@@ -186,12 +226,12 @@ fn token(text: &str) -> Outcome<Login> {
     }
 }
 
-/// An empty one is like none.
-fn variable(name: &str) -> Outcome<Option<String>> {
+/// An empty variable counts as unset.
+fn variable(name: &str) -> Outcome<Option<SecretText>> {
     let value = std::env::var_os(name).filter(|value| !value.is_empty());
     let not_text = |_| Failure::config(format!("{name} is not UTF-8"));
     value
-        .map(|it| it.into_string().map_err(not_text))
+        .map(|it| it.into_string().map(SecretText).map_err(not_text))
         .transpose()
 }
 
@@ -200,27 +240,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_read_as_people_save_it() {
-        let utf_16 = Vec::from_iter(
-            "\u{feff}pä ss\r\n"
-                .encode_utf16()
-                .flat_map(u16::to_le_bytes),
-        );
-        let rows: [(&[u8], _); 8] = [
-            ("pä ss".as_bytes(), Ok("pä ss")),
-            ("\u{feff}pä ss\r\n\r\n".as_bytes(), Ok("pä ss")),
-            (&utf_16, Ok("pä ss")),
-            (b" a \n", Ok(" a ")),
-            (b"\n", Err("empty")),
-            (b"a\nb\n", Err("more than one line")),
-            (b"p\xe4ss", Err("UTF-8")),
-            (&[b'a'; 5000], Err("too long")),
-        ];
-        for (bytes, expected) in rows {
-            match (one_line(bytes), expected) {
-                (Ok(SecretText(read)), Ok(expected)) => assert_eq!(read, expected),
-                (Err(why), Err(expected)) => assert!(why.contains(expected), "{why}"),
-                (read, _) => panic!("{bytes:?} gives {read:?}"),
+    fn of_two_logins_the_one_with_the_higher_origin_is_chosen() {
+        use {Method::*, Origin::*};
+        let origins = [File, Environment, CommandLine];
+        let sources = [Certificate, Password, TokenFile].map(|it| origins.map(|at| (at, it)));
+        let sources = [sources.as_flattened(), &[(Environment, TokenVariable)]].concat();
+        for &low in &sources {
+            for &high in sources.iter().filter(|it| it.0 > low.0 && it.1 != low.1) {
+                let (mut options, mut variables) = <(AccessOptions, Variables)>::default();
+                for (origin, method) in [low, high] {
+                    let (at, file) = (&mut options.origins, Some("file".into()));
+                    match method {
+                        Certificate => (options.client_cert, at.client_cert) = (file, origin),
+                        Password => (options.user, at.user) = (Some("ann".to_owned()), origin),
+                        TokenFile => (options.token_file, at.token_file) = (file, origin),
+                        TokenVariable => variables.token = Some(SecretText(String::new())),
+                    }
+                }
+                assert_eq!(options.choose(&variables), Some(high), "{low:?}");
             }
         }
     }

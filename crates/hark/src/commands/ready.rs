@@ -8,7 +8,7 @@ use client::{Access, CallError, Client, Request};
 use http_api::HealthAnswer;
 use node::{ListenAddress, ProcessPorts};
 use terminal::access::AccessOptions;
-use terminal::context::{Settings, block_on};
+use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings, block_on};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Format, Out};
 use terminal::units::Span;
@@ -39,23 +39,24 @@ pub(crate) struct ReadyArgs {
 /// The node to ask.
 enum Target {
     Server(Client),
+    /// The node of the settings, by its URLs without and with TLS.
+    Own([String; 2]),
     Process(u32),
 }
 
 /// Asks, and answers with the exit code. `http` is the address in the settings file.
 pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<&ListenAddress>) -> Outcome {
     // Servers that are named for all commands may be other nodes.
-    let server = match (
-        &settings.server_on_command_line,
-        args.http.as_ref().or(http),
-    ) {
-        (None, Some(own)) => own.local_url(settings.access.prefers_tls()).into(),
-        _ => settings.server.clone(),
-    };
-    let target = match args.pid {
-        Some(pid) => Target::Process(pid),
-        None => Target::Server(Client::with_access(
-            &server,
+    let own = args.http.as_ref().or(http);
+    let defaults = [SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS];
+    let target = match (args.pid, &settings.server_on_command_line, own) {
+        (Some(pid), ..) => Target::Process(pid),
+        (None, None, Some(own)) => Target::Own([false, true].map(|it| own.local_url(it))),
+        (None, None, None) if defaults.contains(&settings.server.exposed()) => {
+            Target::Own(defaults.map(str::to_owned))
+        }
+        _ => Target::Server(Client::with_access(
+            &settings.server,
             without_login(&settings.access),
         )?),
     };
@@ -84,6 +85,7 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
     loop {
         let answer = match target {
             Target::Server(client) => ask(client, args.in_sync).await,
+            Target::Own(urls) => ask_own(urls, args.in_sync).await?,
             Target::Process(pid) => ask_process(*pid, args.in_sync).await?,
         };
         let error = match answer {
@@ -111,16 +113,28 @@ async fn ask_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, Ca
         let why = format!("process {pid} does not listen for clients yet");
         return Ok(Err(CallError::Unreachable(why)));
     };
-    let client = |has_tls| {
-        // The kernel has confirmed whose port this is, and the request holds no secret.
+    ask_own(
+        &[false, true].map(|it| node::local_url(address, it)),
+        in_sync,
+    )
+    .await
+}
+
+/// Asks without TLS, and with it if the node requires that.
+async fn ask_own(
+    [plain, secure]: &[String; 2],
+    in_sync: bool,
+) -> Outcome<Result<HealthAnswer, CallError>> {
+    let client = |url: &str| {
+        // A certificate seldom names the address on which its node listens, and the request holds no secret.
         let access = Access {
             accepts_any_certificate: true,
             ..Access::default()
         };
-        Client::with_access(&node::local_url(address, has_tls).into(), access)
+        Client::with_access(&url.into(), access)
     };
-    Ok(match ask(&client(false)?, in_sync).await {
-        Err(error) if error.code() == Some("tls_required") => ask(&client(true)?, in_sync).await,
+    Ok(match ask(&client(plain)?, in_sync).await {
+        Err(error) if error.code() == Some("tls_required") => ask(&client(secure)?, in_sync).await,
         answer => answer,
     })
 }

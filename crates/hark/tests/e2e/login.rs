@@ -1,6 +1,7 @@
 //! Users, tokens, rules and TLS, as an operator sets them up.
 
 mod refusals;
+mod renewal;
 mod secured;
 mod shared_address;
 mod tls;
@@ -286,7 +287,21 @@ async fn the_nearest_login_counts_and_no_mistake_shows_a_secret() {
     write("token.toml", "[login]\ntoken-file = 'node/admin.token'");
     write("wrong.toml", "[login]\npassword = 'SECRET'");
     let list = |more: &str| it.hark(format!("user list {more}").trim());
+    let certificate =
+        "--client-cert pki/client-bob/client.crt --client-key pki/client-bob/client.key";
+    let with_login = it.url().replace("://", &format!("://any:{of_bob}@"));
+    let as_alice = || list("--user alice --user-password-file password");
     let rows = [
+        (
+            as_alice().env("HARK_TOKEN_FILE", "node/admin.token"),
+            "alice",
+        ),
+        (as_alice().env("HARK_SERVER", &with_login), "alice"),
+        (
+            list(&format!("--server {with_login}")).login("alice", PASSWORD),
+            "bob",
+        ),
+        (list(certificate).login("alice", PASSWORD), "bob"),
         (list("--config user.toml"), "alice"),
         (list("--config user.toml").env("HARK_TOKEN", of_bob), "bob"),
         (list("--config token.toml").env("HARK_TOKEN", of_bob), "bob"),

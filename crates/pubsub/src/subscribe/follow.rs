@@ -117,6 +117,9 @@ async fn read_events(
         }
         reading.pass_on().await?;
         if let Some(error) = ended {
+            if reading.context.client.has_renewed(&response, &error) {
+                break;
+            }
             reading.context.client.give_up(&response);
             return Ok(Err(error));
         }

@@ -2,12 +2,16 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::{Backoff, CallError};
 use terminal::exit::Outcome;
 use terminal::output::note;
 use terminal::units::Span;
+
+/// A refused certificate is reported once for each outage, however many topics the command reads.
+static HAS_REPORTED_CERTIFICATE: AtomicBool = AtomicBool::new(false);
 
 /// Tries again while the server is away: as long as asked; if nobody has asked, briefly until it was there once, and
 /// then without end.
@@ -72,6 +76,7 @@ impl Retry {
         if std::mem::take(&mut self.told) && self.troubled.replace(self.troubled.get() - 1) == 1 {
             note("hark: connected again");
         }
+        HAS_REPORTED_CERTIFICATE.store(false, Ordering::Relaxed);
         self.patience.renew();
     }
 
@@ -85,6 +90,11 @@ impl Retry {
             self.reached();
         }
         self.last_error = Some(error.to_string());
+        let is_new_cause = error.has_refused_certificate()
+            && !HAS_REPORTED_CERTIFICATE.swap(true, Ordering::Relaxed);
+        if is_new_cause && self.told {
+            note(&format!("hark: {error}\nhark: trying again"));
+        }
         if (self.was_there || self.is_asked_for)
             && !std::mem::replace(&mut self.told, true)
             && self.troubled.replace(self.troubled.get() + 1) == 0

@@ -1,0 +1,55 @@
+//! Chooses among several logins: the command line overrides the environment, which overrides the settings file.
+
+use clap::ArgMatches;
+use clap::parser::ValueSource;
+
+/// The place where a setting was given, in ascending precedence.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Origin {
+    /// The settings file.
+    #[default]
+    File,
+    /// An environment variable.
+    Environment,
+    /// An option.
+    CommandLine,
+}
+
+/// The origins of the options that make up a login.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Origins {
+    pub(super) user: Origin,
+    pub(super) password_file: Origin,
+    pub(super) token_file: Origin,
+    pub(super) client_cert: Origin,
+    /// The origin of the list of servers, whose URLs may contain a login.
+    pub(super) server: Origin,
+}
+
+/// A way to log in. Among those of one origin, the last has precedence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Method {
+    Certificate,
+    Password,
+    TokenVariable,
+    TokenFile,
+}
+
+impl Origins {
+    /// Reads the origins from parsed arguments. An option that is missing there can only come from the settings file.
+    #[must_use]
+    pub fn of(matches: &ArgMatches) -> Self {
+        let origin = |id| match matches.value_source(id) {
+            None => Origin::File,
+            Some(ValueSource::CommandLine) => Origin::CommandLine,
+            Some(_) => Origin::Environment,
+        };
+        Self {
+            user: origin("user"),
+            password_file: origin("user_password_file"),
+            token_file: origin("token_file"),
+            client_cert: origin("client_cert"),
+            server: origin("server"),
+        }
+    }
+}
