@@ -26,7 +26,9 @@ pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>
     };
     let length = u32::from_be_bytes(length) as usize;
     if flag > 1 {
-        return Err(Refusal::request("the body is not a message of gRPC"));
+        return Err(Refusal::malformed(
+            "the body is not a gRPC message: its compressed flag is neither 0 nor 1",
+        ));
     }
     if length > limit {
         return Err(LimitError::BodyTooLarge(limit).into());
@@ -41,6 +43,12 @@ pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>
     }))
 }
 
+/// Returns the length that the next message announces, once its prefix has arrived.
+pub(crate) fn announced_length(buffer: &[u8]) -> Option<usize> {
+    let [_, length @ ..] = *buffer.first_chunk::<PREFIX_BYTES>()?;
+    Some(u32::from_be_bytes(length) as usize)
+}
+
 /// Decodes a request. Its fields of type `bytes` are slices of the input.
 pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Refusal> {
     if bytes.len() > 2 * FIELDS_MAX && has_too_many_fields(&bytes) {
@@ -48,7 +56,7 @@ pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Refusal> {
             "a request has at most {FIELDS_MAX} fields"
         )));
     }
-    M::decode(bytes).map_err(Refusal::request)
+    M::decode(bytes).map_err(Refusal::malformed)
 }
 
 /// Appends a message with its prefix.

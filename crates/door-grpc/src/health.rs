@@ -6,10 +6,11 @@ use door::Door;
 use grpc_api::health::health_check_response::ServingStatus;
 use grpc_api::health::{HealthCheckRequest, HealthCheckResponse};
 use listener::LimitError;
+use tokio::time::Instant;
 
 use crate::frames::encode;
 use crate::incoming::Payload;
-use crate::outgoing::Outgoing;
+use crate::outgoing::{HEARTBEAT, Outgoing};
 use crate::refusal::{Refusal, Status};
 
 /// Largest request: anybody may send one, and keep it open.
@@ -32,11 +33,12 @@ pub(crate) async fn check(
 
 pub(crate) async fn watch(door: Door, payload: Payload, outgoing: Outgoing) -> Result<(), Refusal> {
     let (request, _) = payload.one(door.budget(), REQUEST_BYTES_MAX).await?;
-    let mut told = None;
+    let (mut last_status, mut sent_at) = (None, Instant::now());
     loop {
         let status = status(&door, &request);
-        if told.replace(status) != Some(status) {
+        if last_status.replace(status) != Some(status) || sent_at.elapsed() >= HEARTBEAT {
             outgoing.send(encode(&response(status))).await?;
+            sent_at = Instant::now();
         }
         if door
             .unless_closing(tokio::time::sleep(LOOK_EVERY))

@@ -3,8 +3,8 @@
 use axum_core::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
-use hyper::HeaderMap;
-use listener::{BodyReader, Budget, LimitError, gunzip};
+use hyper::http::request::Parts;
+use listener::{BodyReader, Budget, LargeBodyPermit, LimitError, UNCOUNTED_BYTES, gunzip};
 use memory::Hold;
 use model::limits::CURSOR_TEXT_BYTES_MAX;
 use prost::Message;
@@ -20,6 +20,9 @@ pub(crate) const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
 pub(crate) struct Payload {
     body: Body,
     is_gzip: bool,
+    permit: Option<LargeBodyPermit>,
+    /// Whether the call has the metadata `hark-heartbeat: true`.
+    pub(crate) wants_heartbeats: bool,
 }
 
 /// A payload that is being read.
@@ -44,7 +47,8 @@ pub(crate) struct Messages {
 }
 
 impl Payload {
-    pub(crate) fn new(headers: &HeaderMap, body: Body) -> Result<Self, Refusal> {
+    pub(crate) fn new(mut head: Parts, body: Body) -> Result<Self, Refusal> {
+        let (permit, headers) = (head.extensions.remove(), &head.headers);
         let is_gzip = match headers.get("grpc-encoding").map(|it| it.as_bytes()) {
             None | Some(b"identity") => false,
             Some(b"gzip") => true,
@@ -57,7 +61,18 @@ impl Payload {
                 ));
             }
         };
-        Ok(Self { body, is_gzip })
+        let wants_heartbeats = match headers.get("hark-heartbeat").map(|it| it.as_bytes()) {
+            None => false,
+            Some(value) if value.eq_ignore_ascii_case(b"false") => false,
+            Some(value) if value.eq_ignore_ascii_case(b"true") => true,
+            Some(_) => return Err(Refusal::request("'hark-heartbeat' is 'true' or 'false'")),
+        };
+        Ok(Self {
+            body,
+            is_gzip,
+            permit,
+            wants_heartbeats,
+        })
     }
 
     /// Reads messages of at most `limit` bytes.
@@ -82,9 +97,18 @@ impl Payload {
         Ok((frames::decode(bytes)?, memory))
     }
 
-    async fn one_undecoded(self, budget: &Budget, limit: usize) -> Result<(Bytes, Hold), Refusal> {
+    async fn one_undecoded(
+        mut self,
+        budget: &Budget,
+        limit: usize,
+    ) -> Result<(Bytes, Hold), Refusal> {
+        let permit = self.permit.take();
         let mut incoming = self.read(budget, limit);
-        let not_one = || Refusal::request("this method takes exactly one message");
+        if let Some(permit) = permit {
+            incoming.wait_if_large(&permit).await;
+        }
+        let why = "this method takes exactly one message";
+        let not_one = || Refusal::new(Status::Unimplemented, "invalid_request", why);
         let Messages { mut all, memory } = incoming.next(1, 0).await?.ok_or_else(not_one)?;
         // Nothing is done for a call that its client does not complete.
         match (all.pop(), incoming.next(1, 0).await?) {
@@ -125,6 +149,19 @@ impl Incoming<'_> {
     /// Returns once others need the memory of what was received.
     pub(crate) fn is_wanted(&self) -> impl Future<Output = ()> + Send {
         self.reader.is_wanted()
+    }
+
+    /// Receives the prefix of the first message, and waits for the permit if that message is large.
+    async fn wait_if_large(&mut self, permit: &LargeBodyPermit) {
+        while self.has_room(PREFIX_BYTES) {
+            self.receive().await;
+        }
+        let length = frames::announced_length(&self.buffer).unwrap_or(0);
+        if (UNCOUNTED_BYTES..=self.limit).contains(&length) {
+            // The wait must not make this a slow upload, so its first piece is not counted.
+            drop(self.reader.serve(usize::MAX));
+            permit.acquire().await;
+        }
     }
 
     fn has_room(&self, bytes: usize) -> bool {

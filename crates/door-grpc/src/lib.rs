@@ -3,6 +3,7 @@
 //! Where to start: `serve.rs` has the table of methods, and each family of methods has its own file. `incoming.rs` and
 //! `outgoing.rs` put messages on HTTP/2, within the memory budgets of the port.
 
+mod call;
 mod frames;
 mod groups;
 mod health;

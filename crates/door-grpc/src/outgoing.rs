@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::future::ready;
+use std::time::Duration;
 
 use axum_core::body::Body;
 use bytes::Bytes;
@@ -15,7 +16,11 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use listener::{LimitError, UNCOUNTED_BYTES};
 use tokio::sync::mpsc;
 
+use crate::call::Deadline;
 use crate::refusal::{Refusal, status_of, trailers};
+
+/// Longest silence of a stream with heartbeats. Proxies end idle streams after about a minute, and pings do not count.
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// What a stream does until it ends.
 pub(crate) type Conversation = BoxFuture<'static, Result<(), Refusal>>;
@@ -51,6 +56,7 @@ pub(crate) async fn single(door: &Door, message: Bytes) -> Result<Response<Body>
 pub(crate) fn streamed(
     door: &Door,
     method: &'static str,
+    deadline: Deadline,
     begin: impl FnOnce(Outgoing) -> Conversation,
 ) -> Response<Body> {
     let ((frames, mut sent), door) = (mpsc::channel(1), door.clone());
@@ -61,7 +67,7 @@ pub(crate) fn streamed(
     tokio::spawn(async move {
         let ended = tokio::select! {
             biased;
-            ended = conversation => ended,
+            ended = deadline.limit(conversation) => ended,
             () = frames.closed() => Err(Refusal::cancelled()),
         };
         if let Err(refusal) = &ended {

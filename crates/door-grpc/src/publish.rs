@@ -17,7 +17,7 @@ use model::{Header, PartitionIndex, Record, Timestamp, TopicName};
 
 use crate::frames;
 use crate::incoming::{Incoming, Messages, Payload};
-use crate::outgoing::Outgoing;
+use crate::outgoing::{HEARTBEAT, Outgoing};
 use crate::refusal::{Refusal, Status};
 use crate::words::{given, topic_name};
 
@@ -57,6 +57,7 @@ pub(crate) async fn stream(
     outgoing: Outgoing,
 ) -> Result<(), Refusal> {
     let _slot = door.readers().slot()?;
+    let wants_heartbeats = payload.wants_heartbeats;
     let mut incoming = payload.read(door.budget(), door.limits().body_bytes_max);
     let is_logged_in = || door.client().has_all_rights().map(drop);
     let mut logged_out = pin!(door.client().until_denied(is_logged_in));
@@ -71,6 +72,7 @@ pub(crate) async fn stream(
             () = &mut closing => return Err(LimitError::Closing.into()),
             denied = &mut logged_out => return Err(denied.into()),
             messages = next => messages?,
+            failed = send_heartbeats(&outgoing), if wants_heartbeats => return Err(failed),
         };
         let Some(messages) = messages else {
             return Ok(());
@@ -83,6 +85,19 @@ pub(crate) async fn stream(
         };
         send(&door, &incoming, &outgoing, responses).await?;
         denied.map_or(Ok(()), Err)?;
+    }
+}
+
+/// Sends responses without an outcome until that fails. Only on request: other programs match responses to messages by position.
+async fn send_heartbeats(outgoing: &Outgoing) -> Refusal {
+    loop {
+        tokio::time::sleep(HEARTBEAT).await;
+        if let Err(failed) = outgoing
+            .send(frames::encode(&PublishResponse::default()))
+            .await
+        {
+            return failed;
+        }
     }
 }
 

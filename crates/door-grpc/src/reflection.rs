@@ -20,10 +20,15 @@ use crate::refusal::{Refusal, Status};
 /// Largest request: anybody may send one.
 const REQUEST_BYTES_MAX: usize = 1024;
 
-/// Ends when its client is silent, or takes no answer, for as long as a body may pause.
+/// Answers until the client ends the stream, or reads no response for as long as a body may pause.
 pub(crate) async fn serve(door: Door, payload: Payload, outgoing: Outgoing) -> Result<(), Refusal> {
     let mut incoming = payload.read(door.budget(), REQUEST_BYTES_MAX);
-    while let Some(messages) = door.unless_closing(incoming.next(1, 0)).await?? {
+    loop {
+        // Interactive tools keep the stream open between questions.
+        door.unless_closing(incoming.receive_ahead(1)).await?;
+        let Some(messages) = door.unless_closing(incoming.next(1, 0)).await?? else {
+            return Ok(());
+        };
         for bytes in messages.all {
             let request: ServerReflectionRequest = decode(bytes)?;
             let response = ServerReflectionResponse {
@@ -35,7 +40,6 @@ pub(crate) async fn serve(door: Door, payload: Payload, outgoing: Outgoing) -> R
             sent.await.map_err(|_| LimitError::BodyTimeout)??;
         }
     }
-    Ok(())
 }
 
 fn answer(question: Option<&Question>) -> Answer {

@@ -11,6 +11,7 @@ use listener::LimitError;
 
 /// Longest message, so that no answer repeats a large input.
 const MESSAGE_CHARS_MAX: usize = 400;
+const TRUNCATED: &str = "the request ended in the middle of a message";
 const NOT_GZIP: &str = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
 
 /// The status codes of gRPC that this door uses.
@@ -69,6 +70,11 @@ impl Refusal {
     /// The same without a more specific code.
     pub(crate) fn request(message: impl ToString) -> Self {
         Self::invalid("invalid_request", message)
+    }
+
+    /// Creates the refusal of bytes that break the protocol. gRPC's table of status codes names `INTERNAL` for them.
+    pub(crate) fn malformed(message: impl ToString) -> Self {
+        Self::new(Status::Internal, "invalid_request", message.to_string())
     }
 
     /// The client has cancelled the call, or is gone. It is told nothing.
@@ -158,11 +164,11 @@ impl From<LimitError> for Refusal {
         let (status, code) = match error {
             RequestMemory(_) | AnswerMemory | TooSlow => (Status::Unavailable, "busy"),
             BodyTimeout => (Status::DeadlineExceeded, "body_timeout"),
-            BodyBroken => (Status::InvalidArgument, "body_incomplete"),
-            InvalidGzip => return Self::invalid("body_incomplete", NOT_GZIP),
+            BodyBroken => return Self::new(Status::Internal, "body_incomplete", TRUNCATED),
+            InvalidGzip => return Self::new(Status::Internal, "body_incomplete", NOT_GZIP),
             BodyTooLarge(_) | ExpandsTooMuch(_) => (Status::ResourceExhausted, "body_too_large"),
             DecompressionFailed => (Status::Internal, "internal_error"),
-            Connections(_) | Readers(_) | Descriptors => {
+            Connections(_) | Readers(_) | Streams(_) | Descriptors => {
                 (Status::Unavailable, "too_many_connections")
             }
             PlainText => (Status::FailedPrecondition, "tls_required"),

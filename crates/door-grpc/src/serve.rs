@@ -6,10 +6,10 @@ use axum_core::body::Body;
 use bytes::Bytes;
 use door::{Door, Visitor};
 use futures_util::future::BoxFuture;
-use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, Request, Response, Version};
 use listener::{Connection, Handler, LimitError};
 
+use crate::call::{Deadline, check, is_grpc};
 use crate::frames::encode;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{Conversation, Outgoing, refused, single, streamed};
@@ -86,13 +86,23 @@ impl Handler for Methods {
         request: Request<Body>,
         from: &Arc<Connection>,
     ) -> BoxFuture<'static, Response<Body>> {
-        // No browser sends such a request for a page without asking first, so hosts and origins are not checked.
-        if request.version() != Version::HTTP_2 || !is_grpc(request.headers()) {
+        if request.version() != Version::HTTP_2 {
             return self.others.answer(request, from);
         }
         let found = METHODS
             .iter()
             .find(|(path, _)| *path == request.uri().path());
+        if found.is_none() && !is_grpc(request.headers()) {
+            return self.others.answer(request, from);
+        }
+        let label = found.map_or(UNMATCHED, |(path, _)| path);
+        // No browser sends a request that passes this check without a preflight, so hosts and origins are not checked.
+        if let Err((status, refusal)) = check(request.method(), request.headers()) {
+            self.door.grpc_calls().add(label, status_of(Some(&refusal)));
+            let mut response = refused(&refusal);
+            *response.status_mut() = status;
+            return Box::pin(std::future::ready(response));
+        }
         let (door, visitor) = (
             self.door.clone(),
             self.door.visitor(request.headers(), from),
@@ -107,7 +117,6 @@ impl Handler for Methods {
                 )),
             };
             answered.unwrap_or_else(|refusal| {
-                let label = found.map_or(UNMATCHED, |(path, _)| path);
                 door.grpc_calls().add(label, status_of(Some(&refusal)));
                 refused(&refusal)
             })
@@ -129,28 +138,25 @@ async fn call(
     method: Method,
     request: Request<Body>,
 ) -> Result<Response<Body>, Refusal> {
+    let deadline = Deadline::of(request.headers())?;
     let door = match path.starts_with(SERVICE) {
         true => door.enter(visitor).await?,
         false => door.clone(),
     };
     let (parts, body) = request.into_parts();
-    let payload = Payload::new(&parts.headers, body)?;
+    let payload = Payload::new(parts, body)?;
     match method {
         Method::Unary(run) => {
-            let answer = run(door.clone(), payload).await;
+            let answer = deadline.limit(run(door.clone(), payload)).await;
             let answer = answer.inspect_err(|refusal| refusal.count_if_unauthenticated(&door))?;
             let response = single(&door, answer).await?;
             door.grpc_calls().add(path, status_of(None));
             Ok(response)
         }
-        Method::Streaming(run) => Ok(streamed(&door, path, |to| run(door.clone(), payload, to))),
+        Method::Streaming(run) => Ok(streamed(&door, path, deadline, |to| {
+            run(door.clone(), payload, to)
+        })),
     }
-}
-
-fn is_grpc(headers: &HeaderMap) -> bool {
-    let kind = headers.get(CONTENT_TYPE).map(|it| it.as_bytes());
-    let rest = kind.and_then(|it| it.strip_prefix(b"application/grpc"));
-    matches!(rest, Some(b"" | b"+proto" | [b';', ..]))
 }
 
 #[cfg(test)]

@@ -9,10 +9,11 @@ use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavail
 use listener::LimitError;
 use model::PartitionIndex;
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
+use tokio::time::Instant;
 
 use crate::frames;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
-use crate::outgoing::Outgoing;
+use crate::outgoing::{HEARTBEAT, Outgoing};
 use crate::refusal::Refusal;
 use crate::words::{self, given};
 
@@ -23,8 +24,6 @@ const RESPONSE_BYTES: usize = 32 * 1024;
 const FIRST_RECORDS_MAX: usize = 16;
 /// What a cursor takes for each partition, about. Responses grow with it.
 const POSITION_BYTES: usize = 16;
-/// How long one read waits. Nothing is sent when it ends.
-const WAIT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn subscribe(
     door: Door,
@@ -46,15 +45,16 @@ pub(crate) async fn subscribe(
     };
     let mut denied = pin!(door.client().until_denied(may_read));
     let mut closing = pin!(door.listener().closing());
-    // All but records and gaps, as the client knows it.
-    let mut told = SubscribeResponse::default();
-    let mut wait = Duration::ZERO;
+    // The last response without its records and gaps. Repeated, it is the heartbeat.
+    let mut previous = SubscribeResponse::default();
+    let mut response_due = Instant::now();
     let mut records_max = follower
         .assignment()
         .map_or(usize::MAX, |_| FIRST_RECORDS_MAX);
     loop {
         let is_ready = async {
-            follower.fill(std::mem::replace(&mut wait, WAIT)).await?;
+            let wait = response_due.saturating_duration_since(Instant::now());
+            follower.fill(wait).await?;
             tokio::select! {
                 biased;
                 ready = outgoing.ready() => ready,
@@ -67,8 +67,8 @@ pub(crate) async fn subscribe(
             denied = &mut denied => return Err(denied.into()),
             ready = is_ready => ready?,
         }
-        let mut response = next_response(&mut follower, &told, records_max);
-        if response == told {
+        let mut response = next_response(&mut follower, &previous, records_max);
+        if response == previous && Instant::now() < response_due {
             continue;
         }
         if !response.records.is_empty() {
@@ -76,12 +76,13 @@ pub(crate) async fn subscribe(
         }
         let encoded = frames::encode(&response);
         (response.records, response.gaps) = Default::default();
-        told = response;
+        previous = response;
         tokio::select! {
             biased;
             sent = outgoing.send(encoded) => sent?,
             lost = follower.keep_membership() => return Err(lost.into()),
         }
+        response_due = Instant::now() + HEARTBEAT;
     }
 }
 
@@ -170,11 +171,11 @@ fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Refu
 /// The next of the items that were read ahead.
 fn next_response(
     follower: &mut Follower,
-    told: &SubscribeResponse,
+    previous: &SubscribeResponse,
     records_max: usize,
 ) -> SubscribeResponse {
     let mut response = SubscribeResponse {
-        unavailable: told.unavailable.clone(),
+        unavailable: previous.unavailable.clone(),
         ..SubscribeResponse::default()
     };
     let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * follower.cursor().positions().len());

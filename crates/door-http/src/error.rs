@@ -255,7 +255,7 @@ impl From<LimitError> for Refusal {
             BodyBroken | InvalidGzip => Code::BodyBroken,
             BodyTooLarge(_) | ExpandsTooMuch(_) => Code::BodyTooLarge,
             DecompressionFailed => Code::Internal,
-            Connections(_) | Readers(_) | Descriptors => Code::TooManyConnections,
+            Connections(_) | Readers(_) | Streams(_) | Descriptors => Code::TooManyConnections,
             PlainText => Code::TlsRequired,
             Closing => Code::ShuttingDown,
         };

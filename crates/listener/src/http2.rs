@@ -1,184 +1,258 @@
-//! HTTP/2 on one connection. Each request runs in its own task, so the connection has no phases: it is idle while it has
-//! no request, and pings tell whether its client is there.
+//! HTTP/2 on one connection. The connection's task reads frames in short turns, and each request runs in its own task.
+//!
+//! The `h2` library is driven directly: see `docs/decisions/2026-12-26-http2.md`.
 
-use std::convert::Infallible;
-use std::pin::{Pin, pin};
+mod authority;
+mod filter;
+mod requests;
+mod response;
+mod transport;
+mod upload;
+mod window;
+
+use std::future::{pending, poll_fn};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use axum_core::body::Body;
-use bytes::Bytes;
-use futures_util::FutureExt as _;
-use http_body_util::BodyExt as _;
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use h2::server::{Builder, SendResponse};
+use h2::{Ping, PingPong, Reason, RecvStream};
 use hyper::Request;
-use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
-use hyper::header::{HOST, HeaderValue};
-use hyper::rt::Executor;
-use hyper::server::conn::http2::Builder;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::body::Body as _;
+use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use model::limits::{HTTP_HEAD_BYTES_MAX, HTTP2_STREAMS_MAX};
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
+pub use self::filter::FrameFilter;
+pub use self::requests::LargeBodyPermit;
+use self::requests::Requests;
+use self::response::Chunk;
+use self::transport::{FRAMES_PER_TURN, Meter, Transport};
+use self::upload::Upload;
+use self::window::Windows;
 use crate::connection::Phase;
 use crate::socket::{LINGER, Socket};
-use crate::{Handler, Limits, Reuse, UNCOUNTED_BYTES};
+use crate::{Connection, Handler, Keepalive, LimitError, Limits, Reuse, UNCOUNTED_BYTES};
 
-/// After this time without a frame the client is pinged, so that a dead one does not stay in its group.
-const PING_AFTER: Duration = Duration::from_secs(15);
-const PING_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a client without requests may take to agree to the end.
-const FAREWELL_MAX: Duration = Duration::from_secs(1);
+/// Ping intervals in which a client must answer. A dead client must not stay in its group.
+const PING_TIMEOUT_INTERVALS: u64 = 2;
+/// Time for a client without requests to react to GOAWAY.
+const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Protocol errors of single streams after which a connection ends. Their resets queue up if the client does not read.
+const STREAM_ERRORS_MAX: usize = 16_384;
 
 /// Serves a connection to its end.
 pub(crate) async fn serve(socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
-    let connection = Arc::clone(&socket.connection);
-    connection.enter(Phase::Upgraded);
-    let (listener, requests) = (&connection.listener, Requests::default());
-    let service = service_fn(|request: Request<Incoming>| {
-        let answer = handler.answer(
-            with_host(request).map(|body| requests.body(body)),
-            &connection,
-        );
-        answer.map(Ok::<_, Infallible>)
-    });
-    let builder = builder(requests.clone(), listener.limits());
-    let mut http = pin!(builder.serve_connection(TokioIo::new(socket), service));
-    let is_spent = async {
-        match reuse {
-            Reuse::KeepAlive => requests.idle_for(listener.limits().idle_timeout).await,
-            Reuse::SingleRequest => requests.first(listener.limits().header_timeout).await,
-        }
-    };
-    let ended = tokio::select! {
-        biased;
-        ended = &mut http => Some(ended),
-        () = listener.closing() => None,
-        () = is_spent => None,
-    };
-    let ended = match ended {
-        Some(ended) => ended,
-        None => {
-            http.as_mut().graceful_shutdown();
-            tokio::select! {
-                biased;
-                ended = &mut http => ended,
-                () = requests.idle_for(FAREWELL_MAX) => Ok(()),
-            }
-        }
-    };
-    if let Err(error) = ended {
+    if let Err(error) = run(socket, handler, reuse).await {
         // What a client does to its own connection is not worth a warning.
         tracing::debug!(%error, "a connection ended");
     }
 }
 
-fn builder(requests: Requests, limits: &Limits) -> Builder<Requests> {
-    let window = u32::try_from(limits.stream_window()).unwrap_or(u32::MAX);
-    let mut builder = Builder::new(requests);
+async fn run(
+    socket: Box<Socket>,
+    handler: Arc<dyn Handler>,
+    reuse: Reuse,
+) -> Result<(), h2::Error> {
+    let connection = Arc::clone(&socket.connection);
+    connection.enter(Phase::Upgraded);
+    let (listener, limits) = (&connection.listener, connection.listener.limits());
+    let (requests, meter) = (Requests::new(listener), Arc::new(Meter::default()));
+    let transport = Transport::new(socket, Arc::clone(&meter));
+    let mut h2 = builder(limits).handshake(transport).await?;
+    let mut dead = pin!(until_dead(h2.ping_pong(), &meter, limits.ping_interval));
+    let mut sweeps = interval(LINGER);
+    sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut server = Server {
+        h2,
+        uploads: FuturesUnordered::new(),
+        windows: Windows::new(limits),
+        sweeps,
+        handler,
+        connection: &connection,
+        requests: &requests,
+        meter: &meter,
+    };
+    let is_spent = async {
+        match reuse {
+            Reuse::KeepAlive => requests.idle_for(limits.idle_timeout).await,
+            Reuse::SingleRequest => requests.first(limits.header_timeout).await,
+        }
+    };
+    tokio::select! {
+        biased;
+        ended = server.serve() => return ended,
+        () = &mut dead => return server.abort().await,
+        () = listener.closing() => {}
+        () = is_spent => {}
+    }
+    server.h2.graceful_shutdown();
+    tokio::select! {
+        biased;
+        ended = server.serve() => ended,
+        () = dead => server.abort().await,
+        () = requests.idle_for(GOAWAY_TIMEOUT) => Ok(()),
+    }
+}
+
+fn builder(limits: &Limits) -> Builder {
+    let windows = Windows::new(limits);
+    let mut builder = Builder::new();
     builder
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(HTTP2_STREAMS_MAX)
-        .max_header_list_size(HTTP_HEAD_BYTES_MAX as u32)
-        .max_send_buf_size(UNCOUNTED_BYTES)
-        .initial_stream_window_size(window)
-        // Streams that are not read must not stop the others. The library also ends a connection on which more tiny
-        // frames wait than this window has room for, at 512 bytes each.
-        .initial_connection_window_size(window.saturating_mul(HTTP2_STREAMS_MAX))
-        .keep_alive_interval(PING_AFTER)
-        .keep_alive_timeout(PING_TIMEOUT);
+        // Clients queue calls beyond this number without an error, so it exceeds the number of readers of the node.
+        .max_concurrent_streams(narrow(limits.connections_max).max(HTTP2_STREAMS_MAX))
+        .max_header_list_size(narrow(HTTP_HEAD_BYTES_MAX))
+        .max_send_buffer_size(UNCOUNTED_BYTES)
+        .initial_window_size(narrow(windows.stream))
+        .initial_connection_window_size(narrow(windows.connection()))
+        .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
+        // These two limit queues that every turn empties, so clients cannot reach them.
+        .max_pending_accept_reset_streams(4 * FRAMES_PER_TURN)
+        .data_frame_budget(usize::MAX);
     builder
 }
 
-/// Doors find the host where HTTP/1 has it (RFC 9113, section 8.3.1).
-fn with_host<B>(mut request: Request<B>) -> Request<B> {
-    let authority = request.uri().authority();
-    if let Some(host) = authority.and_then(|it| HeaderValue::from_str(it.as_str()).ok()) {
-        request.headers_mut().insert(HOST, host);
-    }
-    request
+fn narrow(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// Runs the requests of one connection, and counts those under way.
-#[derive(Debug, Clone, Default)]
-struct Requests(watch::Sender<usize>);
+/// Pings the client, and returns when it counts as dead.
+async fn until_dead(pings: Option<PingPong>, meter: &Meter, interval: Duration) {
+    let Some(mut pings) = pings else {
+        return pending().await;
+    };
+    let mut keepalive = Keepalive::new(PING_TIMEOUT_INTERVALS);
+    // The output position of the unanswered ping.
+    let mut unanswered = None;
+    loop {
+        sleep(interval).await;
+        let mut now = Context::from_waker(Waker::noop());
+        if let Some(position) = unanswered.take_if(|_| pings.poll_pong(&mut now).is_ready()) {
+            keepalive.confirm(position);
+        }
+        let sent = meter.sent_to_slow_reader();
+        if !keepalive.tick(meter.activity(), sent) {
+            return;
+        }
+        if unanswered.is_none() && pings.send_ping(Ping::opaque()).is_ok() {
+            unanswered = Some(sent);
+        }
+    }
+}
 
-/// A request under way, until this is dropped.
-struct UnderWay(Requests);
+/// The state of a connection's task.
+struct Server<'a> {
+    h2: h2::server::Connection<Transport, Chunk>,
+    uploads: FuturesUnordered<Upload>,
+    windows: Windows,
+    sweeps: Interval,
+    handler: Arc<dyn Handler>,
+    connection: &'a Arc<Connection>,
+    requests: &'a Requests,
+    meter: &'a Meter,
+}
 
-/// The body of a request. What a door leaves unread is received and dropped for a while: the stream would be reset
-/// otherwise, and some clients then lose the answer.
-struct Lingering(Option<Incoming>, Requests);
-
-impl Requests {
-    fn body(&self, body: Incoming) -> Body {
-        Body::new(Lingering(Some(body), self.clone()))
+impl Server<'_> {
+    /// Runs until the connection ends. Cancel safe.
+    async fn serve(&mut self) -> Result<(), h2::Error> {
+        poll_fn(|cx| self.poll_turn(cx)).await
     }
 
-    async fn idle_for(&self, time: Duration) {
-        let mut count = self.0.subscribe();
-        loop {
-            // The sender lives as long as `self`.
-            let _ = count.wait_for(|count| *count == 0).await;
-            tokio::select! {
-                () = sleep(time) => return,
-                _ = count.changed() => {}
+    /// Ends the connection without waiting for its requests.
+    async fn abort(&mut self) -> Result<(), h2::Error> {
+        self.h2.abrupt_shutdown(Reason::NO_ERROR);
+        timeout(GOAWAY_TIMEOUT, self.serve())
+            .await
+            .unwrap_or(Ok(()))
+    }
+
+    /// Reads a limited number of frames, and takes all requests and data among them out of the library.
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+        self.meter.begin_turn();
+        while let Poll::Ready(accepted) = self.h2.poll_accept(cx) {
+            let Some((request, mut respond)) = accepted.transpose()? else {
+                return Poll::Ready(Ok(()));
+            };
+            // A request that was cancelled before it was accepted costs no task.
+            if respond.poll_reset(cx).is_pending() {
+                self.accept(request, respond);
             }
         }
+        while let Poll::Ready(Some(())) = self.uploads.poll_next_unpin(cx) {}
+        let mut may_grow = self.uploads.is_empty();
+        while !self.uploads.is_empty() && self.sweeps.poll_tick(cx).is_ready() {
+            self.sweep();
+            may_grow = true;
+        }
+        self.resize_windows(may_grow, cx);
+        Poll::Pending
     }
 
-    /// Returns once a request has begun, or the time is over.
-    async fn first(&self, patience: Duration) {
-        let mut count = self.0.subscribe();
-        if *count.borrow() == 0 {
-            let _ = timeout(patience, count.changed()).await;
+    /// Shrinks the stream windows at once, but grows them only now and then, so that they do not oscillate.
+    fn resize_windows(&mut self, may_grow: bool, cx: &Context<'_>) {
+        let queued = self.requests.queued_bytes();
+        let wanted = self.windows.wanted(self.uploads.len(), queued);
+        let is_due = wanted < self.windows.stream || may_grow && wanted > self.windows.stream;
+        // This fails until the client has acknowledged the previous change, which begins another turn.
+        if is_due && self.h2.set_initial_window_size(narrow(wanted)).is_ok() {
+            self.windows.stream = wanted;
+            cx.waker().wake_by_ref();
         }
     }
-}
 
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Requests {
-    fn execute(&self, request: F) {
-        self.0.send_modify(|count| *count += 1);
-        let under_way = UnderWay(self.clone());
-        tokio::spawn(request.map(|()| drop(under_way)));
+    fn accept(&mut self, request: Request<RecvStream>, respond: SendResponse<Chunk>) {
+        let (mut parts, stream) = request.into_parts();
+        // Doors find the host where HTTP/1 has it (RFC 9113, section 8.3.1).
+        let authority = parts.uri.authority();
+        if let Some(host) = authority.and_then(|it| HeaderValue::from_str(it.as_str()).ok()) {
+            parts.headers.insert(HOST, host);
+        }
+        let content_type = parts.headers.get(CONTENT_TYPE);
+        if content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
+            self.meter.expect_prompt_reads();
+        }
+        let ticket = Arc::new(self.requests.begin());
+        let (body, upload, evicted) = upload::split(stream, &parts.headers, &ticket);
+        self.uploads.extend(upload);
+        let method = parts.method.clone();
+        let response: BoxFuture<'static, _> = if ticket.is_admitted() {
+            let (permit, length) = (self.requests.large_body_permit(), body.size_hint().lower());
+            parts.extensions.insert(permit.clone());
+            let request = Request::from_parts(parts, body);
+            let response = self.handler.answer(request, self.connection);
+            Box::pin(async move {
+                if length > UNCOUNTED_BYTES as u64 {
+                    permit.acquire().await;
+                }
+                response.await
+            })
+        } else {
+            let why = LimitError::Streams(self.connection.listener.limits().connections_max);
+            Box::pin(std::future::ready(self.handler.refuse(why, &parts.headers)))
+        };
+        tokio::spawn(response::send(response, method, respond, ticket, evicted));
     }
-}
 
-impl Drop for UnderWay {
-    fn drop(&mut self) {
-        self.0.0.send_modify(|count| *count -= 1);
-    }
-}
-
-impl HttpBody for Lingering {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        self.0
-            .as_mut()
-            .map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.as_ref().is_none_or(Incoming::is_end_stream)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.0.as_ref().map(Incoming::size_hint).unwrap_or_default()
-    }
-}
-
-impl Drop for Lingering {
-    fn drop(&mut self) {
-        if let Some(mut body) = self.0.take().filter(|body| !body.is_end_stream()) {
-            let rest = async move { while let Some(Ok(_)) = body.frame().await {} };
-            self.1.execute(async { drop(timeout(LINGER, rest).await) });
+    /// Ends uploads that have lingered long enough. Evicts stalled ones if they leave no window for the other streams.
+    fn sweep(&self) {
+        let limits = self.connection.listener.limits();
+        let stalled = |upload: &Upload| upload.stalled_bytes(limits.memory_timeout);
+        let bytes: usize = self.uploads.iter().map(stalled).sum();
+        let is_blocked = self.windows.is_blocked_by(bytes);
+        for upload in &self.uploads {
+            upload.check_linger();
+            if is_blocked && stalled(upload) > 0 {
+                self.connection.listener.count_cut_off();
+                upload.evict();
+            }
+        }
+        if is_blocked {
+            let client = self.connection.client;
+            tracing::info!(%client, "streams with unread data filled their connection's window, and are reset");
         }
     }
 }

@@ -17,6 +17,8 @@ pub struct Limits {
     pub body_timeout: Duration,
     /// Longest pause between two requests.
     pub idle_timeout: Duration,
+    /// Time between two pings of HTTP/2.
+    pub ping_interval: Duration,
     /// Longest time in which a client takes nothing of an answer.
     pub write_timeout: Duration,
     /// Time for a large request, or a large answer that cannot be read again, while others wait for the memory.
@@ -83,6 +85,13 @@ pub enum LimitError {
          use another node, or try again later. Their number depends on the node's memory and on `ulimit -n`"
     )]
     Readers(usize),
+    /// All slots for requests of HTTP/2 are in use.
+    #[error(
+        "this connection has {own} requests in progress, and the node's {0} slots for further ones are in use; send fewer at \
+         once, or use another node. The number of slots depends on the node's memory and on `ulimit -n`",
+        own = model::limits::HTTP2_STREAMS_MAX
+    )]
+    Streams(usize),
     /// No file descriptor is left.
     #[error(
         "the node may not open more files, and a connection is one; use fewer connections, or raise the limit \
@@ -110,6 +119,7 @@ impl Default for Limits {
             header_timeout: HTTP_HEADER_TIMEOUT,
             body_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(75),
+            ping_interval: Duration::from_secs(15),
             // A client that reads 1 KB/s may open its TCP window only once a minute.
             write_timeout: Duration::from_secs(120),
             slow_timeout: Duration::from_secs(5),

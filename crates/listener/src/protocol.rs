@@ -1,7 +1,7 @@
 //! Recognises the protocol of a connection by its first bytes.
 
 /// How an HTTP/2 client begins (RFC 9113, section 3.4).
-const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The type of the first record of TLS.
 pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 /// The fatal alert `handshake_failure` (RFC 8446, section 6).

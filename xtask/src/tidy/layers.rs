@@ -100,6 +100,7 @@ const HOMES: &[(&str, &str)] = &[
     ("prost", "grpc-api door-grpc"),
     ("tonic", ""),
     ("hyper", "listener door door-http door-grpc"),
+    ("h2", "listener"),
     ("hyper-util", "listener door-http"),
     ("rusqlite", "statedb seglog control broker"),
     (

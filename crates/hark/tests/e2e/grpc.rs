@@ -3,6 +3,7 @@
 mod admin;
 mod client;
 mod faults;
+mod protocol;
 mod python;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,149 @@
+//! Sends the response to one request, within the client's flow-control windows.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use axum_core::body::Body;
+use bytes::{Buf, Bytes};
+use futures_util::future::BoxFuture;
+use h2::server::SendResponse;
+use h2::{Reason, SendStream};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Frame};
+use hyper::header::{CONTENT_LENGTH, DATE, HeaderMap, HeaderValue};
+use hyper::{Method, Response};
+use model::Clock as _;
+use system::SystemClock;
+use tokio::sync::oneshot;
+
+use super::requests::Ticket;
+
+/// Headers of HTTP/1 that HTTP/2 forbids (RFC 9113, section 8.2.2).
+const CONNECTION_HEADERS: [&str; 5] = [
+    "connection",
+    "keep-alive",
+    "proxy-connection",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// Data in the library's send buffer. Its request counts as in progress until the data is written.
+pub(super) struct Chunk {
+    bytes: Bytes,
+    _ticket: Arc<Ticket>,
+}
+
+/// Waits for the response and sends it. Stops when the client cancels the request, or its upload is evicted.
+pub(super) async fn send(
+    response: BoxFuture<'static, Response<Body>>,
+    method: Method,
+    mut respond: SendResponse<Chunk>,
+    ticket: Arc<Ticket>,
+    evicted: oneshot::Receiver<()>,
+) {
+    let sent = async {
+        let response = tokio::select! {
+            biased;
+            response = response => response,
+            reset = poll_fn(|cx| respond.poll_reset(cx)) => return reset.map(drop),
+        };
+        let (mut parts, body) = response.into_parts();
+        complete_headers(&mut parts.headers, &body);
+        let is_end = body.is_end_stream() || method == Method::HEAD;
+        let stream = respond.send_response(Response::from_parts(parts, ()), is_end)?;
+        match is_end {
+            true => Ok(()),
+            false => send_body(body, stream, &ticket).await,
+        }
+    };
+    let reason = tokio::select! {
+        biased;
+        // gRPC clients report this as RESOURCE_EXHAUSTED.
+        Ok(()) = evicted => Reason::ENHANCE_YOUR_CALM,
+        sent = sent => match sent {
+            Ok(()) => return,
+            Err(error) => {
+                tracing::debug!(%error, "a response was not sent completely");
+                Reason::INTERNAL_ERROR
+            }
+        },
+    };
+    respond.send_reset(reason);
+}
+
+fn complete_headers(headers: &mut HeaderMap, body: &Body) {
+    for name in CONNECTION_HEADERS {
+        headers.remove(name);
+    }
+    let now = Duration::from_millis(SystemClock::new().wall().as_millis().unsigned_abs());
+    if let Ok(date) = HeaderValue::try_from(httpdate::fmt_http_date(UNIX_EPOCH + now)) {
+        headers.insert(DATE, date);
+    }
+    if let Some(length) = body.size_hint().exact().filter(|_| !body.is_end_stream()) {
+        headers
+            .entry(CONTENT_LENGTH)
+            .or_insert_with(|| length.into());
+    }
+}
+
+async fn send_body(
+    mut body: Body,
+    mut stream: SendStream<Chunk>,
+    ticket: &Arc<Ticket>,
+) -> Result<(), h2::Error> {
+    let chunk = |bytes| Chunk {
+        bytes,
+        _ticket: Arc::clone(ticket),
+    };
+    loop {
+        let frame = tokio::select! {
+            biased;
+            reset = poll_fn(|cx| stream.poll_reset(cx)) => return reset.map(drop),
+            frame = body.frame() => frame,
+        };
+        match frame.map(|frame| frame.map(Frame::into_data)) {
+            None => return stream.send_data(chunk(Bytes::new()), true),
+            Some(Err(_)) => {
+                stream.send_reset(Reason::INTERNAL_ERROR);
+                return Ok(());
+            }
+            // Some clients limit the number of empty frames.
+            Some(Ok(Ok(bytes))) if bytes.is_empty() => {}
+            Some(Ok(Ok(bytes))) => {
+                wait_for_capacity(&mut stream).await?;
+                stream.send_data(chunk(bytes), body.is_end_stream())?;
+                if body.is_end_stream() {
+                    return Ok(());
+                }
+            }
+            Some(Ok(Err(frame))) => {
+                return stream.send_trailers(frame.into_trailers().unwrap_or_default());
+            }
+        }
+    }
+}
+
+/// Waits until the windows and the send buffer have room. One byte is reserved: more would be withheld from other streams.
+async fn wait_for_capacity(stream: &mut SendStream<Chunk>) -> Result<(), h2::Error> {
+    stream.reserve_capacity(1);
+    while stream.capacity() == 0 {
+        let granted = poll_fn(|cx| stream.poll_capacity(cx)).await;
+        granted.ok_or(Reason::CANCEL)??;
+    }
+    Ok(())
+}
+
+impl Buf for Chunk {
+    fn remaining(&self) -> usize {
+        self.bytes.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.bytes.advance(count);
+    }
+}

@@ -1,0 +1,300 @@
+//! What well-behaved clients do to a connection of HTTP/2. Frames are written at once, as they arrive after a pause of the node.
+
+use std::future::pending;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum_core::body::Body;
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt as _;
+use hyper::{HeaderMap, Request, Response};
+use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RESET: u8 = 3;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const GOAWAY: u8 = 7;
+const WINDOW_UPDATE: u8 = 8;
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// `/hang` never answers, `/count` reads its body once `/go` was asked for, and `/large` answers with 60 KB.
+#[derive(Default)]
+struct Routes(watch::Sender<bool>);
+
+impl Handler for Routes {
+    fn answer(
+        &self,
+        request: Request<Body>,
+        _: &Arc<Connection>,
+    ) -> BoxFuture<'static, Response<Body>> {
+        let go = self.0.clone();
+        Box::pin(async move {
+            let text = match request.uri().path() {
+                "/hang" => pending().await,
+                "/count" => {
+                    go.subscribe().wait_for(|go| *go).await.unwrap();
+                    let body = request.into_body().collect().await.unwrap();
+                    body.to_bytes().len().to_string()
+                }
+                "/large" => "x".repeat(60_000),
+                _ => {
+                    go.send_replace(true);
+                    "ok".to_owned()
+                }
+            };
+            Response::new(text.into())
+        })
+    }
+
+    fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response<Body> {
+        Response::new(format!("{why:?}").into())
+    }
+}
+
+struct Client {
+    socket: BufReader<TcpStream>,
+    output: Vec<u8>,
+    next_stream: u32,
+}
+
+#[derive(Debug)]
+struct Frame {
+    kind: u8,
+    flags: u8,
+    stream: u32,
+    payload: Vec<u8>,
+}
+
+async fn listen(mut limits: Limits) -> SocketAddr {
+    // The smallest window.
+    limits.memory.unsent = 64 * 1024;
+    let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = port.local_addr().unwrap();
+    let (listener, routes) = (Listener::new(limits, None), Arc::new(Routes::default()));
+    tokio::spawn(async move { listener.accept(&port, routes, Reuse::KeepAlive).await });
+    address
+}
+
+impl Client {
+    async fn connect(address: SocketAddr) -> Self {
+        let mut client = Self {
+            socket: BufReader::new(TcpStream::connect(address).await.unwrap()),
+            output: b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
+            next_stream: 1,
+        };
+        client.push(SETTINGS, 0, 0, b"");
+        client
+    }
+
+    fn push(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+        let [_, length @ ..] = (payload.len() as u32).to_be_bytes();
+        let parts: [&[u8]; 4] = [&length, &[kind, flags], &stream.to_be_bytes(), payload];
+        self.output.extend(parts.concat());
+    }
+
+    /// Begins a POST, and returns its stream.
+    fn open(&mut self, path: &str, flags: u8) -> u32 {
+        let stream = self.next_stream;
+        self.next_stream += 2;
+        let block: [&[u8]; 3] = [b"\x83\x86\x04", &[path.len() as u8], path.as_bytes()];
+        self.push(HEADERS, END_HEADERS | flags, stream, &block.concat());
+        stream
+    }
+
+    /// Sends the queued frames, and reads one. `None` at the end of the connection.
+    async fn next(&mut self) -> Option<Frame> {
+        let output = std::mem::take(&mut self.output);
+        self.socket.write_all(&output).await.unwrap();
+        let mut head = [0; 9];
+        let read = timeout(DEADLINE, self.socket.read_exact(&mut head));
+        read.await.unwrap().ok()?;
+        let [high, middle, low, kind, flags, stream @ ..] = head;
+        let mut payload = vec![0; u32::from_be_bytes([0, high, middle, low]) as usize];
+        self.socket.read_exact(&mut payload).await.unwrap();
+        Some(Frame {
+            kind,
+            flags,
+            stream: u32::from_be_bytes(stream),
+            payload,
+        })
+    }
+
+    /// Reads up to a frame of this kind. The connection must stay open.
+    async fn expect(&mut self, kind: u8) -> Frame {
+        loop {
+            let frame = self.next().await.unwrap();
+            assert_ne!(frame.kind, GOAWAY, "{frame:?}");
+            if frame.kind == kind {
+                return frame;
+            }
+        }
+    }
+
+    async fn ask(&mut self, path: &str) -> String {
+        let (stream, mut body) = (self.open(path, END_STREAM), Vec::new());
+        loop {
+            let frame = self.expect(DATA).await;
+            assert_eq!(frame.stream, stream);
+            body.extend(frame.payload);
+            if frame.flags & END_STREAM != 0 {
+                return String::from_utf8(body).unwrap();
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn cancelled_requests_and_pings_do_not_end_the_connection() {
+    let mut client = Client::connect(listen(Limits::default()).await).await;
+    for _ in 0..5000 {
+        let stream = client.open("/hang", END_STREAM);
+        client.push(RESET, 0, stream, &8_u32.to_be_bytes());
+    }
+    for _ in 0..1000 {
+        client.push(PING, 0, 0, &[0; 8]);
+    }
+    assert_eq!(client.ask("/go").await, "ok");
+}
+
+#[tokio::test]
+async fn tiny_and_empty_frames_wait_for_their_reader() {
+    const FRAMES: usize = 20_000;
+    let mut client = Client::connect(listen(Limits::default()).await).await;
+    let streams = [(); 3].map(|()| client.open("/count", 0));
+    for stream in streams {
+        for frame in 0..FRAMES {
+            client.push(DATA, 0, stream, b"m");
+            if frame < 200 {
+                client.push(DATA, 0, stream, b"");
+            }
+        }
+        client.push(DATA, END_STREAM, stream, b"");
+    }
+    let go = client.open("/go", END_STREAM);
+    for _ in 0..=streams.len() {
+        let frame = client.expect(DATA).await;
+        let is_count = frame.payload == FRAMES.to_string().as_bytes();
+        assert_eq!(is_count, frame.stream != go);
+    }
+}
+
+#[tokio::test]
+async fn a_list_of_addresses_is_accepted_as_the_authority() {
+    let mut client = Client::connect(listen(Limits::default()).await).await;
+    // The first request adds it to the dynamic table, and the second refers to that entry.
+    let authorities: [(u32, &[u8]); 2] = [(1, b"\x41\x07a:1,b:2"), (3, b"\xbe")];
+    for (stream, authority) in authorities {
+        let block = [b"\x83\x86\x84", authority].concat();
+        client.push(HEADERS, END_HEADERS | END_STREAM, stream, &block);
+        assert_eq!(client.expect(DATA).await.stream, stream);
+    }
+}
+
+#[tokio::test]
+async fn requests_beyond_the_slots_of_the_node_are_refused_one_by_one() {
+    let address = listen(Limits {
+        connections_max: 1000,
+        ..Limits::default()
+    })
+    .await;
+    let (mut first, mut second) = (
+        Client::connect(address).await,
+        Client::connect(address).await,
+    );
+    for _ in 0..999 {
+        first.open("/hang", END_STREAM);
+    }
+    assert_eq!(first.ask("/go").await, "ok");
+    for _ in 0..300 {
+        second.open("/hang", END_STREAM);
+    }
+    assert_eq!(second.expect(DATA).await.payload, b"Streams(1000)");
+
+    let mut third = Client::connect(address).await;
+    assert_eq!(third.ask("/go").await, "ok", "it has slots of its own");
+}
+
+#[tokio::test]
+async fn stalled_streams_are_reset_once_they_hold_the_whole_window() {
+    let address = listen(Limits {
+        memory_timeout: Duration::ZERO,
+        ..Limits::default()
+    })
+    .await;
+    let [mut few, mut many] = [
+        Client::connect(address).await,
+        Client::connect(address).await,
+    ];
+    for (client, streams) in [(&mut few, 10), (&mut many, 128)] {
+        client.expect(WINDOW_UPDATE).await;
+        client.push(SETTINGS, 1, 0, b"");
+        for _ in 0..streams {
+            let stream = client.open("/hang", 0);
+            for _ in 0..4 {
+                client.push(DATA, 0, stream, &[0; 16_384]);
+            }
+        }
+    }
+    assert_eq!(few.ask("/go").await, "ok");
+    // The connection's window opens, and the streams are reset, in either order.
+    let (mut is_open, mut is_reset) = (false, false);
+    while !(is_open && is_reset) {
+        let frame = many.next().await.unwrap();
+        is_open |= (frame.kind, frame.stream) == (WINDOW_UPDATE, 0);
+        is_reset |= frame.kind == RESET && frame.payload == 11_u32.to_be_bytes();
+    }
+    few.open("/go", END_STREAM);
+    let frame = few.next().await.unwrap();
+    assert_eq!(frame.kind, HEADERS, "none of its streams was reset");
+}
+
+#[tokio::test]
+async fn only_a_client_that_could_answer_a_ping_is_disconnected() {
+    let address = listen(Limits {
+        ping_interval: Duration::from_millis(200),
+        ..Limits::default()
+    })
+    .await;
+    let mut slow = Client::connect(address).await;
+    slow.open("/large", END_STREAM);
+    slow.expect(HEADERS).await;
+
+    let mut silent = Client::connect(address).await;
+    silent.open("/hang", END_STREAM);
+    silent.expect(PING).await;
+    assert_eq!(silent.next().await.unwrap().kind, GOAWAY);
+
+    let ping = slow.expect(PING).await;
+    slow.push(PING, 1, 0, &ping.payload);
+    assert_eq!(slow.ask("/go").await, "ok");
+}
+
+/// The response is in the send buffer, and waits for the client's window.
+#[tokio::test]
+async fn a_connection_with_an_unsent_response_is_not_idle() {
+    let address = listen(Limits {
+        idle_timeout: Duration::from_millis(500),
+        ..Limits::default()
+    })
+    .await;
+    let mut slow = Client::connect(address).await;
+    // An initial window of one byte.
+    slow.push(SETTINGS, 0, 0, b"\0\x04\0\0\0\x01");
+    let stream = slow.open("/large", END_STREAM);
+    slow.expect(DATA).await;
+
+    let mut idle = Client::connect(address).await;
+    while idle.next().await.is_some() {}
+
+    slow.push(WINDOW_UPDATE, 0, stream, &60_000_u32.to_be_bytes());
+    while slow.expect(DATA).await.flags & END_STREAM == 0 {}
+}
