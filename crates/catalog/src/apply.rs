@@ -22,8 +22,8 @@ impl Catalog {
     /// Applies one command, all or nothing. The revision grows by one if anything changed.
     ///
     /// A command that comes a second time, because its first answer was lost, is answered as the first
-    /// was and changes nothing. [`Command::TakeProducerIds`] is the exception: ids that nobody uses cost
-    /// nothing.
+    /// was and changes nothing. [`Command::TakeProducerIds`] is an exception: ids that nobody uses cost
+    /// nothing. So is a [`Command::Guarded`] that changes its own basis, which is refused the second time.
     ///
     /// # Errors
     /// The [`Refusal`] says why nothing changed, and what to do.
@@ -134,6 +134,7 @@ impl Catalog {
             Command::RemoveUser { name, may_be_last } => self.remove_user(name, *may_be_last),
             Command::PutAcl(entry) => self.put_acl(entry),
             Command::DeleteAcl(entry) => self.delete_acl(entry),
+            Command::Guarded(guarded) => self.apply_guarded(guarded),
         }
     }
 

@@ -46,7 +46,7 @@ const VERSION_OF_SIGNING: u8 = 6;
 
 /// The format of everything in the catalog.
 #[derive(Debug)]
-struct Compact;
+pub(crate) struct Compact;
 
 impl Format for Compact {
     const NAME: &str = "the catalog's format";
@@ -54,7 +54,7 @@ impl Format for Compact {
 }
 
 type Reader<'a> = wire::codec::Reader<'a, Compact>;
-type Writer = wire::codec::Writer<Compact>;
+pub(crate) type Writer = wire::codec::Writer<Compact>;
 
 impl Command {
     /// Its bytes.

@@ -10,7 +10,7 @@ use model::{
 };
 
 use crate::{
-    AclEntry, Addresses, CopyChanges, NodeState, PublicKey, RaftId, Topic, TopicChanges,
+    AclEntry, Addresses, CopyChanges, Guarded, NodeState, PublicKey, RaftId, Topic, TopicChanges,
     TopicSettings, User,
 };
 
@@ -217,6 +217,8 @@ pub enum Command {
     PutAcl(AclEntry),
     /// Removes a rule.
     DeleteAcl(AclEntry),
+    /// A client's command, which is refused if the users or rules that authorized it have changed.
+    Guarded(Guarded),
 }
 
 /// How a partition is to be.

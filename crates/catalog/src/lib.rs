@@ -15,6 +15,7 @@ mod admit;
 mod apply;
 mod codec;
 mod command;
+mod guard;
 mod load;
 mod node;
 mod provisional;
@@ -38,6 +39,7 @@ pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, Us
 pub use admit::Claim;
 pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration};
+pub use guard::{Basis, Guarded};
 pub use load::Load;
 pub use node::{Addresses, Node, NodeState, RaftId};
 pub use provisional::ProvisionalTopic;

@@ -101,6 +101,9 @@ pub enum Refusal {
     /// Without users the cluster is open to everybody.
     #[error("this is the last user, and without users every client may do everything")]
     LastUser,
+    /// The guard of a command does not hold. The proposer must authorize its client again.
+    #[error("the users or rules that authorized the change have changed since")]
+    AccessChanged,
     /// One of that name, or of that identity, is there.
     #[error("topic '{0}' exists already")]
     TopicExists(String),

@@ -9,7 +9,7 @@ use model::BootId;
 use crate::{Catalog, Node};
 
 /// The newest version of commands and messages that this program understands.
-pub const NEWEST_VERSION: u8 = 10;
+pub const NEWEST_VERSION: u8 = 11;
 
 /// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
 const MARKER: [u8; 6] = *b"hark-v";

@@ -12,7 +12,8 @@ use crate::status::answering;
 impl Inner {
     /// Why a command must not be proposed by this controller, whatever the catalog would say to it.
     pub(crate) fn objection(&self, running: &Running, command: &Command) -> Option<Refusal> {
-        let (Command::RemoveNode { id, .. } | Command::ForgetDisk { id, .. }) = command else {
+        let (Command::RemoveNode { id, .. } | Command::ForgetDisk { id, .. }) = command.unguarded()
+        else {
             return None;
         };
         self.is_needed(running, *id).then(|| {

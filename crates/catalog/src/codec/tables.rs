@@ -10,9 +10,9 @@ use wire::coded;
 
 use super::{Compact, Reader, Writer};
 use crate::{
-    AclEntry, Addresses, Command, CopyChanges, CopySettings, Effect, Node, NodeState, Operation,
-    Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration, Resource, Succession,
-    Topic, TopicChanges, TopicSettings, User,
+    AclEntry, Addresses, Basis, Command, CopyChanges, CopySettings, Effect, Guarded, Node,
+    NodeState, Operation, Outcome, PartitionChange, PartitionState, RaftId, Refusal, Registration,
+    Resource, Succession, Topic, TopicChanges, TopicSettings, User,
 };
 
 coded! { Compact:
@@ -43,8 +43,10 @@ coded! { Compact:
         24 => AddKey { id, key },
         25 => SwapUser { user, before },
         26 => RemoveUser { name, may_be_last },
+        27 => Guarded(guarded),
         28 => DiscardTopic { id },
     }
+    enum Basis { 0 => Open, 1 => Anonymous, 2 => Account(user), 3 => AccountAndRules(user) }
     struct Succession { next, since, partitions, ends }
     struct PartitionChange { partition, expected_epoch, replicas, isr, leader }
     struct Registration { id, site, storage, boot, known_boots, addresses, rack, holder_is_alive, at }
@@ -98,9 +100,32 @@ coded! { Compact:
         24 => Limit(message),
         25 => HoldsGroups(id),
         26 => LastUser,
+        27 => AccessChanged,
     }
     struct RaftId { 0 }
     struct PartitionState { replicas, isr, leader, leader_epoch, epoch => Self::is_sound }
+}
+
+/// The kind of [`Command::Guarded`] in the table above.
+const GUARDED: u8 = 27;
+
+/// Basis, digest and command. Guards do not nest, which bounds the recursion.
+impl Coded<Compact> for Guarded {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.basis).put(&self.digest).put(&self.command);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (basis, digest) = from.get()?;
+        let is_nested = from.remaining().first() == Some(&GUARDED);
+        from.check(!is_nested, "guarded command")?;
+        let command = from.get()?;
+        Ok(Self {
+            basis,
+            digest,
+            command,
+        })
+    }
 }
 
 /// Exactly the text that it displays.

@@ -8,6 +8,7 @@ mod any;
 mod clusters;
 mod codec;
 mod copies;
+mod guard;
 mod identity;
 mod loss;
 mod nodes;

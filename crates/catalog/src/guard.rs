@@ -1,0 +1,95 @@
+//! Ties a client's command to the users and rules that authorized it.
+//!
+//! A node authorizes a client with the catalog that it has, which may be stale. The command therefore carries a digest of
+//! what the decision depended on, and is refused if that has changed. The catalog compares digests and evaluates no rule,
+//! so all releases apply a log alike, whatever rules mean to them.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+
+use sha2::{Digest as _, Sha256};
+
+use crate::codec::Writer;
+use crate::{ANONYMOUS, AclEntry, Catalog, Command, EVERYBODY, Effect};
+use crate::{Operation, Outcome, Refusal, Resource};
+
+/// The part of the users and rules that an authorization depends on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Basis {
+    /// Whether the cluster has users. Without any, it lets every client in.
+    Open,
+    /// The rules for [`ANONYMOUS`].
+    Anonymous,
+    /// The credential of this user.
+    Account(String),
+    /// The credential of this user, its rules, and those for [`EVERYBODY`].
+    AccountAndRules(String),
+}
+
+/// A command that applies only while its [`Basis`] is unchanged. See [`Catalog::guard`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Guarded {
+    pub(crate) basis: Basis,
+    pub(crate) digest: [u8; 32],
+    /// Never guarded itself.
+    pub(crate) command: Box<Command>,
+}
+
+impl Command {
+    /// Returns the command without its guard, if it has one.
+    #[must_use]
+    pub fn unguarded(&self) -> &Self {
+        match self {
+            Self::Guarded(guarded) => &guarded.command,
+            command => command,
+        }
+    }
+}
+
+impl Catalog {
+    /// Returns a command that has the effect of `command` in a catalog where `basis` is as in this one. Other catalogs
+    /// refuse it with [`Refusal::AccessChanged`].
+    #[must_use]
+    pub fn guard(&self, basis: Basis, command: &Command) -> Command {
+        Command::Guarded(Guarded {
+            digest: self.digest(&basis),
+            basis,
+            command: Box::new(command.unguarded().clone()),
+        })
+    }
+
+    pub(crate) fn apply_guarded(&mut self, guarded: &Guarded) -> Result<Outcome, Refusal> {
+        if self.digest(&guarded.basis) != guarded.digest {
+            return Err(Refusal::AccessChanged);
+        }
+        self.apply(&guarded.command)
+    }
+
+    /// Returns the SHA-256 of the basis in the catalog's encoding. Logs contain it, so it must never change.
+    fn digest(&self, basis: &Basis) -> [u8; 32] {
+        let mut bytes = Writer::default();
+        let (user, principals): (_, &[&str]) = match basis {
+            Basis::Open => return Sha256::digest([u8::from(!self.users.is_empty())]).into(),
+            Basis::Anonymous => (None, &[ANONYMOUS]),
+            Basis::Account(user) => (self.user(user), &[]),
+            Basis::AccountAndRules(user) => (self.user(user), &[user, EVERYBODY]),
+        };
+        bytes.put(&user.cloned());
+        for rule in principals.iter().flat_map(|name| self.rules_of(name)) {
+            bytes.put(rule);
+        }
+        Sha256::digest(bytes.finish()).into()
+    }
+
+    /// Returns the rules that name exactly this principal.
+    pub fn rules_of<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a AclEntry> {
+        let lowest = AclEntry {
+            principal: principal.into(),
+            operation: Operation::Read,
+            resource: Resource::Cluster,
+            effect: Effect::Allow,
+        };
+        let rules = self.acls.range(lowest..);
+        rules.take_while(move |rule| rule.principal == principal)
+    }
+}

@@ -1,0 +1,90 @@
+//! Guarded commands.
+
+use catalog::{AclEntry, Basis, Catalog, Command, Effect, Operation, Refusal, Resource, User};
+
+use crate::clusters::{cluster, create, refused, taken};
+
+fn user(name: &str, credential: u8) -> Command {
+    Command::PutUser(User {
+        name: name.to_owned(),
+        credential: vec![credential],
+    })
+}
+
+fn rule(principal: &str) -> Command {
+    Command::PutAcl(AclEntry {
+        principal: principal.to_owned(),
+        operation: Operation::Read,
+        resource: Resource::Cluster,
+        effect: Effect::Allow,
+    })
+}
+
+fn with_ann() -> Catalog {
+    let mut catalog = cluster(1);
+    taken(&mut catalog, &user("ann", 1));
+    catalog
+}
+
+#[test]
+fn a_guard_holds_until_its_basis_changes() {
+    let ann = || "ann".to_owned();
+    let bases = [
+        Basis::Open,
+        Basis::Anonymous,
+        Basis::Account(ann()),
+        Basis::AccountAndRules(ann()),
+    ];
+    // A change, and for each basis whether the guard survives it.
+    let rows = [
+        (create(2, "other", 1), [true, true, true, true]),
+        (user("bob", 1), [true, true, true, true]),
+        (rule("anna"), [true, true, true, true]),
+        (user("ann", 2), [true, true, false, false]),
+        (rule("ann"), [true, true, true, false]),
+        (rule("*"), [true, true, true, false]),
+        (rule("anonymous"), [true, false, true, true]),
+        (
+            Command::DeleteUser { name: ann() },
+            [false, true, false, false],
+        ),
+    ];
+    for (change, survivals) in rows {
+        for (basis, survives) in bases.iter().zip(survivals) {
+            let mut catalog = with_ann();
+            let guarded = catalog.guard(basis.clone(), &create(1, "t", 1));
+            taken(&mut catalog, &change);
+            match survives {
+                true => drop(taken(&mut catalog, &guarded)),
+                false => assert_eq!(refused(&mut catalog, &guarded), Refusal::AccessChanged),
+            }
+        }
+    }
+}
+
+/// Logs contain digests, so a later release must compute the same ones.
+#[test]
+fn the_digest_is_that_of_the_documented_bytes() {
+    let mut catalog = with_ann();
+    taken(&mut catalog, &rule("*"));
+    let basis = Basis::AccountAndRules("ann".to_owned());
+    let bytes = catalog
+        .guard(basis, &Command::TakeProducerIds { count: 1 })
+        .encode();
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(
+        hex,
+        "011b0303616e6e77eb4c820fab20e7620e2498c9650259f28b858040ad03ccb6f1256747d45a150b01"
+    );
+}
+
+#[test]
+fn guards_do_not_nest() {
+    let catalog = with_ann();
+    let guarded = catalog.guard(Basis::Open, &rule("ann"));
+    assert_eq!(catalog.guard(Basis::Open, &guarded), guarded);
+    let bytes = guarded.encode();
+    // Kind, basis and digest once more.
+    let nested = [&bytes[..35], &bytes[1..]].concat();
+    assert!(Command::decode(&bytes).is_ok() && Command::decode(&nested).is_err());
+}
