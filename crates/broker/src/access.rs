@@ -1,8 +1,10 @@
 //! Who a client is, and what it may do.
 //!
-//! The node that a client talks to decides, by the catalog that it has. What it asks of other nodes carries no principal.
+//! The node that a client talks to decides, by the catalog that it has. Its requests to other nodes carry no principal. A
+//! change also needs a [`Permit`], which checks the right against the catalog that is changed.
 
 mod log_in;
+mod permit;
 mod principal;
 mod users;
 
@@ -16,6 +18,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 
 use self::log_in::Logins;
+pub(crate) use self::permit::{Claim, Permit, Right};
 pub use self::principal::Principal;
 use self::principal::Who;
 use crate::api::{LoginMode, LoginOptions};
@@ -62,12 +65,36 @@ impl Access {
         if principal.is_owner() {
             return Ok(());
         }
-        let catalog = self.node.catalog();
-        if self.has_all_rights(options, principal, &catalog)?
-            || self
-                .rules(&catalog)
-                .allow(principal.user(), operation, resource)
-        {
+        let right = Right::To(operation, resource);
+        self.check_in(&self.node.catalog(), options, principal, right)
+    }
+
+    /// Checks a right against one catalog.
+    fn check_in(
+        &self,
+        catalog: &Arc<Catalog>,
+        options: &LoginOptions,
+        principal: &Principal,
+        right: Right<'_>,
+    ) -> Result<(), Denied> {
+        if self.has_all_rights(options, principal, catalog)? {
+            return Ok(());
+        }
+        let (rules, user) = (self.rules(catalog), principal.user());
+        let (operation, resource) = match right {
+            Right::Login => return Ok(()),
+            Right::To(operation, resource) => (operation, resource),
+            Right::ToCreateByPublishing(name) => {
+                let topic = Resource::Topic(name);
+                if rules.deny(user, Operation::Create, topic) {
+                    return Err(Denied::Right(format!(
+                        "{topic} does not exist, and a rule denies this client the right 'create'"
+                    )));
+                }
+                (Operation::Write, topic)
+            }
+        };
+        if rules.allow(user, operation, resource) {
             return Ok(());
         }
         let right = login::operation_name(operation);
@@ -105,7 +132,7 @@ impl Access {
             LoginMode::Required
         } else if catalog.users().next().is_none() && !options.awaits_first_user {
             LoginMode::Off
-        } else if self.rules(catalog).name_anonymous() {
+        } else if self.rules(catalog).admit_anonymous() {
             LoginMode::Optional
         } else {
             LoginMode::Required

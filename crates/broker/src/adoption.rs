@@ -18,6 +18,7 @@ use catalog::{Command, ProvisionalTopic, Refusal};
 use model::{PartitionId, TopicId};
 use tokio::time::{sleep, timeout};
 
+use crate::access::Permit;
 use crate::error::{PublishError, TopicError};
 use crate::metadata::provisional::{Entry, Stage};
 use crate::node::Node;
@@ -187,7 +188,10 @@ impl Adoption {
         if bounds.start == bounds.end {
             return Ok(());
         }
-        let (target, _) = self.topics.find_or_create_gossiped(&topic.name).await?;
+        let (target, _) = self
+            .topics
+            .find_or_create_gossiped(&topic.name, Permit::Node)
+            .await?;
         // Replicas of different lengths are cut into different batches.
         let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);
         let republished = self

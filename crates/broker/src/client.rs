@@ -1,7 +1,7 @@
 //! What a door gets: the broker's operations, each behind one check of the caller's rights.
 //!
 //! The services are a private field of [`gate`], and only its `authorize` hands them out. An operation that forgets the
-//! check does not compile.
+//! check does not compile. `authorize_change` adds the permit without which the services change nothing in the catalog.
 
 mod access;
 mod cluster;

@@ -29,6 +29,7 @@ use self::forward::Forwarded;
 use self::gossiped::{drained, is_drained};
 use self::producer_ids::ProducerIds;
 use self::sources::Publishers;
+use crate::access::Permit;
 use crate::api::{Acks, Publish, Published, Receipt};
 use crate::error::{PublishError, TopicError};
 use crate::gossip::Gossip;
@@ -76,13 +77,15 @@ impl Publishing {
         })
     }
 
-    /// Publishes records, and returns a receipt for each in their order; none with [`Acks::None`].
+    /// Publishes records, and returns a receipt for each in their order; none with [`Acks::None`]. `permit` is for
+    /// creating a missing topic.
     pub(crate) async fn publish(
         &self,
         publish: Publish,
         acks: Acks,
+        permit: Permit<'_>,
     ) -> Result<Vec<Receipt>, PublishError> {
-        let Published { receipts, refusal } = self.publish_each(publish, acks).await?;
+        let Published { receipts, refusal } = self.publish_each(publish, acks, permit).await?;
         let Some(cause) = refusal else {
             return Ok(receipts.into_iter().flatten().collect());
         };
@@ -101,11 +104,12 @@ impl Publishing {
         &self,
         publish: Publish,
         acks: Acks,
+        permit: Permit<'_>,
     ) -> Result<Published, PublishError> {
         if publish.records.is_empty() {
             return Err(PublishError::Empty);
         }
-        let topic = self.topics.topic_to_publish(&publish.topic).await?;
+        let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
         let checked = &self.check(&topic, acks).await?;
         let now = checked.time(self.node.time());
         let (batches, entries) =
@@ -131,7 +135,8 @@ impl Publishing {
         let refusal = match (refusal, publish) {
             (Some(cause), Some(rest)) if *cause == PublishError::Succeeded || is_drained(cause) => {
                 let former = (*cause == PublishError::Succeeded).then_some(&topic);
-                let published = Box::pin(self.publish_rest(former, rest, &mut receipts, acks));
+                let published =
+                    Box::pin(self.publish_rest(former, rest, &mut receipts, acks, permit));
                 published.await.err()
             }
             (refusal, _) => refusal.cloned(),
@@ -146,15 +151,16 @@ impl Publishing {
         index: PartitionIndex,
         batch: Batch,
         acks: Acks,
+        permit: Permit<'_>,
     ) -> Result<Option<Receipt>, PublishError> {
         check_flags(&batch)?;
         let topic = match id {
             Some(id) if self.topics.any_by_id(id).is_none() && self.topics.is_merged(id).await => {
                 let meant = PartitionId { topic: id, index };
-                return Box::pin(self.append_to_merged(name, meant, batch, acks)).await;
+                return Box::pin(self.append_to_merged(name, meant, batch, acks, permit)).await;
             }
             Some(id) => self.topic_meant(name, id).await?,
-            None => self.topics.topic_to_publish(name).await?,
+            None => self.topics.topic_to_publish(name, permit).await?,
         };
         // A batch that nobody else holds is given its place without being copied.
         let is_held = topic.is_former() || topic.has_copies();

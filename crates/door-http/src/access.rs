@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode};
 use broker::{AccessError, TokenDescription, UserChanges, UserDescription};
 use http_api::{
     Acl, AclsAnswer, ChangeUserRequest, CreateTokenRequest, CreateUserRequest, DeletedAnswer,
-    EffectName, SecretText, TokenAnswer, UserAnswer, UsersAnswer, WhoamiAnswer,
+    EffectName, SecretText, TokenAnswer, UserAnswer, UsersAnswer, WARNING_HEADER, WhoamiAnswer,
 };
 use login::{AclEntry, Effect};
 use serde::Deserialize;
@@ -120,8 +120,13 @@ pub(crate) async fn rules(door: Door, _: NoQuery) -> Reply {
 /// `POST /admin/acls`
 pub(crate) async fn add_rule(door: Door, _: NoQuery, Json(request, _memory): Json<Acl>) -> Reply {
     let rule = rule(request)?;
-    door.client().add_rule(&rule).await?;
-    reply::ok(&acl(&rule))
+    let warnings = door.client().add_rule(&rule).await?;
+    let mut response = reply::ok(&acl(&rule))?;
+    for warning in warnings {
+        let value = HeaderValue::from_static(warning);
+        response.headers_mut().append(WARNING_HEADER, value);
+    }
+    Ok(response)
 }
 
 /// `DELETE /admin/acls`

@@ -193,6 +193,10 @@ impl Door {
                 "other machines can reach this address, and there is no login: all of them can read and write \
                  everything. Add the first user with `hark user add NAME --admin`",
             ),
+            _ if self.client.is_open_to_takeover() => Some(
+                "other machines can reach this address, and a rule lets clients without a login change users and \
+                 rules. See `hark acl list anonymous`",
+            ),
             _ if is_exposed && tls.is_none() => Some(
                 "other machines can reach this address, and there is no TLS: their passwords and tokens travel in \
                  clear. Use --tls-cert and --tls-key",

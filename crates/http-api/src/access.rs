@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::lists::{Acls, Nodes, Tokens, Users, list};
 
+/// The header, once for each warning, in the answer to `POST /admin/acls`. Released clients refuse new fields in its body.
+pub const WARNING_HEADER: &str = "hark-warning";
+
 /// A password or a token in JSON. It is never printed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]

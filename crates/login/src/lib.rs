@@ -5,6 +5,7 @@
 //! down guessing. [`Rules`] say what the user may do.
 
 mod account;
+mod advice;
 mod names;
 mod proof;
 mod rejected;
@@ -15,6 +16,7 @@ mod token;
 mod verified;
 
 pub use account::{Account, TokenEntry};
+pub use advice::rule_warnings;
 pub use catalog::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource as Pattern};
 pub use names::{
     Invalid, applies_to, check_no_credential, check_password, check_rule, check_token_name,

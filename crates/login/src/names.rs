@@ -118,7 +118,9 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), Invalid> {
         Pattern::Cluster => Ok(()),
         Pattern::Topic(pattern) => check_topics(pattern),
         Pattern::Group(name) | Pattern::TransactionalId(name) => {
-            check_length("the name in a rule", name, GROUP_NAME_BYTES_MAX + 1)
+            // The star of a prefix, or the backslash of a literal star, is no part of a name.
+            let max = GROUP_NAME_BYTES_MAX + usize::from(name.ends_with('*'));
+            check_length("the name in a rule", name, max)
         }
     }
 }
@@ -228,6 +230,13 @@ mod tests {
         ];
         for (text, is_valid) in rows {
             assert_eq!(check_rule(&rule(text)).is_ok(), is_valid, "{text}");
+        }
+        let longest = format!("allow ann read group {}", "g".repeat(GROUP_NAME_BYTES_MAX));
+        for (end, is_valid) in [("", true), ("*", true), ("g", false)] {
+            assert_eq!(
+                check_rule(&rule(&(longest.clone() + end))).is_ok(),
+                is_valid
+            );
         }
     }
 

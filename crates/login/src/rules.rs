@@ -1,5 +1,6 @@
 //! What the rules allow. A question costs a few lookups, however many rules there are.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
 
@@ -28,6 +29,7 @@ pub struct Rules(HashMap<String, Rights>);
 
 #[derive(Debug, Default)]
 struct Rights {
+    has_allowance: bool,
     cluster: Verdict,
     topics: Names,
     groups: Names,
@@ -43,9 +45,16 @@ struct Names {
 
 /// Two sets of operations, as bits.
 #[derive(Debug, Clone, Copy, Default)]
-struct Verdict {
+pub(crate) struct Verdict {
     allowed: u16,
     denied: u16,
+}
+
+/// The names that the name in a rule matches.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Scope<'a> {
+    Exact(Cow<'a, str>),
+    Prefix(&'a str),
 }
 
 impl Rules {
@@ -62,25 +71,44 @@ impl Rules {
                 Pattern::TransactionalId(_) => continue,
             };
             *verdict = verdict.and(Verdict::of(rule));
+            rights.has_allowance |= rule.effect == Effect::Allow;
         }
         Self(index)
     }
 
-    /// Whether a user may do this; `None` is a client that has not logged in. It may if a rule allows it and none
-    /// denies it.
+    /// Returns whether a rule allows this and none denies it. `None` is a client that has not logged in.
     #[must_use]
     pub fn allow(&self, user: Option<&str>, operation: Operation, resource: Resource<'_>) -> bool {
-        let mut verdict = self.verdict(user, resource);
-        if operation == Create {
-            verdict = verdict.and(self.verdict(user, Resource::Cluster));
-        }
+        let verdict = self.verdict_on(user, operation, resource);
         verdict.allowed & !verdict.denied & bit(operation) != 0
     }
 
-    /// Whether any rule is about clients that have not logged in.
+    /// Returns whether a rule explicitly denies this.
     #[must_use]
-    pub fn name_anonymous(&self) -> bool {
-        self.0.contains_key(ANONYMOUS)
+    pub fn deny(&self, user: Option<&str>, operation: Operation, resource: Resource<'_>) -> bool {
+        self.verdict_on(user, operation, resource).denied & bit(operation) != 0
+    }
+
+    /// Returns whether a rule allows anything to clients that have not logged in. Denials alone open nothing.
+    #[must_use]
+    pub fn admit_anonymous(&self) -> bool {
+        self.0
+            .get(ANONYMOUS)
+            .is_some_and(|rights| rights.has_allowance)
+    }
+
+    /// `create` on the cluster counts for every topic.
+    fn verdict_on(
+        &self,
+        user: Option<&str>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Verdict {
+        let verdict = self.verdict(user, resource);
+        match operation {
+            Create => verdict.and(self.verdict(user, Resource::Cluster)),
+            _ => verdict,
+        }
     }
 
     fn verdict(&self, user: Option<&str>, resource: Resource<'_>) -> Verdict {
@@ -95,13 +123,29 @@ impl Rules {
     }
 }
 
+impl<'a> Scope<'a> {
+    pub(crate) fn of(pattern: &'a str) -> Self {
+        match (pattern.strip_suffix("\\*"), pattern.strip_suffix('*')) {
+            (Some(before), _) => Self::Exact(format!("{before}*").into()),
+            (None, Some(prefix)) => Self::Prefix(prefix),
+            (None, None) => Self::Exact(pattern.into()),
+        }
+    }
+
+    /// Returns the name or the prefix.
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            Self::Exact(name) => name,
+            Self::Prefix(prefix) => prefix,
+        }
+    }
+}
+
 impl Names {
     fn entry(&mut self, pattern: &str) -> &mut Verdict {
-        if let Some(before) = pattern.strip_suffix("\\*") {
-            return self.exact.entry(format!("{before}*")).or_default();
-        }
-        let Some(prefix) = pattern.strip_suffix('*') else {
-            return self.exact.entry(pattern.to_owned()).or_default();
+        let prefix = match Scope::of(pattern) {
+            Scope::Exact(name) => return self.exact.entry(name.into_owned()).or_default(),
+            Scope::Prefix(prefix) => prefix,
         };
         if !self.lengths.contains(&prefix.len()) {
             self.lengths.push(prefix.len());
@@ -118,13 +162,8 @@ impl Names {
 }
 
 impl Verdict {
-    fn of(rule: &AclEntry) -> Self {
-        let covered = match rule.operation {
-            All => u16::MAX,
-            Admin => !(bit(Read) | bit(Write) | bit(IdempotentWrite)),
-            Alter => bit(Alter) | bit(AlterConfigs),
-            operation => bit(operation),
-        };
+    pub(crate) fn of(rule: &AclEntry) -> Self {
+        let covered = covered_by(rule.operation);
         // A client that may use something may see it. Creating topics or producers reveals nothing of the cluster.
         let shows = rule.resource != Pattern::Cluster
             || matches!(rule.operation, Alter | AlterConfigs | DescribeConfigs);
@@ -136,11 +175,31 @@ impl Verdict {
         Self { allowed, denied }
     }
 
+    /// Returns whether this denies every operation that `rule` names.
+    pub(crate) const fn overrides(self, rule: &AclEntry) -> bool {
+        covered_by(rule.operation) & !self.denied == 0
+    }
+
+    /// Returns whether this denies an operation that `rule` allows.
+    pub(crate) fn restricts(self, rule: &AclEntry) -> bool {
+        Self::of(rule).allowed & self.denied != 0
+    }
+
     const fn and(self, other: Self) -> Self {
         Self {
             allowed: self.allowed | other.allowed,
             denied: self.denied | other.denied,
         }
+    }
+}
+
+/// Returns the operations that one in a rule stands for.
+const fn covered_by(operation: Operation) -> u16 {
+    match operation {
+        All => u16::MAX,
+        Admin => !(bit(Read) | bit(Write) | bit(IdempotentWrite)),
+        Alter => bit(Alter) | bit(AlterConfigs),
+        operation => bit(operation),
     }
 }
 
@@ -237,6 +296,13 @@ pub(crate) mod tests {
             operation: parse_operation(words[2]).unwrap(),
             resource: parse_pattern(words[3], words.get(4).map(|it| (*it).to_owned())).unwrap(),
         }
+    }
+
+    #[test]
+    fn denials_alone_do_not_admit_anonymous_clients() {
+        let denial = rule("deny anonymous all topic *");
+        assert!(!Rules::new([&denial]).admit_anonymous());
+        assert!(Rules::new([&denial, &rule("allow anonymous describe cluster")]).admit_anonymous());
     }
 
     #[test]

@@ -52,9 +52,31 @@ impl Principal {
         matches!(self.0, Who::Owner)
     }
 
-    pub(crate) fn is_by_token(&self) -> bool {
-        let means = self.session().map(|session| session.means);
-        matches!(means, Some(Means::Token(_)))
+    /// Checks that this login may set its own user's password. A password never expires, and an administrator may have
+    /// left it out on purpose, so only a password can replace one.
+    pub(crate) fn check_own_password(&self) -> Result<(), Denied> {
+        let means = match self.session().map(|session| session.means) {
+            Some(Means::Token(_)) => "token",
+            Some(Means::Certificate) => "certificate",
+            Some(Means::Password(_)) | None => return Ok(()),
+        };
+        Err(Denied::Right(format!(
+            "a {means} cannot set the password of its own user; log in with the password, or ask another administrator"
+        )))
+    }
+
+    /// Checks that this login may create a token for its own user that expires at this time.
+    pub(crate) fn check_own_token(&self, expires: Option<Timestamp>) -> Result<(), Denied> {
+        let why = match self.session().map(|it| (it.means, it.expires)) {
+            Some((Means::Token(_), _)) => {
+                "a token cannot create tokens for its own user; log in with the password, or ask another administrator"
+            }
+            Some((_, Some(end))) if expires.is_none_or(|expires| expires > end) => {
+                "a token cannot outlive the certificate that creates it; choose a shorter --expires (expires_in_ms)"
+            }
+            _ => return Ok(()),
+        };
+        Err(Denied::Right(why.to_owned()))
     }
 
     /// Until its login expires, if it does.

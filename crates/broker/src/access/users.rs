@@ -2,17 +2,17 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Duration;
 
 use catalog::{Catalog, Command, Refusal, User};
 use login::{Account, AclEntry, PasswordKeys, Secret, Token, TokenEntry};
+use model::Timestamp;
 use model::limits::TOKENS_PER_USER_MAX;
 
-use super::Access;
 use super::principal::account_of;
+use super::{Access, Permit};
 use crate::api::{TokenDescription, UserChanges, UserDescription};
 use crate::blocking::unblock;
-use crate::error::AccessError;
+use crate::error::{AccessError, Denied};
 use crate::remote::version::VERSION_OF_USERS;
 use crate::seams::ProposeError;
 
@@ -36,12 +36,19 @@ impl Access {
         name: &str,
         changes: UserChanges,
         is_new: bool,
+        permit: Permit<'_>,
     ) -> Result<UserDescription, AccessError> {
         login::check_user_name(name)?;
         if is_new {
             login::check_no_credential(name)?;
         }
-        let is_first = is_new && self.catalog_to_change().await?.users().next().is_none();
+        let is_first = is_new
+            && self
+                .catalog_to_change(permit)
+                .await?
+                .users()
+                .next()
+                .is_none();
         if is_first {
             // Nodes of older releases must be up: after a restart they would not ask whether they missed the first user.
             let agreed = self.remote.agree_on_version(VERSION_OF_USERS).await;
@@ -51,7 +58,7 @@ impl Access {
             Some(password) => Some(self.keys_of(password).await?),
             None => None,
         };
-        let changed = self.change_account(name, is_new, |account| {
+        let changed = self.change_account(name, is_new, permit, |account| {
             account.is_admin = changes.is_admin.unwrap_or(account.is_admin);
             account.password = keys.clone().or_else(|| account.password.take());
             Ok(())
@@ -79,14 +86,14 @@ impl Access {
         &self,
         name: &str,
         may_be_last: bool,
+        permit: Permit<'_>,
     ) -> Result<(), AccessError> {
         let name = name.to_owned();
-        if self.catalog_to_change().await?.user(&name).is_none() {
+        if self.catalog_to_change(permit).await?.user(&name).is_none() {
             return Err(AccessError::UnknownUser(name));
         }
-        Ok(self
-            .propose(Command::RemoveUser { name, may_be_last })
-            .await?)
+        let command = Command::RemoveUser { name, may_be_last };
+        Ok(self.propose(command, permit).await??)
     }
 
     /// The new token, and its text, which is stored nowhere.
@@ -94,7 +101,8 @@ impl Access {
         &self,
         user: &str,
         name: &str,
-        lifetime: Option<Duration>,
+        expires: Option<Timestamp>,
+        permit: Permit<'_>,
     ) -> Result<(TokenDescription, Secret), AccessError> {
         login::check_token_name(name)?;
         let ((token, text), now) = (Token::generate(user, &*self.node.entropy), self.node.time());
@@ -102,9 +110,9 @@ impl Access {
             name: name.to_owned(),
             hash: token.hash,
             created: now,
-            expires: lifetime.map(|time| now.after(time)),
+            expires,
         };
-        let added = self.change_account(user, false, |Account { tokens, .. }| {
+        let added = self.change_account(user, false, permit, |Account { tokens, .. }| {
             // Expired ones stay listed until their name or their place is needed.
             let is_full = tokens.len() >= TOKENS_PER_USER_MAX;
             tokens.retain(|it| !(it.has_expired(now) && (is_full || it.name == name)));
@@ -122,8 +130,13 @@ impl Access {
         Ok((described_token(entry), text))
     }
 
-    pub(crate) async fn revoke_token(&self, user: &str, name: &str) -> Result<(), AccessError> {
-        let revoked = self.change_account(user, false, |Account { tokens, .. }| {
+    pub(crate) async fn revoke_token(
+        &self,
+        user: &str,
+        name: &str,
+        permit: Permit<'_>,
+    ) -> Result<(), AccessError> {
+        let revoked = self.change_account(user, false, permit, |Account { tokens, .. }| {
             let at = tokens.iter().position(|it| it.name == name);
             tokens.remove(at.ok_or_else(|| AccessError::UnknownToken(name.to_owned()))?);
             Ok(())
@@ -131,18 +144,31 @@ impl Access {
         revoked.await.map(drop)
     }
 
-    /// Idempotent.
-    pub(crate) async fn add_rule(&self, rule: AclEntry) -> Result<(), AccessError> {
+    /// Adds a rule. Idempotent.
+    pub(crate) async fn add_rule(
+        &self,
+        rule: AclEntry,
+        permit: Permit<'_>,
+    ) -> Result<(), AccessError> {
         login::check_rule(&rule)?;
-        self.catalog_to_change().await?;
-        Ok(self.propose(Command::PutAcl(rule)).await?)
+        self.catalog_to_change(permit).await?;
+        Ok(self.propose(Command::PutAcl(rule), permit).await??)
     }
 
-    pub(crate) async fn remove_rule(&self, rule: AclEntry) -> Result<(), AccessError> {
-        if !self.catalog_to_change().await?.acls().any(|it| *it == rule) {
+    pub(crate) async fn remove_rule(
+        &self,
+        rule: AclEntry,
+        permit: Permit<'_>,
+    ) -> Result<(), AccessError> {
+        if !self
+            .catalog_to_change(permit)
+            .await?
+            .acls()
+            .any(|it| *it == rule)
+        {
             return Err(AccessError::UnknownRule);
         }
-        Ok(self.propose(Command::DeleteAcl(rule)).await?)
+        Ok(self.propose(Command::DeleteAcl(rule), permit).await??)
     }
 
     /// Applies `change` to the newest account, and again if another change came first.
@@ -150,10 +176,11 @@ impl Access {
         &self,
         name: &str,
         is_new: bool,
+        permit: Permit<'_>,
         change: impl Fn(&mut Account) -> Result<(), AccessError>,
     ) -> Result<Account, AccessError> {
         loop {
-            let catalog = self.catalog_to_change().await?;
+            let catalog = self.catalog_to_change(permit).await?;
             let before = catalog.user(name);
             let mut account = match (before, is_new) {
                 (None, true) => Account::default(),
@@ -167,24 +194,36 @@ impl Access {
                 credential: account.encode(),
             };
             let before = before.map(|user| user.credential.clone());
-            match self.propose(Command::SwapUser { user, before }).await {
+            match self
+                .propose(Command::SwapUser { user, before }, permit)
+                .await?
+            {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
                 swapped => return Ok(swapped.map(|()| account)?),
             }
         }
     }
 
-    /// The newest catalog, once all nodes know users.
-    async fn catalog_to_change(&self) -> Result<Arc<Catalog>, AccessError> {
+    /// Returns the newest catalog, once all nodes know users. The permit holds in it, so a refusal that names its users
+    /// reaches no client that has lost its right.
+    async fn catalog_to_change(&self, permit: Permit<'_>) -> Result<Arc<Catalog>, AccessError> {
         self.node.registration.check()?;
         let known = self.remote.know_version(VERSION_OF_USERS).await;
         known.map_err(unavailable)?;
-        self.node.cluster.fresh().await.map_err(unavailable)
+        let catalog = self.node.cluster.fresh().await.map_err(unavailable)?;
+        permit.check()?;
+        Ok(catalog)
     }
 
     /// Makes a change that also holds on a node that crashes at once and restarts without a majority.
-    async fn propose(&self, command: Command) -> Result<(), ProposeError> {
-        self.node.cluster.propose(command).await?;
+    async fn propose(
+        &self,
+        command: Command,
+        permit: Permit<'_>,
+    ) -> Result<Result<(), ProposeError>, Denied> {
+        if let Err(error) = permit.propose(&self.node, command).await? {
+            return Ok(Err(error));
+        }
         // A node stores that a command is committed with the next one that it stores. The controller knows it now, the
         // others after one more. These commands change nothing, and the change stands without them.
         for _ in 0..2 {
@@ -199,7 +238,7 @@ impl Access {
                 break;
             }
         }
-        Ok(())
+        Ok(Ok(()))
     }
 
     async fn keys_of(&self, password: Secret) -> Result<PasswordKeys, AccessError> {

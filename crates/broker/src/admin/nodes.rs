@@ -4,6 +4,7 @@ use catalog::{Command, NodeState};
 use model::{Incarnation, NodeId};
 
 use super::Admin;
+use crate::access::Permit;
 use crate::error::NodeError;
 
 /// What an operator changes about a node.
@@ -35,6 +36,7 @@ impl Admin {
         &self,
         id: NodeId,
         change: NodeChange,
+        permit: Permit<'_>,
     ) -> Result<(), NodeError> {
         self.node.registration.check()?;
         let command = match change {
@@ -62,7 +64,7 @@ impl Admin {
                 }
             }
         };
-        self.node.cluster.propose(command).await?;
+        permit.propose(&self.node, command).await??;
         Ok(())
     }
 

@@ -8,93 +8,145 @@ use login::{AclEntry, Secret};
 use super::Operation::Alter;
 use super::Resource::Cluster;
 use super::{Call, Client, call};
+use crate::access::Right;
 use crate::api::{TokenDescription, UserChanges, UserDescription};
 use crate::error::AccessError;
 
 type Change<'a, T> = Call<'a, T, AccessError>;
 
+/// The right to change all users and rules.
+const MANAGE: Right<'static> = Right::To(Alter, Cluster);
+
 impl<'a> Client {
-    /// Adds a user. With the first one, clients have to log in.
+    /// Adds a user. With the first one, clients without a login have only the rights of `anonymous`.
     pub fn add_user(&'a self, name: &'a str, settings: UserChanges) -> Change<'a, UserDescription> {
-        call(self.authorize_for_user(name, false), |access| async move {
-            let user = access.set_user(name, settings, true).await?;
-            self.log(
-                "added a user",
-                name,
-                format_args!("admin: {}", user.is_admin),
-            );
-            Ok(user)
-        })
+        call(
+            self.authorize_change(MANAGE),
+            |(services, permit)| async move {
+                let user = services
+                    .access
+                    .set_user(name, settings, true, permit)
+                    .await?;
+                self.log(
+                    "added a user",
+                    name,
+                    format_args!("admin: {}", user.is_admin),
+                );
+                Ok(user)
+            },
+        )
     }
 
-    /// Changes a user. Each may change its own password, but not with a token.
+    /// Changes a user. Users may change their own password, if they are logged in with it.
     pub fn change_user(
         &'a self,
         name: &'a str,
         changes: UserChanges,
     ) -> Change<'a, UserDescription> {
-        let granted = match changes.is_admin {
-            Some(_) => self.authorize_for_user(name, false),
-            None => self.authorize_secret_of(name),
+        let right = match changes.is_admin {
+            Some(_) => MANAGE,
+            None => self.right_to_manage(name),
         };
-        call(granted, |access| async move {
-            let is_new = changes.password.is_some();
-            let user = access.set_user(name, changes, false).await?;
-            let what = format_args!("admin: {}, new password: {is_new}", user.is_admin);
-            self.log("changed a user", name, what);
-            Ok(user)
-        })
+        call(
+            self.authorize_change(right),
+            |(services, permit)| async move {
+                let has_password = changes.password.is_some();
+                if has_password && self.is_user(name) {
+                    self.caller().principal.check_own_password()?;
+                }
+                let user = services
+                    .access
+                    .set_user(name, changes, false, permit)
+                    .await?;
+                let what = format_args!("admin: {}, new password: {has_password}", user.is_admin);
+                self.log("changed a user", name, what);
+                Ok(user)
+            },
+        )
     }
 
     /// Removes a user with its tokens and rules. Without the last one the cluster is open again.
     pub fn delete_user(&'a self, name: &'a str, may_be_last: bool) -> Change<'a, ()> {
-        call(self.authorize_for_user(name, false), |access| async move {
-            access.delete_user(name, may_be_last).await?;
-            self.log("deleted a user", name, "with its tokens and rules");
-            Ok(())
-        })
+        call(
+            self.authorize_change(MANAGE),
+            |(services, permit)| async move {
+                services
+                    .access
+                    .delete_user(name, may_be_last, permit)
+                    .await?;
+                self.log("deleted a user", name, "with its tokens and rules");
+                Ok(())
+            },
+        )
     }
 
-    /// Creates a token, which has the rights of its user. Each user may create its own, but not with another token.
+    /// Creates a token, which has the rights of its user. Users may create their own with a password, or with a certificate
+    /// that outlives the token.
     pub fn add_token(
         &'a self,
         user: &'a str,
         name: &'a str,
         lifetime: Option<Duration>,
     ) -> Change<'a, (TokenDescription, Secret)> {
-        let granted = self.authorize_secret_of(user);
-        call(granted, |access| async move {
-            let token = access.add_token(user, name, lifetime).await?;
+        let granted = self.authorize_change(self.right_to_manage(user));
+        call(granted, |(services, permit)| async move {
+            let expires = lifetime.map(|lifetime| self.now().after(lifetime));
+            if self.is_user(user) {
+                self.caller().principal.check_own_token(expires)?;
+            }
+            let token = services
+                .access
+                .add_token(user, name, expires, permit)
+                .await?;
             self.log("added a token", user, name);
             Ok(token)
         })
     }
 
-    /// Ends a token at once. Each user may revoke its own.
+    /// Ends a token at once. Users may revoke their own.
     pub fn revoke_token(&'a self, user: &'a str, name: &'a str) -> Change<'a, ()> {
-        call(self.authorize_for_user(user, true), |access| async move {
-            access.revoke_token(user, name).await?;
+        let granted = self.authorize_change(self.right_to_manage(user));
+        call(granted, |(services, permit)| async move {
+            services.access.revoke_token(user, name, permit).await?;
             self.log("revoked a token", user, name);
             Ok(())
         })
     }
 
-    /// Adds a rule. Idempotent.
-    pub fn add_rule(&'a self, rule: &'a AclEntry) -> Change<'a, ()> {
-        call(self.authorize(Alter, Cluster), |services| async move {
-            services.access.add_rule(rule.clone()).await?;
-            self.log_rule("added a rule", rule);
-            Ok(())
-        })
+    /// Adds a rule. Idempotent. Returns warnings if the rule will not have its obvious effect.
+    pub fn add_rule(&'a self, rule: &'a AclEntry) -> Change<'a, Vec<&'static str>> {
+        call(
+            self.authorize_change(MANAGE),
+            |(services, permit)| async move {
+                services.access.add_rule(rule.clone(), permit).await?;
+                self.log_rule("added a rule", rule);
+                Ok(self.rule_warnings(rule))
+            },
+        )
     }
 
     /// Removes a rule.
     pub fn remove_rule(&'a self, rule: &'a AclEntry) -> Change<'a, ()> {
-        call(self.authorize(Alter, Cluster), |services| async move {
-            services.access.remove_rule(rule.clone()).await?;
-            self.log_rule("removed a rule", rule);
-            Ok(())
-        })
+        call(
+            self.authorize_change(MANAGE),
+            |(services, permit)| async move {
+                services.access.remove_rule(rule.clone(), permit).await?;
+                self.log_rule("removed a rule", rule);
+                Ok(())
+            },
+        )
+    }
+
+    /// Returns the right that the caller needs for this user's password and tokens.
+    fn right_to_manage(&self, user: &str) -> Right<'static> {
+        match self.is_user(user) {
+            true => Right::Login,
+            false => MANAGE,
+        }
+    }
+
+    fn is_user(&self, name: &str) -> bool {
+        self.caller().principal.user() == Some(name)
     }
 
     fn log_rule(&self, change: &str, rule: &AclEntry) {

@@ -9,6 +9,7 @@ use seglog::Waits;
 use super::Operation::{Alter, Describe};
 use super::Resource::Cluster;
 use super::{Call, Client, call};
+use crate::access::Right;
 use crate::admin::nodes::NodeChange;
 use crate::api::{Counters, GroupDescription, NodeHealth, NodeStatus};
 use crate::directory::NodeNames;
@@ -28,8 +29,9 @@ impl Client {
 
     /// Changes a node of the cluster. The caller may see the result.
     pub fn change_node(&self, id: NodeId, change: NodeChange) -> Call<'_, Monitor, NodeError> {
-        call(self.authorize(Alter, Cluster), |services| async move {
-            services.admin.change_node(id, change).await?;
+        let granted = self.authorize_change(Right::To(Alter, Cluster));
+        call(granted, |(services, permit)| async move {
+            services.admin.change_node(id, change, permit).await?;
             Ok(Monitor(Arc::clone(services)))
         })
     }

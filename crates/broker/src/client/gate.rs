@@ -11,13 +11,14 @@ use seglog::Health;
 use wire::cursor::Cursor;
 
 use super::{Call, Caller, Operation, Resource};
-use crate::access::{Access, Principal};
+use crate::access::{Claim, Permit, Principal, Right};
 use crate::api::{
-    GroupDescription, GroupList, GroupMember, LoginMode, LoginOptions, TopicDescription,
-    TopicSubscribers, UserDescription,
+    Assignment, GroupDescription, GroupList, GroupMember, LoginMode, LoginOptions,
+    TopicDescription, TopicSubscribers, UserDescription,
 };
 use crate::directory::{NodeNames, NodeSyntax};
 use crate::error::{AccessError, Denied, FetchError, NodeError};
+use crate::seams::ClusterError;
 use crate::services::Services;
 
 /// The broker as one caller may use it. Cheap to clone.
@@ -101,30 +102,48 @@ impl Client {
         Ok(&self.services)
     }
 
-    /// What changes a user: for the user itself if `is_own_business`, and for those who may alter the cluster.
-    pub(super) fn authorize_for_user(
-        &self,
-        user: &str,
-        is_own_business: bool,
-    ) -> Result<&Access, Denied> {
-        match is_own_business && self.caller.principal.user() == Some(user) {
-            true => self.has_all_rights().map(drop)?,
-            false => self.check(Operation::Alter, Resource::Cluster)?,
-        }
-        Ok(&self.services.access)
+    /// Returns the services and the permit for a change, if the caller has the right.
+    pub(super) fn authorize_change<'a>(
+        &'a self,
+        right: Right<'a>,
+    ) -> Result<(&'a Arc<Services>, Permit<'a>), Denied> {
+        let permit = self.permit(right);
+        permit.check()?;
+        Ok((&self.services, permit))
     }
 
-    /// The same for what gives a user a new secret. A stolen token must not outlive its expiry that way.
-    pub(super) fn authorize_secret_of(&self, user: &str) -> Result<&Access, Denied> {
-        let principal = &self.caller.principal;
-        let granted = self.authorize_for_user(user, !principal.is_by_token());
-        granted.map_err(|denied| match denied {
-            Denied::Right(_) if principal.user() == Some(user) => Denied::Right(
-                "a token cannot create tokens or change the password; log in with the password"
-                    .to_owned(),
-            ),
-            denied => denied,
+    /// Returns the services if a fresh catalog gives the caller the right. For destructive changes outside the catalog.
+    pub(super) async fn authorize_confirmed(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<&Arc<Services>, FetchError> {
+        let (_, permit) = self.authorize_change(Right::To(operation, resource))?;
+        match permit.confirm().await? {
+            Ok(()) => Ok(&self.services),
+            Err(ClusterError::Unavailable(why)) => Err(FetchError::Unavailable(format!(
+                "nothing was changed, because the cluster cannot confirm the client's right: {why}"
+            ))),
+        }
+    }
+
+    /// Returns the permit for a change that an operation may come to need, without checking it.
+    pub(super) fn permit<'a>(&'a self, right: Right<'a>) -> Permit<'a> {
+        // No user or rule can take the owner's rights away.
+        if self.caller.principal.is_owner() {
+            return Permit::Node;
+        }
+        Permit::Client(Claim {
+            access: &self.services.access,
+            options: &self.login,
+            principal: &self.caller.principal,
+            right,
         })
+    }
+
+    /// Returns the warnings for a rule that was added through this node.
+    pub(super) fn rule_warnings(&self, rule: &AclEntry) -> Vec<&'static str> {
+        login::rule_warnings(rule, &self.services.node.catalog(), self.login.is_required)
     }
 
     /// The result of a read that may wait, unless `check` fails before it is there.
@@ -156,9 +175,20 @@ impl Client {
         let name = catalog
             .topic_by_id(cursor.topic())
             .map(|it| catalog.public_name(it));
-        Ok(name.map_or(Ok(()), |name| {
-            self.check(Operation::Read, Resource::Topic(&name))
-        })?)
+        let Some(name) = name else { return Ok(()) };
+        let topic = Resource::Topic(&name);
+        let checked = self.check(Operation::Read, topic);
+        if checked.is_err() && self.check(Operation::Describe, topic).is_err() {
+            let why = "the client lacks the right 'read' on the topic of this cursor";
+            return Err(Denied::Right(why.to_owned()).into());
+        }
+        Ok(checked?)
+    }
+
+    /// Drops the topics that the caller may not describe. Another user may have joined under the same consumer name.
+    pub(super) fn visible_assignment(&self, mut assignment: Assignment) -> Assignment {
+        assignment.partitions = self.visible(assignment.partitions, |it| Resource::Topic(&it.0));
+        assignment
     }
 
     /// A group without the topics that the caller may not describe.
@@ -207,6 +237,12 @@ impl Client {
     pub fn login_mode(&self) -> LoginMode {
         let catalog = self.services.node.catalog();
         self.services.access.mode(&self.login, &catalog)
+    }
+
+    /// Returns whether clients without a login may change users and rules.
+    pub fn is_open_to_takeover(&self) -> bool {
+        let anonymous = self.for_caller(Caller::default());
+        anonymous.check(Operation::Alter, Resource::Cluster).is_ok()
     }
 }
 

@@ -22,7 +22,7 @@ impl Client {
         let granted = readable.and_then(|()| self.authorize(Read, Group(&subscribe.group)));
         let ask = GroupAsk::Subscribe(subscribe);
         call(granted, |services| async {
-            services.groups.ask_group(ask).await?.assigned()
+            Ok(self.visible_assignment(services.groups.ask_group(ask).await?.assigned()?))
         })
     }
 
@@ -55,7 +55,12 @@ impl Client {
             if let Some(done) = &poll.done {
                 Box::pin(self.check_cursor(done)).await?;
             }
-            services.groups.group_poll_of(address, poll, options).await
+            let mut polled = services
+                .groups
+                .group_poll_of(address, poll, options)
+                .await?;
+            polled.assignment = self.visible_assignment(polled.assignment);
+            Ok(polled)
         });
         Box::pin(self.while_allowed(read, move || granted().map(drop)))
     }
@@ -85,23 +90,24 @@ impl Client {
         topic: &TopicName,
         start: &Start,
     ) -> GroupCall<'_, GroupDescription> {
-        let visible = self.check(Describe, Topic(topic));
-        let granted = visible.and_then(|()| self.authorize(Alter, Group(name)));
+        let (visible, name) = (self.check(Describe, Topic(topic)), name.to_owned());
         let ask = GroupAsk::Reset {
-            group: name.to_owned(),
+            group: name.clone(),
             topic: topic.clone(),
             start: start.clone(),
         };
-        call(granted, |services| async {
+        call(visible, |()| async move {
+            let services = self.authorize_confirmed(Alter, Group(&name)).await?;
             Ok(self.visible_of(services.groups.group_in_full(ask).await?))
         })
     }
 
     /// Deletes an empty group.
     pub fn delete_group(&self, name: &str) -> GroupCall<'_, ()> {
-        let granted = self.authorize(Delete, Group(name));
-        let ask = GroupAsk::Delete { group: name.into() };
-        call(granted, |services| async {
+        let group = name.to_owned();
+        Box::pin(async move {
+            let services = self.authorize_confirmed(Delete, Group(&group)).await?;
+            let ask = GroupAsk::Delete { group };
             services.groups.ask_group(ask).await?.done()
         })
     }

@@ -6,6 +6,7 @@ use wire::Batch;
 use super::Operation::{IdempotentWrite, Write};
 use super::Resource::{Cluster, Topic};
 use super::{Call, Client, call};
+use crate::access::{Permit, Right};
 use crate::api::{Acks, ProducerGrant, Publish, Published, Receipt, TopicDescription};
 use crate::error::PublishError;
 use crate::publish::sources::Source;
@@ -29,7 +30,10 @@ impl<'a> Client {
         call(
             self.authorize(Write, Topic(&topic)),
             |services| async move {
-                let receipts = services.publish.publish(publish, acks).await?;
+                let receipts = services
+                    .publish
+                    .publish(publish, acks, self.creation_permit(&topic))
+                    .await?;
                 self.note(services, &topic, None, count as u64);
                 Ok(receipts)
             },
@@ -46,7 +50,10 @@ impl<'a> Client {
         call(
             self.authorize(Write, Topic(&topic)),
             |services| async move {
-                let published = services.publish.publish_each(publish, acks).await?;
+                let published = services
+                    .publish
+                    .publish_each(publish, acks, self.creation_permit(&topic))
+                    .await?;
                 let count = published.receipts.iter().flatten().count();
                 self.note(services, &topic, None, count as u64);
                 Ok(published)
@@ -71,7 +78,14 @@ impl<'a> Client {
         call(self.authorize(Write, Topic(topic)), |services| async move {
             let receipt = services
                 .publish
-                .append(topic, id, partition, batch, acks)
+                .append(
+                    topic,
+                    id,
+                    partition,
+                    batch,
+                    acks,
+                    self.creation_permit(topic),
+                )
                 .await?;
             self.note(services, topic, producer.map(|it| it.id), count.into());
             Ok(receipt)
@@ -91,7 +105,10 @@ impl<'a> Client {
         name: &'a TopicName,
     ) -> Call<'a, TopicProducer, PublishError> {
         call(self.authorize(Write, Topic(name)), |services| async move {
-            let (topic, is_new) = services.topics.topic_found_or_created(name).await?;
+            let (topic, is_new) = services
+                .topics
+                .topic_found_or_created(name, self.creation_permit(name))
+                .await?;
             let topic = services.topics.described(&topic);
             let grant = match topic.mode {
                 Mode::Gossip => services.publish.new_gossip_producer().await?,
@@ -103,6 +120,11 @@ impl<'a> Client {
                 is_new,
             })
         })
+    }
+
+    /// Returns the permit with which a publish creates a missing topic.
+    fn creation_permit(&'a self, topic: &'a TopicName) -> Permit<'a> {
+        self.permit(Right::ToCreateByPublishing(topic))
     }
 
     /// Logs a publish, and adds the caller to the topic's recent publishers.

@@ -5,9 +5,10 @@ use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
 use super::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
 use super::Resource::Topic;
 use super::{Call, Client, call};
+use crate::access::Right;
 use crate::api::{
-    CopyChanges, NewTopic, PartitionDescription, Reconfiguration, TopicChanges, TopicDescription,
-    TopicKind, TopicSettings, check_settings,
+    CopyChanges, LoginMode, NewTopic, PartitionDescription, Reconfiguration, TopicChanges,
+    TopicDescription, TopicKind, TopicSettings, check_settings,
 };
 use crate::error::{FetchError, TopicError};
 
@@ -17,14 +18,15 @@ type Described<'a> = Call<'a, TopicDescription, TopicError>;
 impl<'a> Client {
     /// Creates a topic.
     pub fn create_topic(&'a self, topic: NewTopic) -> Described<'a> {
-        let granted = self.authorize(Create, Topic(&topic.name));
-        match topic.kind {
-            TopicKind::Plain => call(granted, |services| services.topics.create_topic(topic)),
-            TopicKind::Compacted => {
-                call(granted, |services| services.topics.create_compacted(topic))
+        Box::pin(async move {
+            let name = topic.name.clone();
+            let (services, permit) = self.authorize_change(Right::To(Create, Topic(&name)))?;
+            match topic.kind {
+                TopicKind::Plain => services.topics.create_topic(topic, permit).await,
+                TopicKind::Compacted => services.topics.create_compacted(topic, permit).await,
+                TopicKind::Signed => services.topics.create_signed(topic, permit).await,
             }
-            TopicKind::Signed => call(granted, |services| services.topics.create_signed(topic)),
-        }
+        })
     }
 
     /// One topic, as far as this node knows it.
@@ -41,43 +43,55 @@ impl<'a> Client {
 
     /// Makes several changes, one after the other.
     pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> Described<'a> {
-        call(self.authorize(AlterConfigs, Topic(name)), |_| async move {
-            // First, so that a refusal changes nothing.
+        let alters = changes.partitions.is_some() || changes.copies != CopyChanges::default();
+        let configures = !alters
+            || changes.is_compacted.is_some()
+            || changes.settings != TopicChanges::default();
+        // Rights and values are checked first, so that a refusal changes nothing.
+        let needed = [(alters, Alter), (configures, AlterConfigs)].into_iter();
+        let granted = needed
+            .filter(|(is_needed, _)| *is_needed)
+            .try_for_each(|(_, operation)| self.check(operation, Topic(name)));
+        call(granted, |()| async move {
             check_settings(&TopicSettings::default().with(&changes.settings))?;
+            let mut topic = None;
             if let Some(partitions) = changes.partitions {
-                self.repartition(name, partitions).await?;
+                topic = Some(self.repartition(name, partitions).await?);
             }
             if changes.copies != CopyChanges::default() {
-                self.configure_copies(name, changes.copies).await?;
+                topic = Some(self.configure_copies(name, changes.copies).await?);
             }
             if let Some(is_on) = changes.is_compacted {
                 self.set_compaction(name, is_on).await?;
             }
-            self.configure_topic(name, changes.settings).await
+            match topic.filter(|_| !configures) {
+                Some(topic) => Ok(topic),
+                None => self.configure_topic(name, changes.settings).await,
+            }
         })
     }
 
     /// Changes settings.
     pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> Described<'a> {
-        let granted = self.authorize(AlterConfigs, Topic(name));
-        call(granted, |services| {
-            services.topics.configure_topic(name, changes)
+        let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.configure_topic(name, changes, permit)
         })
     }
 
     /// Changes how many copies a topic has, and how many of them must be in sync before a record is acknowledged.
     pub fn configure_copies(&'a self, name: &'a TopicName, changes: CopyChanges) -> Described<'a> {
-        let granted = self.authorize(Alter, Topic(name));
-        call(granted, |services| {
-            services.topics.configure_copies(name, changes)
+        let granted = self.authorize_change(Right::To(Alter, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.configure_copies(name, changes, permit)
         })
     }
 
     /// Lets a topic keep only the newest record of each key, or all from now on.
     pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> Described<'a> {
-        let granted = self.authorize(AlterConfigs, Topic(name));
-        call(granted, |services| {
-            services.topics.set_compaction(name, is_on)
+        let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.set_compaction(name, is_on, permit)
         })
     }
 
@@ -89,17 +103,17 @@ impl<'a> Client {
         mode: Mode,
         partitions: Option<u32>,
     ) -> Described<'a> {
-        let granted = self.authorize(Alter, Topic(name));
-        call(granted, |services| {
-            services.topics.switch_mode(name, mode, partitions)
+        let granted = self.authorize_change(Right::To(Alter, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.switch_mode(name, mode, partitions, permit)
         })
     }
 
     /// Changes the number of partitions of a topic that is in use.
     pub fn repartition(&'a self, name: &'a TopicName, partitions: u32) -> Described<'a> {
-        let granted = self.authorize(Alter, Topic(name));
-        call(granted, |services| {
-            services.topics.repartition(name, partitions)
+        let granted = self.authorize_change(Right::To(Alter, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.repartition(name, partitions, permit)
         })
     }
 
@@ -111,13 +125,20 @@ impl<'a> Client {
         is_on: bool,
     ) -> Call<'a, NodeId, TopicError> {
         let node = node.unwrap_or_else(|| self.node());
-        let granted = topics
-            .iter()
-            .try_fold(None, |_, name| self.authorize(Alter, Topic(name)).map(Some));
-        call(granted, |services| async move {
-            if let Some(services) = services {
-                services.gossip.subscribe_node(topics, node, is_on).await?;
+        let authorize = || {
+            let mut all = topics.iter();
+            all.try_fold(None, |_, name| self.authorize(Alter, Topic(name)).map(Some))
+        };
+        Box::pin(async move {
+            let Some(services) = authorize()? else {
+                return Ok(node);
+            };
+            // Subscriptions must work without a majority, so they settle for a stale catalog then.
+            if self.login_mode() != LoginMode::Off && services.node.can_propose() {
+                let _ = services.topics.refresh().await;
+                authorize()?;
             }
+            services.gossip.subscribe_node(topics, node, is_on).await?;
             Ok(node)
         })
     }
@@ -129,15 +150,17 @@ impl<'a> Client {
         index: PartitionIndex,
         before: Offset,
     ) -> Call<'a, PartitionDescription, FetchError> {
-        let granted = self.authorize(Delete, Topic(name));
-        call(granted, |services| {
-            services.admin.delete_records(name, index, before)
+        Box::pin(async move {
+            let services = self.authorize_confirmed(Delete, Topic(name)).await?;
+            services.admin.delete_records(name, index, before).await
         })
     }
 
     /// Deletes a topic and its records permanently.
     pub fn delete_topic(&'a self, name: &'a TopicName) -> Call<'a, (), TopicError> {
-        let granted = self.authorize(Delete, Topic(name));
-        call(granted, |services| services.topics.delete_topic(name))
+        let granted = self.authorize_change(Right::To(Delete, Topic(name)));
+        call(granted, |(services, permit)| {
+            services.topics.delete_topic(name, permit)
+        })
     }
 }

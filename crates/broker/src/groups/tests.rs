@@ -62,7 +62,11 @@ async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, Tem
         partitions: Some(2),
         ..NewTopic::named(topic("t"))
     };
-    services.topics.create_topic(topic).await.unwrap();
+    services
+        .topics
+        .create_topic(topic, crate::access::Permit::Node)
+        .await
+        .unwrap();
     services.groups.create_groups_topic().await.unwrap();
     for index in (0..GROUPS_PARTITIONS).map(PartitionIndex) {
         services.groups.local_coordinator(index).await.unwrap();

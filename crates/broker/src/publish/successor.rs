@@ -9,6 +9,7 @@ use wire::batch::Producer;
 use super::Publishing;
 use super::check::Asked;
 use super::gossiped::is_drained;
+use crate::access::Permit;
 use crate::api::{Acks, Publish, Receipt};
 use crate::error::{PublishError, TopicError};
 use crate::topic::Topic;
@@ -41,13 +42,14 @@ impl Publishing {
         mut publish: Publish,
         receipts: &mut [Option<Receipt>],
         acks: Acks,
+        permit: Permit<'_>,
     ) -> Result<(), PublishError> {
         if let Some(topic) = former {
             self.topics.successor_of(topic).await?;
         }
         let mut of_record = receipts.iter();
         publish.records.retain(|_| of_record.next() == Some(&None));
-        let rest = self.publish_each(publish, acks).await?;
+        let rest = self.publish_each(publish, acks, permit).await?;
         let lacking = receipts.iter_mut().filter(|it| it.is_none());
         lacking.zip(rest.receipts).for_each(|(it, new)| *it = new);
         rest.refusal.map_or(Ok(()), Err)
@@ -88,11 +90,13 @@ impl Publishing {
         meant: PartitionId,
         batch: Batch,
         acks: Acks,
+        permit: Permit<'_>,
     ) -> Result<Option<Receipt>, PublishError> {
-        let topic = self.topics.topic_to_publish(name).await?;
+        let topic = self.topics.topic_to_publish(name, permit).await?;
         let batch = as_another_producer(meant, batch);
         let index = index_in(&topic, None, &batch);
-        self.append(name, Some(topic.id), index, batch, acks).await
+        self.append(name, Some(topic.id), index, batch, acks, permit)
+            .await
     }
 
     /// Appends a batch that is published again to the topic that came after the one it was in. Does not wait until that one is

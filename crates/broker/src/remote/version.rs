@@ -31,6 +31,8 @@ pub(crate) const VERSION_OF_DRAINING: u8 = 8;
 pub(crate) const VERSION_OF_USERS: u8 = 9;
 /// The first in which provisional topics are announced and discarded.
 pub(crate) const VERSION_OF_PROVISIONAL_TOPICS: u8 = 10;
+/// The first with guarded commands.
+pub(crate) const VERSION_OF_GUARDS: u8 = 11;
 
 /// Nodes understand the question for the time from this version of messages on.
 pub(crate) const VERSION_OF_CLOCKS: u8 = 8;

@@ -1,4 +1,6 @@
 //! Creates, changes and deletes topics: asks the cluster to agree, and waits until this node has followed.
+//!
+//! Each change takes the client's [`Permit`]. The node undoes a half-finished creation with its own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +10,7 @@ use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 
 use super::Topics;
+use crate::access::Permit;
 use crate::api::{NewTopic, TopicChanges, TopicDescription, settings};
 use crate::error::TopicError;
 use crate::remote::version::{
@@ -24,37 +27,47 @@ impl Topics {
     pub(crate) async fn topic_to_publish(
         &self,
         name: &TopicName,
+        permit: Permit<'_>,
     ) -> Result<Arc<Topic>, TopicError> {
-        Ok(self.topic_found_or_created(name).await?.0)
+        Ok(self.topic_found_or_created(name, permit).await?.0)
     }
 
     /// The same, and whether this call has made it.
     pub(crate) async fn topic_found_or_created(
         &self,
         name: &TopicName,
+        permit: Permit<'_>,
     ) -> Result<(Arc<Topic>, bool), TopicError> {
         match self.by_name(name) {
             Some(topic) => Ok((topic, false)),
             None if name.is_internal() => Err(TopicError::Reserved),
-            None => Box::pin(self.find_or_create(name)).await,
+            None => Box::pin(self.find_or_create(name, permit)).await,
         }
     }
 
     /// Of several publishers that meet here, on whatever nodes, one makes the topic and all use it.
-    async fn find_or_create(&self, name: &TopicName) -> Result<(Arc<Topic>, bool), TopicError> {
+    async fn find_or_create(
+        &self,
+        name: &TopicName,
+        permit: Permit<'_>,
+    ) -> Result<(Arc<Topic>, bool), TopicError> {
         if self.would_create_gossiped(name) {
-            return self.find_or_create_gossiped(name).await;
+            return self.find_or_create_gossiped(name, permit).await;
         }
         self.node.registration.check()?;
         if !self.would_create(name) {
             return Ok((self.find_topic(name).await?, false));
         }
-        self.find_or_agree_on(self.new_topic_id(), name, Mode::Leader)
+        self.find_or_agree_on(self.new_topic_id(), name, Mode::Leader, permit)
             .await
     }
 
-    pub(crate) async fn create_topic(&self, new: NewTopic) -> Result<TopicDescription, TopicError> {
-        self.create_topic_as(self.new_topic_id(), new).await
+    pub(crate) async fn create_topic(
+        &self,
+        new: NewTopic,
+        permit: Permit<'_>,
+    ) -> Result<TopicDescription, TopicError> {
+        self.create_topic_as(self.new_topic_id(), new, permit).await
     }
 
     /// The same with an identity that was given to no topic yet.
@@ -62,6 +75,7 @@ impl Topics {
         &self,
         id: TopicId,
         new: NewTopic,
+        permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
         let name = new.name.clone();
@@ -82,7 +96,7 @@ impl Topics {
             Mode::Leader => self.places(id, partitions, copies).await?,
         };
         let command = creation(id, new, (partitions, places), created, None);
-        self.agree(&name, command).await?;
+        self.agree(&name, command, permit).await?;
         let mut failure = None;
         if in_sync_min.is_some() {
             let changes = CopyChanges {
@@ -90,11 +104,13 @@ impl Topics {
                 in_sync_min: Some(in_sync_min),
             };
             let command = Command::ConfigureCopies { id, changes };
-            failure = self.agree(&name, command).await.err();
+            failure = self.agree(&name, command, permit).await.err();
         }
         if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
             // The caller is told that there is no topic, so there should be none.
-            let taken_back = self.agree(&name, Command::DeleteTopic { id }).await;
+            let taken_back = self
+                .agree(&name, Command::DeleteTopic { id }, Permit::Node)
+                .await;
             tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
             return Err(error);
         }
@@ -104,9 +120,14 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
-    pub(crate) async fn delete_topic(&self, name: &TopicName) -> Result<(), TopicError> {
+    pub(crate) async fn delete_topic(
+        &self,
+        name: &TopicName,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
         let id = self.find_topic(name).await?.id;
-        self.agree(name, Command::DeleteTopic { id }).await?;
+        self.agree(name, Command::DeleteTopic { id }, permit)
+            .await?;
         Ok(())
     }
 
@@ -114,11 +135,12 @@ impl Topics {
         &self,
         name: &TopicName,
         changes: TopicChanges,
+        permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
         settings::changed(topic.agreed().settings.clone(), &changes)?;
         let id = topic.id;
-        self.agree(name, Command::ConfigureTopic { id, changes })
+        self.agree(name, Command::ConfigureTopic { id, changes }, permit)
             .await?;
         let failure = self.applied.failure(id);
         failure.map_or_else(|| Ok(self.described(&topic)), Err)
@@ -128,6 +150,7 @@ impl Topics {
         &self,
         name: &TopicName,
         changes: CopyChanges,
+        permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
         if !topic.needs_leaders() && changes.in_sync_min.is_some() {
@@ -142,7 +165,7 @@ impl Topics {
         }
         self.remote.know_version(VERSION_OF_COPY_SETTINGS).await?;
         let id = topic.id;
-        self.agree(name, Command::ConfigureCopies { id, changes })
+        self.agree(name, Command::ConfigureCopies { id, changes }, permit)
             .await?;
         Ok(self.described(&topic))
     }
@@ -152,9 +175,10 @@ impl Topics {
         &self,
         name: &TopicName,
         command: Command,
+        permit: Permit<'_>,
     ) -> Result<Outcome, TopicError> {
         self.node.registration.check()?;
-        let outcome = self.node.cluster.propose(command).await;
+        let outcome = permit.propose(&self.node, command).await?;
         let outcome = outcome.map_err(|error| refused(error, name))?;
         let until = Instant::now() + FOLLOW_PATIENCE;
         let followed = self.applied.reached(self.node.catalog().revision());
@@ -178,13 +202,14 @@ impl Topics {
     pub(crate) async fn create_compacted(
         &self,
         new: NewTopic,
+        permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         self.remote.know_version(VERSION_OF_COMPACTION).await?;
-        let name = self.create_topic(new).await?.name;
-        let compacted = self.set_compaction(&name, true).await;
+        let name = self.create_topic(new, permit).await?.name;
+        let compacted = self.set_compaction(&name, true, permit).await;
         if let Err(error) = &compacted {
             // The caller is told that there is no topic, so there should be none.
-            let taken_back = self.delete_topic(&name).await;
+            let taken_back = self.delete_topic(&name, Permit::Node).await;
             tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
         }
         compacted
@@ -195,6 +220,7 @@ impl Topics {
         &self,
         name: &TopicName,
         is_on: bool,
+        permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
         if is_on {
@@ -205,7 +231,7 @@ impl Topics {
                 id: topic.id,
                 is_on,
             };
-            self.agree(name, command).await?;
+            self.agree(name, command, permit).await?;
         }
         Ok(self.described(&topic))
     }
@@ -214,6 +240,7 @@ impl Topics {
     pub(crate) async fn create_signed(
         &self,
         new: NewTopic,
+        permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         if new.mode != Mode::Gossip {
             let why = "only gossiped topics can be signed";
@@ -222,11 +249,11 @@ impl Topics {
         self.remote.know_version(VERSION_OF_SIGNING).await?;
         let (id, name) = (self.new_topic_id(), new.name.clone());
         let sign = |is_on| Command::Sign { id, is_on };
-        self.agree(&name, sign(true)).await?;
-        let made = self.create_topic_as(id, new).await;
+        self.agree(&name, sign(true), permit).await?;
+        let made = self.create_topic_as(id, new, permit).await;
         if made.is_err() {
             // Nothing depends on it.
-            let _ = self.agree(&name, sign(false)).await;
+            let _ = self.agree(&name, sign(false), Permit::Node).await;
         }
         made
     }

@@ -14,6 +14,7 @@ use ring::digest::{Context, SHA256};
 use tokio::time::timeout;
 
 use super::Topics;
+use crate::access::Permit;
 use crate::api::NewTopic;
 use crate::error::{NO_MAJORITY, TopicError};
 use crate::metadata::provisional::{Entry, Stage};
@@ -43,14 +44,16 @@ impl Topics {
     pub(crate) async fn find_or_create_gossiped(
         &self,
         name: &TopicName,
+        permit: Permit<'_>,
     ) -> Result<(Arc<Topic>, bool), TopicError> {
         if self.node.can_propose() {
-            let agreed = self.find_or_agree_on(self.derived_id(name), name, Mode::Gossip);
+            let agreed = self.find_or_agree_on(self.derived_id(name), name, Mode::Gossip, permit);
             match timeout(AGREEMENT_TIMEOUT + 4 * self.node.farthest(), agreed).await {
                 Ok(Err(TopicError::Unavailable(_))) | Err(_) => {}
                 Ok(found) => return found,
             }
         }
+        permit.check()?;
         let is_new = self.open_provisional(self.derived_id(name), name).await?;
         Ok((self.until_opened(name).await?, is_new))
     }
@@ -61,16 +64,18 @@ impl Topics {
         id: TopicId,
         name: &TopicName,
         mode: Mode,
+        permit: Permit<'_>,
     ) -> Result<(Arc<Topic>, bool), TopicError> {
         match self.find_topic(name).await {
             Err(TopicError::Unknown(_)) => {}
             found => return Ok((found?, false)),
         }
+        permit.check()?;
         let topic = NewTopic {
             mode,
             ..NewTopic::named(name.clone())
         };
-        match self.create_topic_as(id, topic).await {
+        match self.create_topic_as(id, topic, permit).await {
             Ok(_) => Ok((self.find_topic(name).await?, true)),
             Err(TopicError::Exists(_)) => Ok((self.find_topic(name).await?, false)),
             Err(error) => Err(error),

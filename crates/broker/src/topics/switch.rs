@@ -9,6 +9,7 @@ use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, Topic
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Topics;
+use crate::access::Permit;
 use crate::api::{Start, TopicDescription, is_to_come};
 use crate::error::{PublishError, TopicError};
 use crate::remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
@@ -27,6 +28,7 @@ impl Topics {
         name: &TopicName,
         mode: Mode,
         partitions: Option<u32>,
+        permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
         let is_same = topic.mode() == mode;
@@ -63,7 +65,7 @@ impl Topics {
             places,
             at: later_than_all(topic.agreed().created, self.node.time()),
         };
-        self.agree(name, command).await?;
+        self.agree(name, command, permit).await?;
         let next = self.topic(name)?;
         // From then on all nodes publish to it.
         self.until_open(&next).await;
@@ -76,9 +78,10 @@ impl Topics {
         &self,
         name: &TopicName,
         partitions: u32,
+        permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let mode = self.find_topic(name).await?.mode();
-        self.switch_mode(name, mode, Some(partitions)).await
+        self.switch_mode(name, mode, Some(partitions), permit).await
     }
 
     /// How many partitions a topic had when nodes led it last.
@@ -133,7 +136,7 @@ impl Topics {
         let until = Instant::now() + LEARN_PATIENCE;
         loop {
             if self.is_merged(topic.id).await {
-                return Ok(self.topic_to_publish(&topic.name).await?);
+                return Ok(self.topic_to_publish(&topic.name, Permit::Node).await?);
             }
             let next = self.succession(topic).map(|after| after.next);
             if let Some(next) = next.and_then(|next| self.by_id(next)) {

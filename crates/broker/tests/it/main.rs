@@ -6,6 +6,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod access;
 mod ages;
 mod anywhere;
 mod as_one;

@@ -1,0 +1,143 @@
+//! Authorizes a change against the catalog that it changes. See `docs/decisions/2026-12-26-guarded-commands.md`.
+
+use std::sync::Arc;
+
+use catalog::{Basis, Catalog, Command, Outcome, Refusal};
+use login::{Operation, Resource};
+use model::TopicName;
+
+use super::{Access, Principal};
+use crate::api::LoginOptions;
+use crate::error::Denied;
+use crate::node::Node;
+use crate::remote::version::VERSION_OF_GUARDS;
+use crate::seams::{ClusterError, ProposeError};
+
+/// The right that a change needs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Right<'a> {
+    /// An operation on a resource.
+    To(Operation, Resource<'a>),
+    /// `write` on a topic that does not exist yet, and no rule that denies `create`.
+    ToCreateByPublishing(&'a TopicName),
+    /// A valid login, which is all that users need to manage their own account.
+    Login,
+}
+
+/// The authority for a change. Services take one with each change that a client can ask for, and propose through it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Permit<'a> {
+    /// The node acts for itself.
+    Node,
+    /// A client needs a right, which is checked again when the change is applied.
+    Client(Claim<'a>),
+}
+
+/// A client's claim to a right.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Claim<'a> {
+    pub(crate) access: &'a Access,
+    pub(crate) options: &'a LoginOptions,
+    pub(crate) principal: &'a Principal,
+    pub(crate) right: Right<'a>,
+}
+
+impl Permit<'_> {
+    /// Checks the right against this node's catalog.
+    pub(crate) fn check(self) -> Result<(), Denied> {
+        match self {
+            Self::Node => Ok(()),
+            Self::Client(claim) => claim.check(&claim.access.node.catalog()),
+        }
+    }
+
+    /// Proposes a command. It takes effect only if the client has the right in the catalog that it is applied to.
+    pub(crate) async fn propose(
+        self,
+        node: &Node,
+        command: Command,
+    ) -> Result<Result<Outcome, ProposeError>, Denied> {
+        match self {
+            Self::Node => Ok(node.cluster.propose(command).await),
+            Self::Client(claim) => Box::pin(claim.propose(command)).await,
+        }
+    }
+
+    /// Checks the right against a fresh catalog, for a change that is no command. Without a majority, only the owner and
+    /// the clients of a cluster without users pass.
+    pub(crate) async fn confirm(self) -> Result<Result<(), ClusterError>, Denied> {
+        let Self::Client(claim) = self else {
+            return Ok(Ok(()));
+        };
+        let node = &claim.access.node;
+        let refreshed = node.cluster.fresh().await;
+        let catalog = node.catalog();
+        claim.check(&catalog)?;
+        Ok(match has_users(&catalog) {
+            true => refreshed.map(drop),
+            false => Ok(()),
+        })
+    }
+}
+
+impl Claim<'_> {
+    fn check(self, catalog: &Arc<Catalog>) -> Result<(), Denied> {
+        self.access
+            .check_in(catalog, self.options, self.principal, self.right)
+    }
+
+    /// Authorizes and proposes again for as long as the client's account or rules change in between.
+    async fn propose(self, command: Command) -> Result<Result<Outcome, ProposeError>, Denied> {
+        let cluster = &self.access.node.cluster;
+        let mut catalog = cluster.catalog();
+        let mut needs_refresh = catalog.version() < VERSION_OF_GUARDS;
+        loop {
+            if needs_refresh {
+                catalog = match cluster.fresh().await {
+                    Ok(fresh) => fresh,
+                    Err(ClusterError::Unavailable(why)) => {
+                        return Ok(Err(ProposeError::Unavailable(why)));
+                    }
+                };
+            }
+            self.check(&catalog)?;
+            if !self.enable_guards(&catalog, &command).await {
+                return Ok(cluster.propose(command).await);
+            }
+            let guarded = catalog.guard(self.basis(&catalog)?, &command);
+            match cluster.propose(guarded).await {
+                Err(ProposeError::Refused(Refusal::AccessChanged)) => needs_refresh = true,
+                outcome => return Ok(outcome),
+            }
+        }
+    }
+
+    /// Returns whether the cluster takes guarded commands. Enabling them ends the rollback to older releases, so a cluster
+    /// that uses no logins does not.
+    async fn enable_guards(self, catalog: &Catalog, command: &Command) -> bool {
+        let uses_logins =
+            has_users(catalog) || matches!(command, Command::SwapUser { .. } | Command::PutAcl(_));
+        let remote = &self.access.remote;
+        catalog.version() >= VERSION_OF_GUARDS
+            || uses_logins
+                && catalog.all_understand(VERSION_OF_GUARDS)
+                && remote.know_version(VERSION_OF_GUARDS).await.is_ok()
+    }
+
+    /// Returns all that [`check`](Self::check) reads of the catalog.
+    fn basis(self, catalog: &Arc<Catalog>) -> Result<Basis, Denied> {
+        let has_all_rights = self
+            .access
+            .has_all_rights(self.options, self.principal, catalog)?;
+        Ok(match (self.principal.user(), has_all_rights) {
+            (None, true) => Basis::Open,
+            (None, false) => Basis::Anonymous,
+            (Some(user), true) => Basis::Account(user.to_owned()),
+            (Some(user), false) => Basis::AccountAndRules(user.to_owned()),
+        })
+    }
+}
+
+fn has_users(catalog: &Catalog) -> bool {
+    catalog.users().next().is_some()
+}

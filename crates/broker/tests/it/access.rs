@@ -1,0 +1,301 @@
+//! Changes through a node whose catalog is stale, and what a client may learn or create.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{
+    Acks, Broker, Caller, Client, Commit, CopyChanges, Fault, GroupPoll, GroupSubscribe,
+    LoginOptions, NewTopic, NodeChange, NodeState, Publish, Start, TopicChanges, UserChanges,
+};
+use login::{AclEntry, Effect, Proof, Token, parse_operation, parse_pattern};
+use model::{Mode, NodeId, Offset, PartitionIndex, Record, TopicName};
+
+use crate::cluster::{ClusterNode, Hub};
+use crate::node::options;
+
+const STALE: NodeId = NodeId(1);
+const CHANGES: usize = 19;
+
+fn name(text: &str) -> TopicName {
+    text.parse().unwrap()
+}
+
+/// Parses `EFFECT PRINCIPAL OPERATION KIND [NAME]`.
+fn rule(text: &str) -> AclEntry {
+    let words: Vec<_> = text.split(' ').collect();
+    AclEntry {
+        effect: if words[0] == "allow" {
+            Effect::Allow
+        } else {
+            Effect::Deny
+        },
+        principal: words[1].to_owned(),
+        operation: parse_operation(words[2]).unwrap(),
+        resource: parse_pattern(words[3], words.get(4).map(|it| (*it).to_owned())).unwrap(),
+    }
+}
+
+fn role(is_admin: bool) -> UserChanges {
+    UserChanges {
+        password: None,
+        is_admin: Some(is_admin),
+    }
+}
+
+fn message(topic: &str) -> Publish {
+    Publish::new(&name(topic), vec![Record::default()])
+}
+
+/// Adds the user ann, an administrator if there are no `rules`, and logs in with her token at `node`.
+async fn ann(owner: &Broker, node: &Broker, rules: &[&str]) -> Client {
+    owner.add_user("root", role(true)).await.unwrap();
+    owner.add_user("ann", role(rules.is_empty())).await.unwrap();
+    for text in rules {
+        owner.add_rule(&rule(text)).await.unwrap();
+    }
+    let (_, token) = owner.add_token("ann", "ci", None).await.unwrap();
+    let proof = Proof::Token(Token::parse(token.exposed()).unwrap());
+    let anonymous = node.client(LoginOptions::default());
+    let principal = anonymous.recognise(&proof, None).unwrap();
+    anonymous.for_caller(Caller {
+        principal,
+        ..Caller::default()
+    })
+}
+
+/// Makes one of the [`CHANGES`] that clients can ask for, and returns whose fault its failure is.
+async fn change(client: &Client, number: usize) -> Option<Fault> {
+    macro_rules! fault {
+        ($call:expr) => {
+            $call.await.err().map(|error| error.fault())
+        };
+    }
+    let (topic, any_rule) = (&name("t"), &rule("allow eve all cluster"));
+    let retention = TopicChanges {
+        retention: Some(Some(Duration::from_secs(1))),
+        ..TopicChanges::default()
+    };
+    let copies = CopyChanges {
+        copies: Some(Some(1)),
+        in_sync_min: None,
+    };
+    match number {
+        0 => fault!(client.delete_topic(topic)),
+        1 => fault!(client.create_topic(NewTopic::named(name("new")))),
+        2 => fault!(client.publish(message("new"), Acks::Usual)),
+        3 => fault!(client.new_producer_for(&name("new"))),
+        4 => fault!(client.configure_topic(topic, retention)),
+        5 => fault!(client.configure_copies(topic, copies)),
+        6 => fault!(client.set_compaction(topic, true)),
+        7 => fault!(client.switch_mode(topic, Mode::Gossip, None)),
+        8 => fault!(client.repartition(topic, 3)),
+        9 => fault!(client.change_node(NodeId(0), NodeChange::State(NodeState::Draining))),
+        10 => fault!(client.add_user("eve", role(true))),
+        11 => fault!(client.change_user("root", role(false))),
+        12 => fault!(client.delete_user("root", true)),
+        13 => fault!(client.add_token("root", "stolen", None)),
+        14 => fault!(client.add_rule(any_rule)),
+        15 => fault!(client.delete_records(topic, PartitionIndex(0), Offset::ZERO)),
+        16 => fault!(client.delete_group("g")),
+        17 => fault!(client.reset_group("g", topic, &Start::Latest)),
+        _ => fault!(client.subscribe_node(std::slice::from_ref(topic), None, true)),
+    }
+}
+
+/// Two nodes and the topic `t`. `guards` says whether all nodes announce that they understand them.
+async fn cluster(has_guards: bool) -> (Arc<Hub>, Vec<ClusterNode>) {
+    let hub = Hub::new(1);
+    let mut nodes = Vec::new();
+    for id in [NodeId(0), STALE] {
+        match has_guards {
+            true => hub.register(id),
+            false => hub.register_older(id),
+        }
+    }
+    for id in [NodeId(0), STALE] {
+        nodes.push(hub.start(id, options()).await);
+    }
+    nodes[0]
+        .broker
+        .publish(message("t"), Acks::All)
+        .await
+        .unwrap();
+    (hub, nodes)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_change_gets_through_a_node_that_missed_the_end_of_a_right() {
+    for has_guards in [true, false] {
+        let (hub, nodes) = cluster(has_guards).await;
+        let owner = &nodes[0].broker;
+        let everything = [
+            "allow ann all cluster",
+            "allow ann all topic *",
+            "allow ann all group *",
+        ];
+        let client = ann(owner, &nodes[1].broker, &everything).await;
+        client.add_user("bob", role(false)).await.unwrap();
+        assert_eq!(hub.catalog().version() >= 11, has_guards);
+        let denials = everything.map(|it| rule(&it.replace("allow ann", "deny *")));
+        for number in 0..CHANGES {
+            hub.make_late(STALE, true);
+            for denial in &denials {
+                owner.add_rule(denial).await.unwrap();
+            }
+            let before = (owner.topic_names(), owner.users(), owner.rules());
+            assert_eq!(
+                change(&client, number).await,
+                Some(Fault::Denied),
+                "{number}"
+            );
+            assert_eq!((owner.topic_names(), owner.users(), owner.rules()), before);
+            hub.make_late(STALE, false);
+            for denial in &denials {
+                owner.remove_rule(denial).await.unwrap();
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
+    for ending in ["deleted", "revoked", "demoted", "first user"] {
+        let (hub, nodes) = cluster(true).await;
+        let owner = &nodes[0].broker;
+        let mut client = nodes[1].broker.client(LoginOptions::default());
+        if ending != "first user" {
+            client = ann(owner, &nodes[1].broker, &[]).await;
+            client.add_user("bob", role(false)).await.unwrap();
+        }
+        hub.make_late(STALE, true);
+        match ending {
+            "deleted" => owner.delete_user("ann", false).await,
+            "revoked" => owner.revoke_token("ann", "ci").await,
+            "demoted" => owner.change_user("ann", role(false)).await.map(drop),
+            _ => owner.add_user("root", role(true)).await.map(drop),
+        }
+        .unwrap();
+        let expected = if ending == "demoted" {
+            Fault::Denied
+        } else {
+            Fault::Login
+        };
+        assert_eq!(change(&client, 0).await, Some(expected), "{ending}");
+        assert_eq!(owner.topic_names(), [name("t")]);
+    }
+}
+
+#[tokio::test]
+async fn a_harmless_change_of_the_account_does_not_fail_a_request() {
+    let (hub, nodes) = cluster(true).await;
+    let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
+    client.add_user("bob", role(false)).await.unwrap();
+    hub.make_late(STALE, true);
+    nodes[0]
+        .broker
+        .add_token("ann", "second", None)
+        .await
+        .unwrap();
+    assert_eq!(change(&client, 0).await, None);
+}
+
+#[tokio::test]
+async fn a_cluster_without_logins_keeps_its_rollback() {
+    let (hub, nodes) = cluster(true).await;
+    let client = nodes[1].broker.client(LoginOptions::default());
+    assert_eq!(change(&client, 1).await, None);
+    assert!(hub.catalog().version() <= 9);
+}
+
+#[tokio::test]
+async fn records_are_not_deleted_on_a_right_that_no_majority_confirms() {
+    let (hub, nodes) = cluster(true).await;
+    let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
+    hub.cut(STALE, true);
+    let topic = name("t");
+    let refusal = client
+        .delete_records(&topic, PartitionIndex(0), Offset::ZERO)
+        .await;
+    assert!(refusal.unwrap_err().to_string().contains("cannot confirm"));
+}
+
+#[tokio::test]
+async fn a_denial_of_create_stops_publishes_from_creating_topics() {
+    for (mode, denial) in [
+        (Mode::Leader, "deny ann create topic n*"),
+        (Mode::Leader, "deny * create cluster"),
+        (Mode::Gossip, "deny ann admin topic new"),
+    ] {
+        let hub = Hub::new(1);
+        hub.register(STALE);
+        let mut options = options();
+        options.default_mode = mode;
+        let node = hub.start(STALE, options).await;
+        let owner = &node.broker;
+        owner.publish(message("t"), Acks::All).await.unwrap();
+        let client = ann(owner, owner, &["allow ann write topic *", denial]).await;
+        client.publish(message("t"), Acks::All).await.unwrap();
+        // A gossiped topic can be created without a majority too.
+        for is_cut in [false, mode == Mode::Gossip] {
+            hub.cut(STALE, is_cut);
+            for number in [2, 3] {
+                assert_eq!(
+                    change(&client, number).await,
+                    Some(Fault::Denied),
+                    "{denial}"
+                );
+            }
+        }
+        assert_eq!(owner.topic_names(), [name("t")]);
+    }
+}
+
+#[tokio::test]
+async fn a_shared_consumer_name_and_a_foreign_cursor_reveal_no_hidden_topic() {
+    let (_hub, nodes) = Hub::of(1).await;
+    let owner = &nodes[0].broker;
+    let client = ann(
+        owner,
+        owner,
+        &["allow ann read topic news", "allow ann read group g"],
+    )
+    .await;
+    let poll = |topic| GroupPoll {
+        group: "g".to_owned(),
+        consumer: "worker".to_owned(),
+        topic: name(topic),
+        done: None,
+        start: Start::Earliest,
+        auto_commit: false,
+        max_records: 10,
+        wait: Duration::from_secs(30),
+        session_timeout: Duration::from_secs(30),
+    };
+    for topic in ["news", "hidden"] {
+        owner.publish(message(topic), Acks::All).await.unwrap();
+    }
+    let cursor = owner
+        .group_poll(poll("hidden"), None)
+        .await
+        .unwrap()
+        .polled
+        .cursor;
+    let polled = client.group_poll(poll("news"), None).await.unwrap();
+    let subscribed = client.group_subscribe(GroupSubscribe {
+        group: "g".to_owned(),
+        consumer: "worker".to_owned(),
+        topics: vec![name("news")],
+        session_timeout: Duration::from_secs(30),
+    });
+    for assignment in [polled.assignment, subscribed.await.unwrap()] {
+        let topics = assignment.partitions.into_iter().map(|(topic, _)| topic);
+        assert_eq!(Vec::from_iter(topics), [name("news")]);
+    }
+    let commit = Commit {
+        group: "g".to_owned(),
+        consumer: None,
+        cursor,
+    };
+    let refusal = client.commit(commit).await.unwrap_err();
+    assert!(refusal.fault() == Fault::Denied && !refusal.to_string().contains("hidden"));
+}

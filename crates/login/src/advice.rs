@@ -1,0 +1,227 @@
+//! Warns about valid rules that will not have their obvious effect.
+
+use catalog::Catalog;
+
+use crate::Operation::{
+    Admin, All, Alter, AlterConfigs, Describe, DescribeConfigs, IdempotentWrite,
+};
+use crate::rules::{Scope, Verdict};
+use crate::{ANONYMOUS, Account, AclEntry, EVERYBODY, Effect, Pattern};
+
+/// Returns the warnings for a rule of this catalog. `requires_login` is the node's `--require-login`.
+///
+/// They contain no names, so they are valid in any header.
+#[must_use]
+pub fn rule_warnings(
+    rule: &AclEntry,
+    catalog: &Catalog,
+    requires_login: bool,
+) -> Vec<&'static str> {
+    let warnings = [
+        about_principal(rule, catalog, requires_login),
+        about_name(&rule.resource),
+        about_operation(rule),
+        about_other_rules(rule, catalog, requires_login),
+    ];
+    warnings.into_iter().flatten().collect()
+}
+
+fn about_principal(
+    rule: &AclEntry,
+    catalog: &Catalog,
+    requires_login: bool,
+) -> Option<&'static str> {
+    let has_users = catalog.users().next().is_some();
+    let is_admin = |credential| Account::decode(credential).is_ok_and(|it| it.is_admin);
+    Some(match rule.principal.as_str() {
+        ANONYMOUS if requires_login => {
+            "this node has --require-login, so it ignores rules for 'anonymous'"
+        }
+        _ if !has_users && !requires_login => {
+            "rules apply only once the cluster has a user; until then every client may do everything"
+        }
+        ANONYMOUS | EVERYBODY => return None,
+        name => match catalog.user(name) {
+            None => "there is no user of this name yet; names are case-sensitive",
+            Some(user) if is_admin(&user.credential) => {
+                "this user is an administrator, and rules do not apply to administrators"
+            }
+            Some(_) => return None,
+        },
+    })
+}
+
+fn about_name(resource: &Pattern) -> Option<&'static str> {
+    Some(match resource {
+        Pattern::Topic(name) if name.starts_with("__") => {
+            "topic names that begin with '__' are reserved, so the rule matches no topic that clients can use"
+        }
+        Pattern::Group(name)
+            if name.trim_end_matches('*').contains(['*', '?', ',']) || name.ends_with("**") =>
+        {
+            "only a final '*' is a wildcard; any other '*', '?' or ',' matches itself in the name of one group"
+        }
+        Pattern::Group(name) if name.trim() != name => {
+            "the group's name begins or ends with a space, which must match too"
+        }
+        Pattern::TransactionalId(_) => {
+            "rules for transactional ids are stored, but no operation uses them"
+        }
+        _ => return None,
+    })
+}
+
+fn about_operation(rule: &AclEntry) -> Option<&'static str> {
+    use Pattern::{Cluster, Group, Topic};
+    Some(match (rule.effect, rule.operation, &rule.resource) {
+        (Effect::Allow, Alter | Admin | All, Cluster) => {
+            "this includes changing users and rules, and so gaining every other right; by itself it allows no reading or writing"
+        }
+        (Effect::Allow, AlterConfigs, Cluster | Group(_)) => {
+            "only topics have settings; elsewhere 'alter-configs' allows no more than 'describe'"
+        }
+        (Effect::Deny, AlterConfigs, Cluster | Group(_)) => {
+            "only topics have settings, so denying 'alter-configs' elsewhere has no effect; deny 'alter'"
+        }
+        (Effect::Deny, Describe, Topic(_) | Group(_)) => {
+            "denying 'describe' hides the name from lists, but does not stop reading or writing; deny 'all' for that"
+        }
+        (Effect::Deny, DescribeConfigs, _) => {
+            "descriptions include the settings, so this denies 'describe' too; it does not stop reading or writing"
+        }
+        (Effect::Deny, Admin | All, Cluster) => {
+            "on the cluster this also denies creating any topic, but no other right on topics or groups; name them for that"
+        }
+        (Effect::Deny, IdempotentWrite, Cluster) => {
+            "a client that may write to a topic still gets a producer id for that topic"
+        }
+        _ => return None,
+    })
+}
+
+fn about_other_rules(
+    rule: &AclEntry,
+    catalog: &Catalog,
+    requires_login: bool,
+) -> Option<&'static str> {
+    let is_anonymous = rule.principal == ANONYMOUS;
+    match rule.effect {
+        Effect::Allow => {
+            let for_everybody = catalog.rules_of(EVERYBODY).filter(|_| !is_anonymous);
+            let mut rules = catalog.rules_of(&rule.principal).chain(for_everybody);
+            rules
+                .any(|deny| {
+                    Verdict::of(deny).overrides(rule) && covers(&deny.resource, &rule.resource)
+                })
+                .then_some("another rule denies all of this, and a denial always wins")
+        }
+        Effect::Deny if is_anonymous || requires_login => None,
+        Effect::Deny => {
+            let overlaps =
+                |other: &Pattern| covers(other, &rule.resource) || covers(&rule.resource, other);
+            let mut rules = catalog.rules_of(ANONYMOUS);
+            rules
+                .any(|allow| Verdict::of(rule).restricts(allow) && overlaps(&allow.resource))
+                .then_some("a rule allows this to 'anonymous', so a client can still do it without logging in")
+        }
+    }
+}
+
+/// Returns whether `outer` matches every resource that `inner` matches.
+fn covers(outer: &Pattern, inner: &Pattern) -> bool {
+    match (outer, inner) {
+        (Pattern::Cluster, Pattern::Cluster) => true,
+        (Pattern::Topic(outer), Pattern::Topic(inner))
+        | (Pattern::Group(outer), Pattern::Group(inner)) => match Scope::of(outer) {
+            Scope::Prefix(prefix) => Scope::of(inner).text().starts_with(prefix),
+            exact @ Scope::Exact(_) => exact == Scope::of(inner),
+        },
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use catalog::{Command, User};
+    use model::ClusterId;
+
+    use super::*;
+    use crate::rules::tests::rule;
+
+    fn catalog(users: &[(&str, bool)], rules: &[&str]) -> Catalog {
+        let cluster = ClusterId::from_bytes([1; 16]);
+        let users = users.iter().map(|&(name, is_admin)| {
+            let account = Account {
+                is_admin,
+                ..Account::default()
+            };
+            Command::PutUser(User {
+                name: name.to_owned(),
+                credential: account.encode(),
+            })
+        });
+        let rules = rules.iter().map(|text| Command::PutAcl(rule(text)));
+        let mut catalog = Catalog::default();
+        for command in [Command::Found { cluster }]
+            .into_iter()
+            .chain(users)
+            .chain(rules)
+        {
+            catalog.apply(&command).unwrap();
+        }
+        catalog
+    }
+
+    #[test]
+    fn surprising_rules_get_one_warning_and_ordinary_ones_none() {
+        let present = [
+            "deny ann write topic secret.*",
+            "deny * delete group g",
+            "allow anonymous read topic public.*",
+        ];
+        let catalog = catalog(&[("root", true), ("ann", false)], &present);
+        let rows = [
+            ("allow ann read topic orders.*", ""),
+            ("allow ann write topic *", ""),
+            ("allow ann read topic secret.plans", ""),
+            ("allow ann all topic secret.plans", ""),
+            ("allow ann read group workers-*", ""),
+            ("allow ann delete group g*", ""),
+            ("allow anonymous delete group g", ""),
+            ("allow * describe cluster", ""),
+            ("deny ann create topic *", ""),
+            ("deny ann write topic public.news", ""),
+            ("deny ann read topic public", ""),
+            ("allow Ann read topic t", "no user"),
+            ("deny root read topic t", "administrator"),
+            ("allow ann read topic __groups", "reserved"),
+            ("allow ann read group *-workers", "wildcard"),
+            ("allow ann read group a,b", "wildcard"),
+            ("allow ann write transactional-id t", "no operation"),
+            ("allow ann admin cluster", "every other right"),
+            ("allow ann alter-configs cluster", "no more than"),
+            ("deny ann alter-configs group g", "no effect"),
+            ("deny ann describe topic t", "does not stop reading"),
+            ("deny ann describe-configs topic t", "'describe' too"),
+            ("deny ann all cluster", "no other right"),
+            ("deny ann idempotent-write cluster", "still gets"),
+            ("allow ann write topic secret.plans", "denial always wins"),
+            ("allow ann write topic secret.x*", "denial always wins"),
+            ("allow ann delete group g", "denial always wins"),
+            ("deny ann read topic public.news", "without logging in"),
+            ("deny * all topic *", "without logging in"),
+        ];
+        for (text, expected) in rows {
+            let warnings = rule_warnings(&rule(text), &catalog, false);
+            assert_eq!(warnings.len(), usize::from(!expected.is_empty()), "{text}");
+            assert!(warnings.concat().contains(expected), "{text}: {warnings:?}");
+        }
+    }
+
+    #[test]
+    fn rules_that_the_login_mode_ignores_get_a_warning() {
+        let (open, rule) = (catalog(&[], &[]), rule("deny anonymous write topic t"));
+        assert!(rule_warnings(&rule, &open, false)[0].contains("once the cluster has a user"));
+        assert!(rule_warnings(&rule, &open, true)[0].contains("--require-login"));
+    }
+}
