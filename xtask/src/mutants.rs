@@ -3,6 +3,7 @@
 //!
 //! The copy is built once, with a switch for each mistake.
 
+mod access;
 mod cluster;
 mod copy;
 mod gossip;
@@ -60,6 +61,11 @@ enum Sample {
         /// How many seeds.
         seeds: u64,
     },
+    /// Whole brokers whose users lose their rights.
+    Access {
+        /// How many seeds.
+        seeds: u64,
+    },
 }
 
 /// A run of the simulator.
@@ -97,6 +103,7 @@ pub(crate) fn run(root: &Path, names: &[String]) -> Result<()> {
         Sample::Replicas { seeds: 1 },
         Sample::Gossip { first: 1, seeds: 1 },
         Sample::NewTopics { seeds: 1 },
+        Sample::Access { seeds: 1 },
     ];
     let without = samples.map(|sample| Check {
         sample,
@@ -124,10 +131,13 @@ fn all() -> impl Iterator<Item = Check> {
     });
     let new_topics = new_topics::MUTANTS.iter();
     let new_topics = new_topics.map(|mutant| (Sample::NewTopics { seeds: SEEDS }, mutant));
+    let access = access::MUTANTS.iter();
+    let access = access.map(|mutant| (Sample::Access { seeds: SEEDS }, mutant));
     below
         .chain(replicas)
         .chain(gossip)
         .chain(new_topics)
+        .chain(access)
         .zip(1..)
         .map(|((sample, mutant), number)| Check {
             sample,
@@ -172,6 +182,7 @@ impl Sample {
             Self::Replicas { seeds } => format!("replicas --seed 1 --seeds {seeds}"),
             Self::Gossip { first, seeds } => format!("gossip --seed {first} --seeds {seeds}"),
             Self::NewTopics { seeds } => format!("new-topics --seed 1 --seeds {seeds}"),
+            Self::Access { seeds } => format!("access --seed 1 --seeds {seeds}"),
         }
     }
 }

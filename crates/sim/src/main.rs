@@ -6,13 +6,13 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
-use sim::cluster::replicas::{self, gossip, new_topics};
+use sim::cluster::replicas::{self, access, gossip, new_topics};
 use sim::cluster::{pure, whole};
 use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, epochs, flip};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|epochs] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|epochs] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    turn bits over in every file
@@ -31,6 +31,7 @@ quick-replicas
 gossip  whole brokers with a gossiped topic, COUNT seeds from N on
 new-topics
         whole brokers that create topics without a majority, COUNT seeds from N on
+access  whole brokers whose users lose their rights, COUNT seeds from N on
 epochs  where a node's log of a gossiped topic goes on after crashes and lost disks, COUNT schedules from N on
 --op N  cuts the power at that operation only, and shows what led to a violation
 --per-page N  turns over that many random bits in each 4 KiB
@@ -72,6 +73,7 @@ fn main() -> ExitCode {
         }),
         "gossip" => every_gossip(&args),
         "new-topics" => every_new_topic(&args),
+        "access" => every_access(&args),
         "epochs" => every_epoch(&args),
         _ => every_crash(&args)
             .and_then(|()| every_flip(&args))
@@ -100,7 +102,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Args> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "epochs" => {
+            | "access" | "epochs" => {
                 args.what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,
@@ -128,6 +130,7 @@ fn print_trace(args: &Args) -> Result<(), String> {
         "replicas" => Ok(replicas::trace(args.seed)),
         "gossip" => Ok(gossip::trace(args.seed)),
         "new-topics" => Ok(new_topics::trace(args.seed)),
+        "access" => Ok(access::trace(args.seed)),
         _ => sim::trace(args.seed, args.steps),
     };
     print!("{}", trace.map_err(|violation| violation.to_string())?);
@@ -271,6 +274,21 @@ fn every_new_topic(args: &Args) -> Result<(), String> {
     }
     println!(
         "new-topics: {} seeds, {acknowledged} messages acknowledged, {merged} topics merged",
+        args.seeds
+    );
+    Ok(())
+}
+
+fn every_access(args: &Args) -> Result<(), String> {
+    let (mut acknowledged, mut stale) = (0, 0);
+    for seed in args.seed..args.seed.saturating_add(args.seeds) {
+        let replay = format!("access --seed {seed} --seeds 1");
+        let report = access::run(seed).map_err(|violation| failed(&violation, &replay))?;
+        acknowledged += report.acknowledged;
+        stale += report.stale_guards;
+    }
+    println!(
+        "access: {} seeds, {acknowledged} changes acknowledged, {stale} stale guards refused",
         args.seeds
     );
     Ok(())

@@ -77,7 +77,7 @@ const LAW: &[(&str, &str)] = &[
     ),
     (
         "sim",
-        "model wire simdisk memory catalog seglog control peer broker",
+        "model wire simdisk memory catalog login seglog control peer broker",
     ),
     ("test-support", ""),
     ("e2e", "client harness"),

@@ -4,6 +4,7 @@
 //!
 //! A seed lives through faults with clients at work; then everything heals, and all copies must become equal.
 
+pub mod access;
 mod agreement;
 mod check;
 mod contents;
@@ -61,6 +62,8 @@ pub struct Report {
     pub commits: u64,
     /// Provisional topics that were merged into another topic.
     pub merged: u64,
+    /// Commands that were refused because the rights of their client had changed.
+    pub stale_guards: u64,
     /// The longest time that nodes took to have the same of a gossiped topic, once nobody published any more.
     pub convergence: Duration,
 }
@@ -71,6 +74,7 @@ enum Scenario {
     Replicated,
     Gossiped,
     NewTopics,
+    Access,
 }
 
 /// One seed from beginning to end.

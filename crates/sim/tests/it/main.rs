@@ -1,6 +1,7 @@
 //! The invariants of the log, under every crash, under rot, and under everything at once; and those of a
 //! cluster.
 
+mod access;
 mod cluster;
 mod gossip;
 mod new_topics;

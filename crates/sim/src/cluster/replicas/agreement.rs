@@ -9,6 +9,7 @@ use model::{ClusterId, Instant, NodeId};
 use tokio::time::sleep;
 
 use super::super::links::Machine;
+use super::access::a1_a_change_is_authorized;
 use super::check::{L4, L5};
 use super::world::{State, World};
 use crate::check::{Violation, ensure};
@@ -141,8 +142,11 @@ impl State {
             }
             _ => self.detail(format_args!("{command:?}: {outcome:?}")),
         }
+        self.report.stale_guards += u64::from(outcome == Err(Refusal::AccessChanged));
         let outcome = outcome?;
-        if let Err(violation) = l5_the_next_leader_was_in_sync(&before, &catalog) {
+        let checked = l5_the_next_leader_was_in_sync(&before, &catalog)
+            .and_then(|()| a1_a_change_is_authorized(&before, command));
+        if let Err(violation) = checked {
             self.violation.get_or_insert(violation);
         }
         self.agreement.newest = Arc::new(catalog);

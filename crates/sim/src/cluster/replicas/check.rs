@@ -20,7 +20,9 @@
 //! | G7 | a reader gets everything once, and each log in its order, from whatever nodes | `origins`, `gossip` |
 //! | G8 | a node that runs accepts the first message of a new gossiped topic, even if no other answers | `new_topics` |
 //! | G9 | after the faults a name means one topic, which has every acknowledged message once | `new_topics` |
+//! | A1 | a client's command takes effect only if its user has the right in the catalog that it changes | `access` |
 
+pub(super) const A1: &str = "A1";
 pub(super) const L1: &str = "L1";
 pub(super) const L2: &str = "L2";
 pub(super) const L3: &str = "L3";

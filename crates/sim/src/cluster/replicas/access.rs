@@ -1,0 +1,213 @@
+//! Users that lose their rights while their clients change the cluster through every node, on whole brokers.
+//!
+//! An operator adds one numbered user after the other, and withdraws its rights in one of four ways. Everything that a
+//! user changes carries its number in a name, so the invariant needs no knowledge of how commands are authorized.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{
+    AccessError, Broker, Caller, Client, Fault, LoginOptions, NewTopic, TopicChanges, UserChanges,
+};
+use catalog::{AclEntry, Catalog, Command, Effect, Operation, Resource};
+use login::{Account, Proof, Token};
+use model::TopicName;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::super::links::Machine;
+use super::check::A1;
+use super::world::World;
+use super::{Report, Scenario, simulate, told};
+use crate::Violation;
+use crate::check::ensure;
+
+const STORM: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Clients use the tokens of this many users, of which only the last one may have rights.
+const TOKENS_IN_USE: usize = 3;
+
+/// The tokens of all users so far, by the user's number.
+type Tokens = Arc<Mutex<Vec<(u64, Token)>>>;
+
+/// Runs one seed from beginning to end.
+pub fn run(seed: u64) -> Result<Report, Violation> {
+    simulate(seed, false, Scenario::Access, live).0
+}
+
+/// Returns the events of one seed, one in each line.
+#[must_use]
+pub fn trace(seed: u64) -> String {
+    told(simulate(seed, true, Scenario::Access, live))
+}
+
+/// Checks a command that was applied to the catalog `before`.
+pub(super) fn a1_a_change_is_authorized(
+    before: &Catalog,
+    command: &Command,
+) -> Result<(), Violation> {
+    let any_topic = Resource::Topic("*".to_owned());
+    let (name, resource) = match command.unguarded() {
+        Command::SwapUser { user, .. } => (user.name.as_str(), Resource::Cluster),
+        Command::PutAcl(rule) => (rule.principal.as_str(), Resource::Cluster),
+        Command::CreateTopic { name, .. } | Command::PlaceTopic { name, .. } => {
+            (name.as_str(), any_topic)
+        }
+        Command::ConfigureTopic { id, .. } | Command::DeleteTopic { id } => {
+            let topic = before.topic_by_id(*id);
+            (topic.map_or("", |it| it.name.as_str()), any_topic)
+        }
+        _ => return Ok(()),
+    };
+    let Some(number) = name.strip_prefix("by-").and_then(|it| it.split('-').next()) else {
+        return Ok(());
+    };
+    let user = format!("user-{number}");
+    let account = before.user(&user).map(|it| Account::decode(&it.credential));
+    let account = account.and_then(Result::ok).unwrap_or_default();
+    let has_rule = before.rules_of(&user).any(|it| it.resource == resource);
+    let has_right = !account.tokens.is_empty() && (account.is_admin || has_rule);
+    ensure(has_right, A1, || {
+        format!("{user} has lost its rights, and still caused {command:?}")
+    })
+}
+
+async fn live(world: &World) -> Result<(), Violation> {
+    drop(tokio::spawn(world.clone().run_controller()));
+    let machines = world.lock().machines.len();
+    (0..machines).for_each(|machine| world.start(machine));
+    world.pass(Duration::from_secs(3)).await?;
+    let tokens = Tokens::default();
+    let clients = (0..machines).map(|it| world.clone().change_cluster(it, Arc::clone(&tokens)));
+    let mut tasks: Vec<_> = clients.map(tokio::spawn).collect();
+    tasks.push(tokio::spawn(world.clone().replace_users(tokens)));
+    world.storm(STORM).await?;
+    world.heal();
+    world.pass(Duration::from_secs(3)).await?;
+    tasks.iter().for_each(JoinHandle::abort);
+    Ok(())
+}
+
+impl World {
+    /// Gives one user after the other all rights and a token, and takes them away again.
+    async fn replace_users(self, tokens: Tokens) {
+        self.as_owner(|it| async move { it.add_user("root", role(true)).await })
+            .await;
+        for number in 0.. {
+            let (user, ending) = (&format!("user-{number}"), self.lock().rng.below(4));
+            let resources = [Resource::Cluster, Resource::Topic("*".to_owned())];
+            let rules = resources.map(|resource| allow_all(user, resource));
+            let rules = if ending == 0 { &rules[..] } else { &[] };
+            self.as_owner(|it| async move { it.add_user(user, role(rules.is_empty())).await })
+                .await;
+            for rule in rules {
+                self.as_owner(|it| async move { it.add_rule(rule).await })
+                    .await;
+            }
+            let token = self.as_owner(|it| async move { it.add_token(user, "t", None).await });
+            let token = token.await.and_then(|(_, it)| Token::parse(it.exposed()));
+            tokens.lock().extend(token.map(|token| (number, token)));
+            self.think(400).await;
+            self.as_owner(|it| async move {
+                match ending {
+                    0 => {
+                        for rule in rules {
+                            it.remove_rule(rule).await?;
+                        }
+                        Ok(())
+                    }
+                    1 => it.delete_user(user, false).await,
+                    2 => it.revoke_token(user, "t").await,
+                    _ => it.change_user(user, role(false)).await.map(drop),
+                }
+            })
+            .await;
+        }
+    }
+
+    /// Tries a change through one node after the other. Returns `None` if it is refused, as when an earlier try took effect.
+    async fn as_owner<T, F>(&self, change: impl Fn(Broker) -> F) -> Option<T>
+    where
+        F: Future<Output = Result<T, AccessError>>,
+    {
+        loop {
+            if let Some((_, life, broker)) = self.any_broker() {
+                match timeout(Duration::from_secs(1), life.lives_through(change(broker))).await {
+                    Ok(Some(Ok(done))) => return Some(done),
+                    Ok(Some(Err(error))) if error.fault() != Fault::Busy => return None,
+                    _ => {}
+                }
+            }
+            self.think(20).await;
+        }
+    }
+
+    /// Sends changes with recent tokens through one node, without waiting for the answers.
+    async fn change_cluster(self, machine: Machine, tokens: Tokens) {
+        loop {
+            self.think(100).await;
+            let age = self.lock().rng.below(TOKENS_IN_USE as u64) as usize;
+            let token = tokens.lock().iter().rev().nth(age).cloned();
+            let process = self.lock().machines[machine].process.clone();
+            let node = process.and_then(|it| Some((it.life, it.broker?)));
+            let Some(((number, token), (life, broker))) = token.zip(node) else {
+                continue;
+            };
+            let anonymous = broker.client(LoginOptions::default());
+            let Some(principal) = anonymous.recognise(&Proof::Token(token), None) else {
+                continue;
+            };
+            let client = anonymous.for_caller(Caller {
+                principal,
+                ..Caller::default()
+            });
+            let world = self.clone();
+            drop(tokio::spawn(async move {
+                let changed = life.lives_through(world.change_something(&client, number));
+                if let Ok(Some(true)) = timeout(REQUEST_TIMEOUT, changed).await {
+                    world.lock().history.acknowledged += 1;
+                }
+            }));
+        }
+    }
+
+    /// Returns whether the change was acknowledged.
+    async fn change_something(&self, client: &Client, user: u64) -> bool {
+        let (kind, serial) = {
+            let mut state = self.lock();
+            (state.rng.below(6), state.history.next_batch())
+        };
+        let name = format!("by-{user}-{serial}");
+        let Ok(topic) = format!("by-{user}").parse::<TopicName>() else {
+            return false;
+        };
+        let changes = TopicChanges {
+            retention: Some(Some(Duration::from_secs(3_600 + serial))),
+            ..TopicChanges::default()
+        };
+        match kind {
+            0 => client.add_user(&name, role(true)).await.is_ok(),
+            1 => (client.add_rule(&allow_all(&name, Resource::Cluster)).await).is_ok(),
+            2 => client.configure_topic(&topic, changes).await.is_ok(),
+            3 => client.delete_topic(&topic).await.is_ok(),
+            _ => client.create_topic(NewTopic::named(topic)).await.is_ok(),
+        }
+    }
+}
+
+fn role(is_admin: bool) -> UserChanges {
+    UserChanges {
+        password: None,
+        is_admin: Some(is_admin),
+    }
+}
+
+fn allow_all(user: &str, resource: Resource) -> AclEntry {
+    AclEntry {
+        principal: user.to_owned(),
+        operation: Operation::All,
+        resource,
+        effect: Effect::Allow,
+    }
+}
