@@ -10,7 +10,7 @@ mod seeking;
 mod sources;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use catalog::{Catalog, Node, Refusal};
@@ -20,6 +20,7 @@ use peer::Target;
 use system::SystemClock;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output;
+use tokio::time::Instant;
 
 pub(crate) use self::address::{PEER_PORT_DEFAULT, PeerAddress};
 use self::ask::{Applicant, Unanswered, ask};
@@ -41,6 +42,9 @@ use crate::transport::Links;
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// How often a running node looks for those that are down.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
+/// How long a restarted node that reaches a majority keeps readers waiting. A majority may answer and still agree on
+/// nothing, as on full disks.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest wait for who it was that has just answered.
 const WHO_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -56,6 +60,8 @@ pub(crate) struct Join {
     introduction: Introduction,
     /// Where others reach this node.
     address: PeerAddress,
+    /// When a majority of the voters first answered this start.
+    majority_since: OnceLock<Instant>,
 }
 
 impl Join {
@@ -88,6 +94,7 @@ impl Join {
                 rack: plan.rack.clone(),
             },
             address: own.peer.clone(),
+            majority_since: OnceLock::new(),
         };
         if control.identity().member.is_none() {
             let seeker = Seeker::new(join.question(), rules, Arc::new(clock));
@@ -273,11 +280,23 @@ impl Join {
         Ok(known)
     }
 
-    /// Lets clients read before this start is registered, unless the local catalog would let them in without the login
-    /// that the cluster now requires.
+    /// Lets clients read before this start is registered, unless the local catalog may accept logins that the cluster has
+    /// ended. Registering brings the catalog up to date.
     async fn admit_readers(&self, members: BTreeSet<NodeId>) {
         if self.progress.is_readable() {
             return;
+        }
+        let voters = self.control.status().voters;
+        let me = self.control.identity().node();
+        if self.control.view().users().next().is_some()
+            && me.is_some_and(|me| self.progress.has_majority(me, &voters))
+        {
+            if self.majority_since.get_or_init(Instant::now).elapsed() < CATCH_UP_TIMEOUT {
+                return;
+            }
+            tracing::warn!(
+                "could not catch up with the cluster within {CATCH_UP_TIMEOUT:?}; serving readers with the users and rules from before this start"
+            );
         }
         if self.control.has_missed_first_user(members).await {
             tracing::info!(

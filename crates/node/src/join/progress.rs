@@ -44,6 +44,15 @@ enum Stage {
     Registered,
 }
 
+impl Heard {
+    /// Returns the voters that answered, including `me`, and the others.
+    fn split(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> (Vec<NodeId>, Vec<NodeId>) {
+        let voters: BTreeSet<NodeId> = voters.iter().map(|voter| voter.node()).collect();
+        let is_heard = |node: &NodeId| *node == me || self.members.contains(node);
+        voters.into_iter().partition(is_heard)
+    }
+}
+
 impl Progress {
     /// Everybody was asked, and these answered.
     pub(crate) fn set_heard(&self, heard: Heard) {
@@ -82,6 +91,12 @@ impl Progress {
         let _ = stages.wait_for(|stage| *stage >= Stage::Member).await;
     }
 
+    /// Returns whether most voters answered when all were last asked.
+    pub(crate) fn has_majority(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> bool {
+        let (alive, silent) = self.0.heard.lock().split(me, voters);
+        alive.len() > silent.len()
+    }
+
     /// What has to come before this start is registered; none once it is.
     pub(crate) fn waits_for(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> Option<String> {
         if *self.0.stage.borrow() == Stage::Registered {
@@ -93,10 +108,7 @@ impl Progress {
                 "the process at {duplicate} to end, which has the same data directory or a copy of it"
             ));
         }
-        let is_heard = |node: NodeId| node == me || heard.members.contains(&node);
-        let voters: BTreeSet<NodeId> = voters.iter().map(|voter| voter.node()).collect();
-        let (alive, silent): (Vec<NodeId>, Vec<NodeId>) =
-            voters.into_iter().partition(|node| is_heard(*node));
+        let (alive, silent) = heard.split(me, voters);
         if alive.len() > silent.len() {
             return Some("its cluster to register this start".to_owned());
         }
