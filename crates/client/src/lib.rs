@@ -22,6 +22,7 @@ mod servers;
 pub mod sse;
 pub mod url;
 mod wait_limit;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,14 +1,16 @@
 //! `hark acl`: what users may do.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand};
 use client::Request;
 use http_api::{Acl, AclsAnswer, EffectName};
-use login::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Pattern};
+use login::{AclEntry, Effect, Operation, Pattern};
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::{Table, note};
 
-use super::user::{call, users};
+use super::user::{call, with_users};
 
 const PATH: [&str; 2] = ["admin", "acls"];
 
@@ -82,22 +84,14 @@ pub(crate) async fn run(command: AclCommand, mut context: Context) -> Outcome {
 }
 
 async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<Vec<Acl>> {
-    let mut added = Vec::new();
+    let (mut added, mut printed) = (Vec::new(), BTreeSet::new());
     for rule in args.rules(effect)? {
-        added.push(call(context, &Request::post(&PATH).json(&rule).harmless()).await?);
-    }
-    // The rules are there whether or not this can be asked.
-    if let Ok(known) = users(context).await {
-        let who = args.who.as_str();
-        match known.users.iter().find(|user| user.name == who) {
-            None if ![EVERYBODY, ANONYMOUS].contains(&who) => {
-                note(&format!("hark: there is no user '{who}' yet"));
-            }
-            Some(user) if user.admin => note(&format!(
-                "hark: rules do not apply to '{who}', an administrator"
-            )),
-            _ => {}
+        let request = Request::post(&PATH).json(&rule).harmless();
+        let (rule, warnings) = with_users(context.client.call_with_warnings(&request).await)?;
+        for warning in warnings.into_iter().filter(|it| printed.insert(it.clone())) {
+            note(&format!("hark: warning: {warning}"));
         }
+        added.push(rule);
     }
     Ok(added)
 }

@@ -343,13 +343,16 @@ async fn switch_mode(args: &ModeArgs, context: &mut Context) -> Outcome {
     context.out.show(&topic, || summary(&topic))?;
     context.out.flush()?;
     note_offset_jump(before.as_ref(), &topic);
-    tell_of_silent_nodes(context).await
+    note_down_nodes(context).await;
+    Ok(())
 }
 
-/// Readers wait for what a node that is down has taken of a gossiped topic.
-async fn tell_of_silent_nodes(context: &Context) -> Outcome {
+/// Warns that readers wait for the messages on nodes that are down. The change stands even if the user may not see the nodes.
+async fn note_down_nodes(context: &Context) {
     let request = Request::get(&["admin", "nodes"]);
-    let answer: ClusterAnswer = context.client.call(&request).await?;
+    let Ok(answer) = context.client.call::<ClusterAnswer>(&request).await else {
+        return;
+    };
     let down = answer.nodes.iter().filter(|node| node.liveness == "down");
     for node in down.map(|node| NodeId(node.id)) {
         note(&format!(
@@ -360,7 +363,6 @@ async fn tell_of_silent_nodes(context: &Context) -> Outcome {
             node.argument()
         ));
     }
-    Ok(())
 }
 
 async fn delete(args: &DeleteArgs, context: &mut Context) -> Outcome {

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use client::Request;
+use client::{CallError, Request};
 use http_api::{
-    ChangeUserRequest, ClusterAnswer, CreateUserRequest, DeletedAnswer, UserAnswer, UsersAnswer,
-    WhoamiAnswer,
+    Acl, AclsAnswer, ChangeUserRequest, ClusterAnswer, CreateUserRequest, DeletedAnswer,
+    EffectName, UserAnswer, UsersAnswer, WhoamiAnswer,
 };
+use login::ANONYMOUS;
 use model::NodeId;
 use serde::de::DeserializeOwned;
 use terminal::access::new_password;
@@ -21,7 +22,7 @@ const NO_ADMINISTRATOR: &str = "hark: no user is an administrator; manage users 
 /// What to do with users.
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// Add a user. With the first one, all clients have to log in.
+    /// Add a user. With the first one, clients without a login have only the rights of `anonymous`.
     #[command(alias = "create")]
     Add(AddArgs),
     /// List the users; one who may not change them sees only itself.
@@ -114,9 +115,9 @@ pub(crate) async fn run(command: UserCommand, mut context: Context) -> Outcome {
 async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     // First, so that nobody types a password for a node that is not there.
     let before = whoami(context).await?;
-    // Before the first user, after which this request would need a login.
-    let down = match before.login == "off" {
-        true => nodes_down(context).await?,
+    // Before the first user, after which these requests would need a login.
+    let notes = match before.login == "off" {
+        true => first_user_notes(context).await?,
         false => Vec::new(),
     };
     let file = args.new.password_file.as_deref();
@@ -142,16 +143,7 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
         .out
         .show(&answer, || line(format!("added {kind} {}", answer.name)))?;
     context.out.flush()?;
-    if before.login == "off" {
-        note(
-            "hark: this is the first user, so clients have to log in from now on: set HARK_USER and HARK_PASSWORD",
-        );
-    }
-    for node in down {
-        note(&format!(
-            "hark: node {node} is down: if it runs without reaching the cluster, it requires no login until it is back"
-        ));
-    }
+    notes.iter().for_each(|text| note(text));
     note_if(before.login == "off" && !answer.admin);
     if !answer.admin {
         let rule = advice::arguments(&[&answer.name, "read", "TOPIC"], "");
@@ -162,10 +154,27 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     Ok(())
 }
 
-async fn nodes_down(context: &Context) -> Outcome<Vec<NodeId>> {
-    let answer: ClusterAnswer = call(context, &Request::get(&["admin", "nodes"])).await?;
-    let down = answer.nodes.iter().filter(|node| node.liveness == "down");
-    Ok(down.map(|node| NodeId(node.id)).collect())
+/// Returns what the first user changes for clients without a login.
+async fn first_user_notes(context: &Context) -> Outcome<Vec<String>> {
+    let rules: AclsAnswer = call(context, &Request::get(&["admin", "acls"])).await?;
+    let is_open = |rule: &Acl| rule.principal == ANONYMOUS && rule.effect == EffectName::Allow;
+    let effect = match rules.acls.iter().any(is_open) {
+        true => {
+            "hark: this is the first user. Clients without a login keep the rights that `hark acl list anonymous` shows, until you remove those rules"
+        }
+        false => {
+            "hark: this is the first user, so clients have to log in from now on: set HARK_USER and HARK_PASSWORD"
+        }
+    };
+    let cluster: ClusterAnswer = call(context, &Request::get(&["admin", "nodes"])).await?;
+    let down = cluster.nodes.iter().filter(|node| node.liveness == "down");
+    let down = down.map(|node| {
+        format!(
+            "hark: node {} is down: if it runs without reaching the cluster, it requires no login until it is back",
+            NodeId(node.id)
+        )
+    });
+    Ok(std::iter::once(effect.to_owned()).chain(down).collect())
 }
 
 async fn list(context: &mut Context) -> Outcome {
@@ -236,9 +245,14 @@ pub(super) async fn whoami(context: &Context) -> Outcome<WhoamiAnswer> {
     call(context, &Request::get(&["whoami"])).await
 }
 
-/// The answer of a route that earlier releases lack.
+/// Calls a route for users, tokens or rules.
 pub(super) async fn call<T: DeserializeOwned>(context: &Context, request: &Request) -> Outcome<T> {
-    match context.client.call(request).await {
+    with_users(context.client.call(request).await)
+}
+
+/// Explains the answer of a release that lacks those routes.
+pub(super) fn with_users<T>(answer: Result<T, CallError>) -> Outcome<T> {
+    match answer {
         Err(error) if error.code() == Some("not_found") => Err(Failure::failed(
             "the node runs a release without users; upgrade all nodes first",
         )),
