@@ -2,12 +2,14 @@
 //!
 //! Tests here never sleep for luck: [`eventually`] waits for a condition with a deadline.
 
+mod rights;
 mod small_disk;
 
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+pub use rights::{RequiredRights, required_rights};
 pub use small_disk::{FileSystem, fill_disk, on_small_disk};
 
 /// Waits until `condition` holds, and fails the test when it does not within `deadline`.

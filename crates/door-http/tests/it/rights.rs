@@ -1,4 +1,4 @@
-//! Every route needs a login and the right operation on the right resource.
+//! Every route needs a login, and exactly the rights that the manual names.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,11 @@ use futures_util::StreamExt as _;
 use login::{AclEntry, Effect, parse_operation, parse_pattern};
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
+use test_support::required_rights;
 
 use crate::node::{Node, PATIENCE, answer, cursor, node, waiting_polls};
 
-/// A request, its body, and the rights without which it is refused. Lists and open routes need none.
+/// A request, its body, and words from its row in the manual's table of rights. Lists and open routes have none.
 const ROUTES: &str = r#"
 GET / | |
 GET /healthz | |
@@ -24,56 +25,61 @@ GET /topic-names | |
 GET /admin/users | |
 GET /admin/acls | |
 GET /whoami | |
-POST /publish | {"topic":"t","message":"m"} | write topic t
-POST /topics/{topic}/records | m | write topic t
-POST /topics/{topic}/batches?partition=0 | BATCH | write topic t
-POST /producers | | idempotent-write cluster
-POST /producers?topic=t | | write topic t
-GET /poll?topic=t | | read topic t
-GET /poll?topic=t&order=hlc | | read topic t
-POST /poll | {"topic":"t","group":"g","consumer":"c"} | read topic t, read group g
-GET /topics/{topic}/batches | | read topic t
-POST /topics/{topic}/fetch | {} | read topic t
-GET /topics/{topic}/stream | | read topic t
-POST /topics/{topic}/stream | {} | read topic t
-GET /topics/{topic}/ws | UPGRADE | read topic t
-GET /topics/{topic}/last | | read topic t
-GET /topics/{topic}/last?key=k | | read topic t
-POST /subscribe | {"topics":["t","u"],"group":"g","consumer":"c"} | read topic t, read topic u, read group g
-POST /subscribe | {"topic":"t"} | alter topic t
-POST /unsubscribe | {"group":"g","consumer":"c"} | read group g
-POST /unsubscribe | {"topic":"t"} | alter topic t
-POST /commit | {"group":"g","cursor":"CURSOR"} | read group g, read topic t
-POST /poll | {"topic":"u","group":"g","consumer":"c","cursor":"CURSOR"} | read topic t
-POST /admin/topics?name=u | | create topic u
-GET /admin/topics/{topic} | | describe topic t
-GET /replicas/{topic} | | describe topic t
-PATCH /admin/topics/{topic} | {"retention_ms":60000} | alter-configs topic t
-PATCH /admin/topics/{topic} | {"partitions":2} | alter topic t
-PATCH /admin/topics/{topic} | {"min_isr":1} | alter topic t
-PATCH /admin/topics/{topic} | {"cleanup":"compact"} | alter-configs topic t
-POST /admin/topics/{topic}/mode | {"mode":"gossip"} | alter topic t
-POST /admin/topics/{topic}/delete-records | {"partition":0,"before":1} | delete topic t
-DELETE /admin/topics/{topic} | | delete topic t
-GET /admin/groups/{group} | | describe group g
-POST /admin/groups/{group}/reset | {"topic":"t","from":"latest"} | describe topic t, alter group g
-DELETE /admin/groups/{group} | | delete group g
-GET /status | | describe cluster
-GET /metrics | | describe cluster
-GET /admin/nodes | | describe cluster
-POST /admin/nodes/{node}/drain | | alter cluster
-POST /admin/nodes/{node}/activate | | alter cluster
-POST /admin/nodes/{node}/replace | | alter cluster
-DELETE /admin/nodes/{node} | | alter cluster
-POST /internal/brokers | {"version":1,"brokers":[]} | cluster-action cluster
-GET /topics/{topic}/ws?from=none | UPGRADE | write topic t
-POST /admin/users | {"name":"eve","admin":true} | alter cluster
-PATCH /admin/users/{user} | {"password":"mine"} | alter cluster
-DELETE /admin/users/{user} | | alter cluster
-POST /admin/users/{user}/tokens | {"name":"n","expires_in_ms":null} | alter cluster
-DELETE /admin/users/{user}/tokens?name=n | | alter cluster
-POST /admin/acls | {"principal":"ann","operation":"all","resource":"cluster"} | alter cluster
-DELETE /admin/acls?principal=ann&operation=all&resource=cluster | | alter cluster
+POST /publish | {"topic":"t","message":"m"} | publish
+POST /topics/{topic}/records | m | publish
+POST /topics/{topic}/batches?partition=0 | BATCH | publish
+POST /producers?topic=t | | publish
+GET /topics/{topic}/ws?from=none | UPGRADE | publish
+POST /producers | | get a producer id
+GET /poll?topic=t&timeout_ms=0 | | read a topic
+GET /poll?topic=t&timeout_ms=0&order=hlc | | read a topic
+GET /topics/{topic}/batches?timeout_ms=0 | | read a topic
+POST /topics/{topic}/fetch | {"timeout_ms":0} | read a topic
+GET /topics/{topic}/stream | | read a topic
+POST /topics/{topic}/stream | {} | read a topic
+GET /topics/{topic}/ws | UPGRADE | read a topic
+GET /topics/{topic}/last | | read a topic
+GET /topics/{topic}/last?key=k | | read a topic
+POST /poll | {"topic":"t","group":"g","consumer":"c","timeout_ms":0} | read or commit
+POST /poll | {"topic":"u","group":"g","consumer":"c","cursor":"CURSOR","timeout_ms":0} | read or commit
+POST /subscribe | {"topics":["t","u"],"group":"g","consumer":"c"} | read or commit
+POST /subscribe | {"topics":["u","t"],"group":"g","consumer":"c"} | read or commit
+POST /commit | {"group":"g","cursor":"CURSOR"} | read or commit
+POST /unsubscribe | {"group":"g","consumer":"c"} | leave a group
+POST /subscribe | {"topic":"t"} | subscribe
+POST /unsubscribe | {"topic":"t"} | subscribe
+POST /admin/topics?name=t | | create a topic
+GET /admin/topics/{topic} | | describe a topic
+GET /replicas/{topic} | | describe a topic
+PATCH /admin/topics/{topic} | {"retention_ms":60000} | `retention_ms`
+PATCH /admin/topics/{topic} | {"retention_bytes":null} | `retention_bytes`
+PATCH /admin/topics/{topic} | {"segment_bytes":null} | `segment_bytes`
+PATCH /admin/topics/{topic} | {"max_message_bytes":null} | `max_message_bytes`
+PATCH /admin/topics/{topic} | {"cleanup":"delete"} | `cleanup`
+PATCH /admin/topics/{topic} | {"partitions":2} | `partitions`
+PATCH /admin/topics/{topic} | {"replication_factor":1} | `replication_factor`
+PATCH /admin/topics/{topic} | {"min_isr":1} | `min_isr`
+POST /admin/topics/{topic}/mode | {"mode":"gossip"} | change the mode
+GET /admin/groups/{group} | | describe a group
+POST /admin/groups/{group}/reset | {"topic":"t","from":"latest"} | reset a group
+DELETE /admin/groups/{group} | | delete a group
+POST /admin/topics/{topic}/delete-records | {"partition":0,"before":1} | delete a topic
+DELETE /admin/topics/{topic} | | delete a topic
+GET /status | | see the status
+GET /metrics | | see the status
+GET /admin/nodes | | see the status
+POST /admin/nodes/{node}/drain | | drain
+POST /admin/nodes/{node}/activate | | drain
+POST /admin/nodes/{node}/replace | | drain
+DELETE /admin/nodes/{node} | | drain
+POST /internal/brokers | {"version":1,"brokers":[]} | announce nodes
+POST /admin/users | {"name":"eve","admin":true} | manage other users
+PATCH /admin/users/{user} | {"password":"mine"} | manage other users
+POST /admin/users/{user}/tokens | {"name":"n","expires_in_ms":null} | manage other users
+DELETE /admin/users/{user}/tokens?name=n | | manage other users
+DELETE /admin/users/{user} | | manage other users
+POST /admin/acls | {"principal":"eve","operation":"all","resource":"cluster"} | manage other users
+DELETE /admin/acls?principal=eve&operation=all&resource=cluster | | manage other users
 "#;
 
 const EVERYTHING: [&str; 3] = ["all topic *", "all group *", "all cluster"];
@@ -132,6 +138,68 @@ async fn as_ann(node: &Node, route: &str, body: &str) -> (u16, Value) {
     answer(request(node, route, body).basic_auth("ann", Some("secret"))).await
 }
 
+/// Returns the rights of the manual's row with these words, on the topic `t` and the group `g`.
+fn rights_to(words: &str) -> Vec<String> {
+    let rows = required_rights().into_iter();
+    let mut rows = rows.filter(|row| !words.is_empty() && row.action.contains(words));
+    let rights = rows.next().map(|row| row.rights).unwrap_or_default();
+    assert_eq!(rights.is_empty(), words.is_empty(), "{words}");
+    let rights = rights
+        .into_iter()
+        .map(|(operation, kind)| match kind.as_str() {
+            "topic" => format!("{operation} topic t"),
+            "group" => format!("{operation} group g"),
+            _ => format!("{operation} {kind}"),
+        });
+    rights.collect()
+}
+
+#[test]
+fn every_row_of_the_manual_and_every_setting_is_tried() {
+    let tried = Vec::from_iter(
+        ROUTES
+            .lines()
+            .filter_map(|row| Some(row.rsplit_once("| ")?.1)),
+    );
+    for row in required_rights() {
+        let is_tried = |words: &&str| *words != "|" && row.action.contains(words);
+        assert!(tried.iter().any(is_tried), "{row:?}");
+    }
+    let api: Value = serde_json::from_str(include_str!("../../openapi.json")).unwrap();
+    let settings = &api["components"]["schemas"]["ConfigRequest"]["properties"];
+    for setting in settings.as_object().unwrap().keys() {
+        assert!(
+            tried.contains(&format!("`{setting}`").as_str()),
+            "{setting}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_rights_in_the_manual_suffice() {
+    let node = guarded(node().await, &["read topic u"]).await;
+    let cursor = node
+        .broker
+        .resolve(&"t".parse().unwrap(), &broker::Start::Earliest)
+        .await
+        .unwrap()
+        .to_string();
+    for row in ROUTES.trim().lines() {
+        let row: Vec<_> = row.split('|').map(str::trim).collect();
+        let rules = Vec::from_iter(rights_to(row[2]).iter().map(|it| rule(Effect::Allow, it)));
+        for rule in &rules {
+            node.broker.add_rule(rule).await.unwrap();
+        }
+        let request = request(&node, row[0], &row[1].replace("CURSOR", &cursor));
+        let answer = request.basic_auth("ann", Some("secret")).send().await;
+        let status = answer.unwrap().status().as_u16();
+        assert!(![401, 403].contains(&status), "{row:?}: {status}");
+        for rule in &rules {
+            node.broker.remove_rule(rule).await.unwrap();
+        }
+    }
+}
+
 #[tokio::test]
 async fn every_route_needs_a_login_and_each_of_its_rights() {
     let node = guarded(node().await, &EVERYTHING).await;
@@ -157,8 +225,8 @@ async fn every_route_needs_a_login_and_each_of_its_rights() {
         if row[2].is_empty() {
             assert_eq!(as_ann(&node, route, &body).await.0, 200, "{route}");
         }
-        for lacking in row[2].split_terminator(", ") {
-            let denial = rule(Effect::Deny, lacking);
+        for lacking in rights_to(row[2]) {
+            let denial = rule(Effect::Deny, &lacking);
             node.broker.add_rule(&denial).await.unwrap();
             let (status, refusal) = as_ann(&node, route, &body).await;
             assert_eq!(
@@ -243,6 +311,28 @@ async fn a_token_cannot_prolong_itself() {
     for (route, body, expected) in rows {
         let request = request(&node, route, &body).bearer_auth(created["token"].as_str().unwrap());
         assert_eq!(answer(request).await.0, expected, "{route}");
+    }
+}
+
+#[tokio::test]
+async fn the_token_of_an_administrator_provisions_only_other_users() {
+    let node = guarded(node().await, &[]).await;
+    let (_, token) = node.broker.add_token("root", "ci", None).await.unwrap();
+    let new_token = r#"{"name":"more","expires_in_ms":1000}"#;
+    let rows = [
+        ("POST /admin/users/root/tokens", new_token, 403),
+        ("PATCH /admin/users/root", r#"{"password":"mine"}"#, 403),
+        (
+            "PATCH /admin/users/root",
+            r#"{"password":"mine","admin":true}"#,
+            403,
+        ),
+        ("POST /admin/users/ann/tokens", new_token, 201),
+        ("PATCH /admin/users/ann", r#"{"password":"hers"}"#, 200),
+    ];
+    for (route, body, expected) in rows {
+        let request = request(&node, route, body).bearer_auth(token.exposed());
+        assert_eq!(answer(request).await.0, expected, "{route} {body}");
     }
 }
 

@@ -2,8 +2,10 @@
 
 mod refusals;
 mod renewal;
+mod rights;
 mod secured;
 mod shared_address;
+mod stale;
 mod tls;
 
 use std::time::Duration;

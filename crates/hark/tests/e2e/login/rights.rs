@@ -1,0 +1,95 @@
+//! Commands need no more rights than the manual says, and report the effect of rules truthfully.
+
+use test_support::required_rights;
+
+use super::secured::{PASSWORD, Secured};
+
+/// The start of a row of the manual's table, and a command. They run in this order.
+const COMMANDS: &str = "
+create a topic | topic create t --partitions 1
+publish | pub t m
+read a topic | sub t --from earliest --count 1
+read a topic | last t
+read or commit in a group | sub t --group g --from earliest --count 1
+describe a topic | topic describe t
+describe a topic | topic config t
+describe a topic | topic list
+describe a topic | subscribers
+describe a group | group describe g
+describe a group | group list
+reset a group | group reset g t
+delete a group | group delete g
+set `retention_ms` | topic config t --retention 1h --cleanup delete
+set `partitions` | topic config t --partitions 2 --min-isr 1
+change the mode | topic mode t gossip
+subscribe | subscribe t
+subscribe | unsubscribe t
+delete a topic | topic delete t --yes
+see the status | status
+see the status | node list
+drain | node activate 0
+manage other users | user add eve --no-password
+manage other users | token add ci --for eve
+manage other users | acl allow eve read t
+manage other users | user delete eve
+";
+
+#[tokio::test]
+async fn each_command_works_with_only_the_rights_in_the_manual() {
+    let (it, manual) = (Secured::start(&[]).await, required_rights());
+    for (number, line) in COMMANDS.trim().lines().enumerate() {
+        let (action, command) = line.split_once(" | ").unwrap();
+        let row = manual.iter().find(|row| row.action.starts_with(action));
+        let user = format!("user{number}");
+        it.admin(&format!("user add {user} --password-file -"))
+            .input(PASSWORD)
+            .ok();
+        for (operation, kind) in &row.unwrap().rights {
+            let resource = match kind.as_str() {
+                "topic" => "t",
+                "group" => "--group g",
+                _ => "--cluster",
+            };
+            it.admin(&format!("acl allow {user} {operation} {resource}"))
+                .ok();
+        }
+        let (code, _, warned) = it.hark(command).login(&user, PASSWORD).output();
+        assert!(
+            code == 0 && !warned.contains("lacks"),
+            "{command}: {warned}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn commands_say_what_rules_and_the_first_user_really_do() {
+    let it = Secured::start(&[]).await;
+    let warnings = |words| {
+        let (code, _, warned) = it.admin(words).output();
+        assert_eq!(code, 0, "{warned}");
+        warned
+    };
+    let warned = warnings("acl allow anonymous all * --group * --cluster");
+    assert_eq!(warned.matches("once the cluster has a user").count(), 1);
+    let warned = warnings("user add ann --admin --no-password");
+    assert!(warned.contains("keep the rights") && !warned.contains("have to log in"));
+    assert!(warnings("acl deny ann read t").contains("administrator"));
+    assert_eq!(warnings("acl allow * read t"), "");
+}
+
+#[tokio::test]
+async fn a_certificate_creates_nothing_that_outlives_it() {
+    let it = Secured::start(&[]).await;
+    it.admin("user add alice --admin --no-password").ok();
+    let as_alice = |words: &str| {
+        let files =
+            "--client-cert pki/client-alice/client.crt --client-key pki/client-alice/client.key";
+        it.hark(&format!("{words} {files}")).input(PASSWORD)
+    };
+    as_alice("user password alice --password-file -").fails(77, "cannot set the password");
+    for lifetime in ["never", "36500d"] {
+        as_alice(&format!("token add long --expires {lifetime}")).fails(77, "outlive");
+    }
+    as_alice("token add short --expires 1h").ok();
+    as_alice("user add bob --password-file -").ok();
+}

@@ -1,0 +1,42 @@
+//! A node that was away when a token was revoked.
+
+use e2e::Cluster;
+
+use super::DEADLINE;
+use super::secured::{PASSWORD, run};
+use crate::until;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_node_refuses_a_token_that_was_revoked_meanwhile() {
+    let mut cluster = Cluster::form(3).await.unwrap();
+    let (url, returning) = (cluster.nodes[1].url(), cluster.nodes[0].url());
+    run(&url, "user add root --admin --password-file -")
+        .input(PASSWORD)
+        .ok();
+    let root = |words: &str| run(&url, words).login("root", PASSWORD).ok();
+    let http = client::plain_http().build().unwrap();
+    let status = async |token: &str| {
+        let request = http.get(format!("{returning}/topics")).bearer_auth(token);
+        request.send().await.map_or(0, |it| it.status().as_u16())
+    };
+    for _ in 0..3 {
+        let token = root("token add ci");
+        until("it works", DEADLINE, async || {
+            status(token.trim()).await == 200
+        })
+        .await;
+        cluster.node(0).stop().await.unwrap();
+        root("token revoke ci");
+        cluster.node(0).start().unwrap();
+        // Without a pause: the window between listening and catching up is a few milliseconds.
+        let refused = async {
+            loop {
+                match status(token.trim()).await {
+                    401 => break,
+                    other => assert_ne!(other, 200),
+                }
+            }
+        };
+        tokio::time::timeout(DEADLINE, refused).await.unwrap();
+    }
+}
