@@ -223,8 +223,7 @@ impl Reconciler {
             let row = inventory.rows.get(&id.topic);
             let is_held = row.is_some_and(|row| row.held.contains(&id.index));
             // Of a known topic: a start or a move that broke off.
-            let is_known = catalog.topic_by_id(id.topic).is_some();
-            !is_held && *id != old_log() && (is_known || catalog.is_deleted(id.topic))
+            !is_held && *id != old_log() && catalog.is_id_used(id.topic)
         });
         if deleted.is_empty() {
             return Ok(());
@@ -243,8 +242,7 @@ impl Reconciler {
         let stored = self.node.store.partitions().into_iter();
         let stored = stored.filter(|id| *id != old_log()).map(|id| id.topic);
         let stored: BTreeSet<TopicId> = stored.chain(inventory.rows.keys().copied()).collect();
-        let is_known = |id: &TopicId| catalog.topic_by_id(*id).is_some() || catalog.is_deleted(*id);
-        for id in stored.iter().filter(|id| !is_known(id)) {
+        for id in stored.iter().filter(|id| !catalog.is_id_used(**id)) {
             let name = inventory.rows.get(id).map(|row| row.name.as_str());
             tracing::error!(
                 %id, name,

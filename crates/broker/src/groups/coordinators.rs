@@ -302,8 +302,8 @@ impl Groups {
                 self.topics.partitions_of(topic),
             )
         });
-        let is_unknown = |id| catalog.topic_by_id(id).is_none() && !catalog.is_deleted(id);
-        let unknown = inventory.rows.values().filter(|row| is_unknown(row.id));
+        let rows = inventory.rows.values();
+        let unknown = rows.filter(|row| !catalog.is_id_used(row.id));
         let unknown = unknown.map(|row| (row.id, row.name.clone(), row.partitions));
         agreed.chain(unknown).collect()
     }

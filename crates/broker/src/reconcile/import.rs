@@ -63,7 +63,7 @@ impl Reconciler {
     /// False when the catalog refuses the topic: it stays as it is, and the next start tries again.
     async fn import_topic(&self, row: &TopicRow) -> Result<bool, String> {
         let catalog = self.node.catalog();
-        if catalog.topic_by_id(row.id).is_some() || catalog.is_deleted(row.id) {
+        if catalog.is_id_used(row.id) {
             return Ok(true);
         }
         // A part of a topic was not made alone.
