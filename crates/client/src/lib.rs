@@ -127,11 +127,20 @@ impl Client {
     pub async fn call_with<T: DeserializeOwned>(
         &self,
         request: &Request,
+        backoff: Backoff,
+    ) -> Result<T, CallError> {
+        Self::retry(request, backoff, || self.ask(request)).await
+    }
+
+    /// Repeats `attempt`, which sends `request`, while that is safe and the backoff lasts.
+    async fn retry<T, F: Future<Output = Result<T, CallError>>>(
+        request: &Request,
         mut backoff: Backoff,
+        attempt: impl Fn() -> F,
     ) -> Result<T, CallError> {
         let mut is_outcome_unknown = false;
         loop {
-            let mut error = match self.ask(request).await {
+            let mut error = match attempt().await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };

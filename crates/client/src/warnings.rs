@@ -11,13 +11,7 @@ impl Client {
         &self,
         request: &Request,
     ) -> Result<(T, Vec<String>), CallError> {
-        let mut backoff = Backoff::brief();
-        let response = loop {
-            match self.open(request).await {
-                Err(error) if error.may_repeat(request) && backoff.pause(&error).await => {}
-                response => break response?,
-            }
-        };
+        let response = Self::retry(request, Backoff::brief(), || self.open(request)).await?;
         let values = response.headers().get_all(WARNING_HEADER).iter();
         let warnings = values.filter_map(|value| Some(value.to_str().ok()?.to_owned()));
         let warnings = warnings.collect();

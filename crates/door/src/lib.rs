@@ -193,7 +193,7 @@ impl Door {
                 "other machines can reach this address, and there is no login: all of them can read and write \
                  everything. Add the first user with `hark user add NAME --admin`",
             ),
-            _ if self.client.is_open_to_takeover() => Some(
+            _ if (is_exposed || has_proxy) && self.client.is_open_to_takeover() => Some(
                 "other machines can reach this address, and a rule lets clients without a login change users and \
                  rules. See `hark acl list anonymous`",
             ),
