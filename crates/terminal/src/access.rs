@@ -17,6 +17,7 @@ pub use self::origin::Origins;
 use self::origin::{Method, Origin};
 pub use self::secret::{new_password, read_secret, warn_of_white_space};
 use crate::exit::{Failure, Outcome};
+use crate::output::note;
 use crate::prompt::prompt_password;
 
 const PASSWORD_VARIABLE: &str = "HARK_PASSWORD";
@@ -100,11 +101,16 @@ impl AccessOptions {
             password: variable(PASSWORD_VARIABLE)?,
         };
         let chosen = self.choose(&variables);
+        if identity.is_some() && chosen.is_some_and(|(at, _)| at < self.origins.client_cert) {
+            note(
+                "hark: warning: the token or password in the environment or settings file logs in, not the certificate",
+            );
+        }
         let (login, file) = match chosen.map(|(_, method)| method) {
             Some(Method::TokenFile) => (None, self.token_file()?),
             Some(Method::TokenVariable) => (variables.token.map(token).transpose()?, None),
             Some(Method::Password) => self.password(variables.password)?,
-            Some(Method::Certificate) | None => (None, None),
+            None => (None, None),
         };
         let from_file = file.as_ref().map(SecretFile::login).transpose()?;
         // A pipe or standard input can be read only once.
@@ -119,13 +125,13 @@ impl AccessOptions {
         })
     }
 
-    /// Returns the login with the highest precedence. A user and a password count with the higher of their origins.
+    /// Returns the token or password with the highest precedence. A user and a password count with the higher of their
+    /// origins. A certificate never overrides these, because it may be meant for a proxy.
     fn choose(&self, variables: &Variables) -> Option<(Origin, Method)> {
         let Origins {
             user,
             password_file,
             token_file,
-            client_cert,
             ..
         } = self.origins;
         let in_environment = |it: &Option<SecretText>| it.as_ref().map(|_| Origin::Environment);
@@ -142,10 +148,6 @@ impl AccessOptions {
             ),
             (in_environment(&variables.token), Method::TokenVariable),
             (with_user, Method::Password),
-            (
-                self.client_cert.as_ref().map(|_| client_cert),
-                Method::Certificate,
-            ),
         ];
         let offered = offered.into_iter();
         let best = offered
@@ -243,7 +245,7 @@ mod tests {
     fn of_two_logins_the_one_with_the_higher_origin_is_chosen() {
         use {Method::*, Origin::*};
         let origins = [File, Environment, CommandLine];
-        let sources = [Certificate, Password, TokenFile].map(|it| origins.map(|at| (at, it)));
+        let sources = [Password, TokenFile].map(|it| origins.map(|at| (at, it)));
         let sources = [sources.as_flattened(), &[(Environment, TokenVariable)]].concat();
         for &low in &sources {
             for &high in sources.iter().filter(|it| it.0 > low.0 && it.1 != low.1) {
@@ -251,7 +253,6 @@ mod tests {
                 for (origin, method) in [low, high] {
                     let (at, file) = (&mut options.origins, Some("file".into()));
                     match method {
-                        Certificate => (options.client_cert, at.client_cert) = (file, origin),
                         Password => (options.user, at.user) = (Some("ann".to_owned()), origin),
                         TokenFile => (options.token_file, at.token_file) = (file, origin),
                         TokenVariable => variables.token = Some(SecretText(String::new())),

@@ -29,7 +29,6 @@ pub struct Origins {
 /// A way to log in. Among those of one origin, the last has precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Method {
-    Certificate,
     Password,
     TokenVariable,
     TokenFile,
