@@ -188,7 +188,7 @@ pub const JSON_DEPTH_MAX: usize = 64;
 pub const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest request head.
 pub const HTTP_HEAD_BYTES_MAX: usize = 16 * KIB;
-/// Most requests and streams at once on one connection of HTTP/2.
+/// Concurrent requests that one HTTP/2 connection can always have. It borrows slots for further ones from a pool of the node.
 pub const HTTP2_STREAMS_MAX: u32 = 128;
 /// Most connections at once.
 pub const HTTP_CONNECTIONS_MAX: usize = 16_000;
@@ -246,7 +246,7 @@ pub const TOKENS_PER_USER_MAX: usize = 128;
 pub const TOKEN_NAME_BYTES_MAX: usize = 64;
 /// Most successful logins, and most clients with failed ones, that a node remembers.
 pub const LOGINS_REMEMBERED_MAX: usize = 65_536;
-/// Largest file with certificates or a key for clients.
+/// Largest file with certificates or a key for TLS.
 pub const TLS_FILE_BYTES_MAX: usize = MIB;
 /// Most rules about who may do what.
 pub const ACLS_MAX: usize = 10_000;
@@ -323,7 +323,7 @@ pub const PEER_REASON_BYTES_MAX: usize = 512;
 pub const RELEASE_BYTES_MAX: usize = 32;
 /// Most addresses that connections, or failed attempts, are remembered for.
 pub const PEER_TARGETS_MAX: usize = 4_096;
-/// Largest file of a certificate, a key or a cluster key.
+/// Largest file of a cluster key, or of the authority that `hark init` signs with.
 pub const PEER_SECURITY_FILE_BYTES_MAX: usize = 256 * KIB;
 /// Most cluster keys: the one in use and the one before it, or the one to come.
 pub const CLUSTER_KEYS_MAX: usize = 2;
