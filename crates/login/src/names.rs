@@ -102,7 +102,10 @@ pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
 /// Refuses a rule that could never apply.
 pub fn check_rule(rule: &AclEntry) -> Result<(), Invalid> {
     check_no_credential(&rule.principal)?;
-    check_no_credential(pattern_parts(&rule.resource).1.unwrap_or_default())?;
+    let name = pattern_parts(&rule.resource).1.unwrap_or_default();
+    if redact::group_name_contains_credential(name) {
+        check_no_credential(name)?;
+    }
     if ![EVERYBODY, ANONYMOUS].contains(&rule.principal.as_str()) {
         check_user_name(&rule.principal)?;
     }

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 
 pub use password::{is_plausible_path, is_secret_name};
 pub use registry::{Registry, redacted, register};
-pub use shape::contains_credential;
+pub use shape::{contains_credential, group_name_contains_credential};
 pub use url::{masked_urls, without_passwords};
 
 /// The replacement of a secret.

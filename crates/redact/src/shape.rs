@@ -23,6 +23,12 @@ pub fn contains_credential(text: &str) -> bool {
     prefixed.any(|secret| secret.len() >= CREDENTIAL_MIN && has_prefix(text, &secret))
 }
 
+/// Like [`contains_credential`], for the name of a group or consumer. Those may have the shape of a storage key, as a
+/// process id and a container id with a colon between them do.
+pub fn group_name_contains_credential(name: &str) -> bool {
+    name.split(':').any(contains_credential)
+}
+
 /// Returns the positions of everything that may be a token or a key.
 pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     let mut secrets = Vec::from_iter(tokens(text).chain(keys(text)).chain(private_keys(text)));

@@ -83,6 +83,8 @@ fn only_certain_secrets_are_credentials() {
         ("hark_x7Kp2mQa", false),
     ] {
         assert_eq!(contains_credential(&filled(text)), expected, "{text}");
+        let in_group = group_name_contains_credential(&filled(text));
+        assert_eq!(in_group, expected && text != "7:{key}", "{text}");
     }
 }
 

@@ -240,7 +240,7 @@ pub(super) fn name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
 /// Parses a name that will be stored and listed, and so must not contain a secret.
 pub(super) fn new_name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
     let name = name(text)?;
-    match redact::contains_credential(text) {
+    match redact::group_name_contains_credential(text) {
         true => Err(GroupError::InvalidName),
         false => Ok(name),
     }

@@ -90,8 +90,7 @@ impl Values {
     pub(crate) fn refuse_credentials(&self) -> Outcome {
         let exempt = [&DATA[..], &CHECKED_LATER].concat();
         let mut checked = self.other_than(&exempt).filter(|_| !self.is_removal);
-        let Some(value) = checked.find(|value| redact::contains_credential(value.without_login()))
-        else {
+        let Some(value) = checked.find(|value| value.contains_credential()) else {
             return Ok(());
         };
         let label = &value.label;
@@ -131,6 +130,13 @@ impl Values {
 }
 
 impl Value {
+    fn contains_credential(&self) -> bool {
+        match WITH_COLONS.contains(&self.name.as_str()) {
+            true => redact::group_name_contains_credential(&self.text),
+            false => redact::contains_credential(self.without_login()),
+        }
+    }
+
     /// Leaves out the login of a URL, which may be a token.
     fn without_login(&self) -> &str {
         let is_url = ["server", "discovery"].contains(&self.name.as_str());
