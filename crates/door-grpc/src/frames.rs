@@ -43,12 +43,6 @@ pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>
     }))
 }
 
-/// Returns the length that the next message announces, once its prefix has arrived.
-pub(crate) fn announced_length(buffer: &[u8]) -> Option<usize> {
-    let [_, length @ ..] = *buffer.first_chunk::<PREFIX_BYTES>()?;
-    Some(u32::from_be_bytes(length) as usize)
-}
-
 /// Decodes a request. Its fields of type `bytes` are slices of the input.
 pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Refusal> {
     if bytes.len() > 2 * FIELDS_MAX && has_too_many_fields(&bytes) {

@@ -3,8 +3,8 @@
 use axum_core::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
-use hyper::http::request::Parts;
-use listener::{BodyReader, Budget, LargeBodyPermit, LimitError, UNCOUNTED_BYTES, gunzip};
+use hyper::HeaderMap;
+use listener::{BodyReader, Budget, LimitError, gunzip};
 use memory::Hold;
 use model::limits::CURSOR_TEXT_BYTES_MAX;
 use prost::Message;
@@ -20,7 +20,6 @@ pub(crate) const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
 pub(crate) struct Payload {
     body: Body,
     is_gzip: bool,
-    permit: Option<LargeBodyPermit>,
     /// Whether the call has the metadata `hark-heartbeat: true`.
     pub(crate) wants_heartbeats: bool,
 }
@@ -47,8 +46,7 @@ pub(crate) struct Messages {
 }
 
 impl Payload {
-    pub(crate) fn new(mut head: Parts, body: Body) -> Result<Self, Refusal> {
-        let (permit, headers) = (head.extensions.remove(), &head.headers);
+    pub(crate) fn new(headers: &HeaderMap, body: Body) -> Result<Self, Refusal> {
         let is_gzip = match headers.get("grpc-encoding").map(|it| it.as_bytes()) {
             None | Some(b"identity") => false,
             Some(b"gzip") => true,
@@ -70,7 +68,6 @@ impl Payload {
         Ok(Self {
             body,
             is_gzip,
-            permit,
             wants_heartbeats,
         })
     }
@@ -97,16 +94,8 @@ impl Payload {
         Ok((frames::decode(bytes)?, memory))
     }
 
-    async fn one_undecoded(
-        mut self,
-        budget: &Budget,
-        limit: usize,
-    ) -> Result<(Bytes, Hold), Refusal> {
-        let permit = self.permit.take();
+    async fn one_undecoded(self, budget: &Budget, limit: usize) -> Result<(Bytes, Hold), Refusal> {
         let mut incoming = self.read(budget, limit);
-        if let Some(permit) = permit {
-            incoming.wait_if_large(&permit).await;
-        }
         let why = "this method takes exactly one message";
         let not_one = || Refusal::new(Status::Unimplemented, "invalid_request", why);
         let Messages { mut all, memory } = incoming.next(1, 0).await?.ok_or_else(not_one)?;
@@ -133,6 +122,7 @@ impl Incoming<'_> {
                 _ if !messages.all.is_empty() => return Ok(Some(messages)),
                 None => self.receive().await,
                 Some(Ok(())) if self.buffer.is_empty() => return Ok(None),
+                Some(Err(LimitError::BodyBroken)) => return Err(Refusal::cancelled()),
                 Some(end) => return Err(end.err().unwrap_or(LimitError::BodyBroken).into()),
             }
         }
@@ -149,19 +139,6 @@ impl Incoming<'_> {
     /// Returns once others need the memory of what was received.
     pub(crate) fn is_wanted(&self) -> impl Future<Output = ()> + Send {
         self.reader.is_wanted()
-    }
-
-    /// Receives the prefix of the first message, and waits for the permit if that message is large.
-    async fn wait_if_large(&mut self, permit: &LargeBodyPermit) {
-        while self.has_room(PREFIX_BYTES) {
-            self.receive().await;
-        }
-        let length = frames::announced_length(&self.buffer).unwrap_or(0);
-        if (UNCOUNTED_BYTES..=self.limit).contains(&length) {
-            // The wait must not make this a slow upload, so its first piece is not counted.
-            drop(self.reader.serve(usize::MAX));
-            permit.acquire().await;
-        }
     }
 
     fn has_room(&self, bytes: usize) -> bool {

@@ -168,7 +168,7 @@ impl From<LimitError> for Refusal {
             InvalidGzip => return Self::new(Status::Internal, "body_incomplete", NOT_GZIP),
             BodyTooLarge(_) | ExpandsTooMuch(_) => (Status::ResourceExhausted, "body_too_large"),
             DecompressionFailed => (Status::Internal, "internal_error"),
-            Connections(_) | Readers(_) | Streams(_) | Descriptors => {
+            Connections(_) | Readers(_) | StreamingCalls | Descriptors => {
                 (Status::Unavailable, "too_many_connections")
             }
             PlainText => (Status::FailedPrecondition, "tls_required"),

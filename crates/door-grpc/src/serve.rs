@@ -7,7 +7,7 @@ use bytes::Bytes;
 use door::{Door, Visitor};
 use futures_util::future::BoxFuture;
 use hyper::{HeaderMap, Request, Response, Version};
-use listener::{Connection, Handler, LimitError};
+use listener::{Connection, Handler, LimitError, StreamingSlot};
 
 use crate::call::{Deadline, check, is_grpc};
 use crate::frames::encode;
@@ -143,8 +143,8 @@ async fn call(
         true => door.enter(visitor).await?,
         false => door.clone(),
     };
-    let (parts, body) = request.into_parts();
-    let payload = Payload::new(parts, body)?;
+    let (mut parts, body) = request.into_parts();
+    let payload = Payload::new(&parts.headers, body)?;
     match method {
         Method::Unary(run) => {
             let answer = deadline.limit(run(door.clone(), payload)).await;
@@ -153,9 +153,14 @@ async fn call(
             door.grpc_calls().add(path, status_of(None));
             Ok(response)
         }
-        Method::Streaming(run) => Ok(streamed(&door, path, deadline, |to| {
-            run(door.clone(), payload, to)
-        })),
+        Method::Streaming(run) => {
+            if let Some(slot) = parts.extensions.remove::<StreamingSlot>() {
+                slot.acquire().await?;
+            }
+            Ok(streamed(&door, path, deadline, |to| {
+                run(door.clone(), payload, to)
+            }))
+        }
     }
 }
 

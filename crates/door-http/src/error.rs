@@ -134,6 +134,10 @@ impl Refusal {
         self
     }
 
+    pub(crate) fn is(&self, code: Code) -> bool {
+        self.body().code == code.parts().0
+    }
+
     pub(crate) fn status(&self) -> StatusCode {
         self.0.status
     }
@@ -255,7 +259,7 @@ impl From<LimitError> for Refusal {
             BodyBroken | InvalidGzip => Code::BodyBroken,
             BodyTooLarge(_) | ExpandsTooMuch(_) => Code::BodyTooLarge,
             DecompressionFailed => Code::Internal,
-            Connections(_) | Readers(_) | Streams(_) | Descriptors => Code::TooManyConnections,
+            Connections(_) | Readers(_) | StreamingCalls | Descriptors => Code::TooManyConnections,
             PlainText => Code::TlsRequired,
             Closing => Code::ShuttingDown,
         };

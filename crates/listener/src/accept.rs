@@ -38,8 +38,6 @@ struct Shared {
     slots: Arc<Semaphore>,
     /// For connections beyond the limit, which may only send a health check.
     reserve: Arc<Semaphore>,
-    /// For requests of HTTP/2 beyond the slots of their own connection.
-    stream_slots: Arc<Semaphore>,
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
     certificates_refused: AtomicU64,
@@ -73,7 +71,6 @@ impl Listener {
             tls,
             slots: Arc::new(Semaphore::new(limits.connections_max)),
             reserve: Arc::new(Semaphore::new(HTTP_CONNECTIONS_RESERVED)),
-            stream_slots: Arc::new(Semaphore::new(limits.connections_max)),
             closing: watch::Sender::new(false),
             cut_off: AtomicU64::new(0),
             certificates_refused: AtomicU64::new(0),
@@ -149,10 +146,6 @@ impl Listener {
 
     pub(crate) fn count_refused_certificate(&self) {
         self.0.certificates_refused.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(crate) fn stream_slots(&self) -> &Arc<Semaphore> {
-        &self.0.stream_slots
     }
 
     pub(crate) fn count_cut_off(&self) {

@@ -8,7 +8,6 @@ mod requests;
 mod response;
 mod transport;
 mod upload;
-mod window;
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -17,26 +16,23 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
 use hyper::Request;
-use hyper::body::Body as _;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use model::limits::{HTTP_HEAD_BYTES_MAX, HTTP2_STREAMS_MAX};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
 pub use self::filter::FrameFilter;
-pub use self::requests::LargeBodyPermit;
 use self::requests::Requests;
+pub use self::requests::StreamingSlot;
 use self::response::Chunk;
 use self::transport::{FRAMES_PER_TURN, Meter, Transport};
 use self::upload::Upload;
-use self::window::Windows;
 use crate::connection::Phase;
 use crate::socket::{LINGER, Socket};
-use crate::{Connection, Handler, Keepalive, LimitError, Limits, Reuse, UNCOUNTED_BYTES};
+use crate::{Connection, Handler, Keepalive, Limits, Reuse, UNCOUNTED_BYTES};
 
 /// Ping intervals in which a client must answer. A dead client must not stay in its group.
 const PING_TIMEOUT_INTERVALS: u64 = 2;
@@ -61,7 +57,7 @@ async fn run(
     let connection = Arc::clone(&socket.connection);
     connection.enter(Phase::Upgraded);
     let (listener, limits) = (&connection.listener, connection.listener.limits());
-    let (requests, meter) = (Requests::new(listener), Arc::new(Meter::default()));
+    let (requests, meter) = (Requests::new(), Arc::new(Meter::default()));
     let transport = Transport::new(socket, Arc::clone(&meter));
     let mut h2 = builder(limits).handshake(transport).await?;
     let mut dead = pin!(until_dead(h2.ping_pong(), &meter, limits.ping_interval));
@@ -70,7 +66,6 @@ async fn run(
     let mut server = Server {
         h2,
         uploads: FuturesUnordered::new(),
-        windows: Windows::new(limits),
         sweeps,
         handler,
         connection: &connection,
@@ -100,15 +95,15 @@ async fn run(
 }
 
 fn builder(limits: &Limits) -> Builder {
-    let windows = Windows::new(limits);
+    let window = narrow(limits.stream_window());
     let mut builder = Builder::new();
     builder
-        // Clients queue calls beyond this number without an error, so it exceeds the number of readers of the node.
-        .max_concurrent_streams(narrow(limits.connections_max).max(HTTP2_STREAMS_MAX))
+        .max_concurrent_streams(HTTP2_STREAMS_MAX)
         .max_header_list_size(narrow(HTTP_HEAD_BYTES_MAX))
         .max_send_buffer_size(UNCOUNTED_BYTES)
-        .initial_window_size(narrow(windows.stream))
-        .initial_connection_window_size(narrow(windows.connection()))
+        .initial_window_size(window)
+        // Room for all stream windows, so that a stream that is not read never holds up another.
+        .initial_connection_window_size(window.saturating_mul(HTTP2_STREAMS_MAX))
         .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
         // These two limit queues that every turn empties, so clients cannot reach them.
         .max_pending_accept_reset_streams(4 * FRAMES_PER_TURN)
@@ -148,7 +143,6 @@ async fn until_dead(pings: Option<PingPong>, meter: &Meter, interval: Duration) 
 struct Server<'a> {
     h2: h2::server::Connection<Transport, Chunk>,
     uploads: FuturesUnordered<Upload>,
-    windows: Windows,
     sweeps: Interval,
     handler: Arc<dyn Handler>,
     connection: &'a Arc<Connection>,
@@ -183,25 +177,10 @@ impl Server<'_> {
             }
         }
         while let Poll::Ready(Some(())) = self.uploads.poll_next_unpin(cx) {}
-        let mut may_grow = self.uploads.is_empty();
         while !self.uploads.is_empty() && self.sweeps.poll_tick(cx).is_ready() {
-            self.sweep();
-            may_grow = true;
+            self.uploads.iter().for_each(Upload::check_linger);
         }
-        self.resize_windows(may_grow, cx);
         Poll::Pending
-    }
-
-    /// Shrinks the stream windows at once, but grows them only now and then, so that they do not oscillate.
-    fn resize_windows(&mut self, may_grow: bool, cx: &Context<'_>) {
-        let queued = self.requests.queued_bytes();
-        let wanted = self.windows.wanted(self.uploads.len(), queued);
-        let is_due = wanted < self.windows.stream || may_grow && wanted > self.windows.stream;
-        // This fails until the client has acknowledged the previous change, which begins another turn.
-        if is_due && self.h2.set_initial_window_size(narrow(wanted)).is_ok() {
-            self.windows.stream = wanted;
-            cx.waker().wake_by_ref();
-        }
     }
 
     fn accept(&mut self, request: Request<RecvStream>, respond: SendResponse<Chunk>) {
@@ -216,43 +195,12 @@ impl Server<'_> {
             self.meter.expect_prompt_reads();
         }
         let ticket = Arc::new(self.requests.begin());
-        let (body, upload, evicted) = upload::split(stream, &parts.headers, &ticket);
+        let (body, upload) = upload::split(stream, &parts.headers, &ticket);
         self.uploads.extend(upload);
+        parts.extensions.insert(StreamingSlot(Arc::clone(&ticket)));
         let method = parts.method.clone();
-        let response: BoxFuture<'static, _> = if ticket.is_admitted() {
-            let (permit, length) = (self.requests.large_body_permit(), body.size_hint().lower());
-            parts.extensions.insert(permit.clone());
-            let request = Request::from_parts(parts, body);
-            let response = self.handler.answer(request, self.connection);
-            Box::pin(async move {
-                if length > UNCOUNTED_BYTES as u64 {
-                    permit.acquire().await;
-                }
-                response.await
-            })
-        } else {
-            let why = LimitError::Streams(self.connection.listener.limits().connections_max);
-            Box::pin(std::future::ready(self.handler.refuse(why, &parts.headers)))
-        };
-        tokio::spawn(response::send(response, method, respond, ticket, evicted));
-    }
-
-    /// Ends uploads that have lingered long enough. Evicts stalled ones if they leave no window for the other streams.
-    fn sweep(&self) {
-        let limits = self.connection.listener.limits();
-        let stalled = |upload: &Upload| upload.stalled_bytes(limits.memory_timeout);
-        let bytes: usize = self.uploads.iter().map(stalled).sum();
-        let is_blocked = self.windows.is_blocked_by(bytes);
-        for upload in &self.uploads {
-            upload.check_linger();
-            if is_blocked && stalled(upload) > 0 {
-                self.connection.listener.count_cut_off();
-                upload.evict();
-            }
-        }
-        if is_blocked {
-            let client = self.connection.client;
-            tracing::info!(%client, "streams with unread data filled their connection's window, and are reset");
-        }
+        let request = Request::from_parts(parts, body);
+        let response = self.handler.answer(request, self.connection);
+        tokio::spawn(response::send(response, method, respond, ticket));
     }
 }

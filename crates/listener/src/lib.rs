@@ -28,7 +28,7 @@ pub use body::{BodyReader, Coding, gunzip};
 pub use budget::{Budget, PIECE_BYTES, UNCOUNTED_BYTES};
 pub use connection::Connection;
 pub use handler::Handler;
-pub use http2::{FrameFilter, LargeBodyPermit};
+pub use http2::{FrameFilter, StreamingSlot};
 pub use keepalive::Keepalive;
 pub use limits::{LimitError, Limits};
 pub use protocol::Protocol;

@@ -85,13 +85,13 @@ pub enum LimitError {
          use another node, or try again later. Their number depends on the node's memory and on `ulimit -n`"
     )]
     Readers(usize),
-    /// All slots for requests of HTTP/2 are in use.
+    /// The connection has as many streaming calls as it can.
     #[error(
-        "this connection has {own} requests in progress, and the node's {0} slots for further ones are in use; send fewer at \
-         once, or use another node. The number of slots depends on the node's memory and on `ulimit -n`",
-        own = model::limits::HTTP2_STREAMS_MAX
+        "this connection has {max} streaming calls, and keeps its other streams for short ones (the limit is fixed); end \
+         some, or open another channel",
+        max = model::limits::HTTP2_STREAMING_CALLS_MAX
     )]
-    Streams(usize),
+    StreamingCalls,
     /// No file descriptor is left.
     #[error(
         "the node may not open more files, and a connection is one; use fewer connections, or raise the limit \

@@ -188,8 +188,10 @@ pub const JSON_DEPTH_MAX: usize = 64;
 pub const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest request head.
 pub const HTTP_HEAD_BYTES_MAX: usize = 16 * KIB;
-/// Concurrent requests that one HTTP/2 connection can always have. It borrows slots for further ones from a pool of the node.
-pub const HTTP2_STREAMS_MAX: u32 = 128;
+/// Most concurrent requests on one HTTP/2 connection. Clients queue further ones, or open another connection.
+pub const HTTP2_STREAMS_MAX: u32 = 160;
+/// Most of them that are streaming calls of gRPC. The rest stays free for calls that end.
+pub const HTTP2_STREAMING_CALLS_MAX: usize = 128;
 /// Most connections at once.
 pub const HTTP_CONNECTIONS_MAX: usize = 16_000;
 /// Connections beyond those that may only ask whether the node is healthy.

@@ -1,80 +1,89 @@
-//! Counts the requests of a connection. Each connection has slots of its own, and borrows further ones from the node.
+//! Counts the requests of a connection, and keeps streaming calls from taking all its streams.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use model::limits::HTTP2_STREAMS_MAX;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use model::limits::HTTP2_STREAMING_CALLS_MAX;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::Listener;
+use crate::LimitError;
+
+/// If no streaming call has started for this time, the running ones are taken to last, and waiting ones are refused.
+const TURNOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The least wait for a slot: a call that the client has just cancelled may still hold one.
+const SLOT_WAIT_MIN: Duration = Duration::from_millis(50);
 
 /// The requests in progress on one connection.
 pub(super) struct Requests {
     count: watch::Sender<usize>,
-    own_slots: Arc<Semaphore>,
-    shared_slots: Arc<Semaphore>,
-    large_bodies: Arc<Semaphore>,
-    queued_bytes: Arc<AtomicUsize>,
+    streaming: Arc<StreamingCalls>,
+}
+
+#[derive(Debug)]
+struct StreamingCalls {
+    slots: Arc<Semaphore>,
+    last_start: Mutex<Instant>,
 }
 
 /// A request in progress. It is dropped once the body has arrived and the response has been written to the socket.
+#[derive(Debug)]
 pub(super) struct Ticket {
     count: watch::Sender<usize>,
-    slot: Option<OwnedSemaphorePermit>,
-    /// The unread data of all requests of the connection.
-    pub(super) queued_bytes: Arc<AtomicUsize>,
+    streaming: Arc<StreamingCalls>,
+    slot: OnceLock<OwnedSemaphorePermit>,
 }
 
-/// The right of a request of HTTP/2 to have a large body read, found among its extensions.
+/// An extension of every HTTP/2 request. A door acquires it before it starts a call that may stay open indefinitely.
 ///
-/// Clients interleave the bodies of a connection. If all were read at once, they could fill the node's memory before one
-/// is complete. The listener acquires the permit for a large `content-length`, and a door when it learns the size otherwise.
+/// gRPC clients queue calls beyond the limit of streams without an error, so a queue behind subscriptions would never move.
 #[derive(Debug, Clone)]
-pub struct LargeBodyPermit {
-    permits: Arc<Semaphore>,
-    held: Arc<OnceCell<Option<OwnedSemaphorePermit>>>,
-}
+pub struct StreamingSlot(pub(super) Arc<Ticket>);
 
-impl LargeBodyPermit {
-    /// Waits for the permit, unless the request has it already. It is released when the response begins.
-    pub async fn acquire(&self) {
-        let acquire = async || Arc::clone(&self.permits).acquire_owned().await.ok();
-        self.held.get_or_init(acquire).await;
+impl StreamingSlot {
+    /// Takes one of the connection's slots until the request ends. Waits for as long as other calls free theirs.
+    pub async fn acquire(self) -> Result<(), LimitError> {
+        let calls = &self.0.streaming;
+        let earliest = Instant::now() + SLOT_WAIT_MIN;
+        let deadline = || earliest.max(*calls.last_start.lock() + TURNOVER_TIMEOUT);
+        let mut acquired = pin!(Arc::clone(&calls.slots).acquire_owned());
+        loop {
+            tokio::select! {
+                biased;
+                Ok(slot) = &mut acquired => {
+                    *calls.last_start.lock() = Instant::now();
+                    self.0.slot.get_or_init(|| slot);
+                    return Ok(());
+                }
+                () = sleep_until(deadline()) => {}
+            }
+            if deadline() <= Instant::now() {
+                return Err(LimitError::StreamingCalls);
+            }
+        }
     }
 }
 
 impl Requests {
-    pub(super) fn new(listener: &Listener) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             count: watch::Sender::new(0),
-            own_slots: Arc::new(Semaphore::new(HTTP2_STREAMS_MAX as usize)),
-            shared_slots: Arc::clone(listener.stream_slots()),
-            large_bodies: Arc::new(Semaphore::new(HTTP2_STREAMS_MAX as usize)),
-            queued_bytes: Arc::default(),
+            streaming: Arc::new(StreamingCalls {
+                slots: Arc::new(Semaphore::new(HTTP2_STREAMING_CALLS_MAX)),
+                last_start: Mutex::new(Instant::now()),
+            }),
         }
     }
 
-    pub(super) fn large_body_permit(&self) -> LargeBodyPermit {
-        LargeBodyPermit {
-            permits: Arc::clone(&self.large_bodies),
-            held: Arc::default(),
-        }
-    }
-
-    pub(super) fn queued_bytes(&self) -> usize {
-        self.queued_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Counts a request, and gives it a slot if one is free.
+    /// Counts a request until its ticket is dropped.
     pub(super) fn begin(&self) -> Ticket {
         self.count.send_modify(|count| *count += 1);
-        let take = |slots: &Arc<Semaphore>| Arc::clone(slots).try_acquire_owned().ok();
         Ticket {
             count: self.count.clone(),
-            slot: take(&self.own_slots).or_else(|| take(&self.shared_slots)),
-            queued_bytes: Arc::clone(&self.queued_bytes),
+            streaming: Arc::clone(&self.streaming),
+            slot: OnceLock::new(),
         }
     }
 
@@ -98,13 +107,6 @@ impl Requests {
         if *count.borrow() == 0 {
             let _ = timeout(time, count.changed()).await;
         }
-    }
-}
-
-impl Ticket {
-    /// Returns whether the request has a slot. Otherwise it must be refused.
-    pub(super) const fn is_admitted(&self) -> bool {
-        self.slot.is_some()
     }
 }
 

@@ -15,7 +15,6 @@ use hyper::header::{CONTENT_LENGTH, DATE, HeaderMap, HeaderValue};
 use hyper::{Method, Response};
 use model::Clock as _;
 use system::SystemClock;
-use tokio::sync::oneshot;
 
 use super::requests::Ticket;
 
@@ -34,13 +33,12 @@ pub(super) struct Chunk {
     _ticket: Arc<Ticket>,
 }
 
-/// Waits for the response and sends it. Stops when the client cancels the request, or its upload is evicted.
+/// Waits for the response and sends it. Stops when the client cancels the request.
 pub(super) async fn send(
     response: BoxFuture<'static, Response<Body>>,
     method: Method,
     mut respond: SendResponse<Chunk>,
     ticket: Arc<Ticket>,
-    evicted: oneshot::Receiver<()>,
 ) {
     let sent = async {
         let response = tokio::select! {
@@ -57,19 +55,10 @@ pub(super) async fn send(
             false => send_body(body, stream, &ticket).await,
         }
     };
-    let reason = tokio::select! {
-        biased;
-        // gRPC clients report this as RESOURCE_EXHAUSTED.
-        Ok(()) = evicted => Reason::ENHANCE_YOUR_CALM,
-        sent = sent => match sent {
-            Ok(()) => return,
-            Err(error) => {
-                tracing::debug!(%error, "a response was not sent completely");
-                Reason::INTERNAL_ERROR
-            }
-        },
-    };
-    respond.send_reset(reason);
+    if let Err(error) = sent.await {
+        tracing::debug!(%error, "a response was not sent completely");
+        respond.send_reset(Reason::INTERNAL_ERROR);
+    }
 }
 
 fn complete_headers(headers: &mut HeaderMap, body: &Body) {

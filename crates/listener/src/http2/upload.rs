@@ -7,9 +7,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use axum_core::body::Body;
 use bytes::Bytes;
@@ -17,7 +15,6 @@ use h2::{FlowControl, RecvStream};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use hyper::header::{CONTENT_LENGTH, HeaderMap};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::requests::Ticket;
@@ -42,15 +39,11 @@ struct RequestBody {
 struct Queue {
     pieces: VecDeque<Vec<u8>>,
     flow: FlowControl,
-    /// The size of all queues of the connection.
-    total: Arc<AtomicUsize>,
     end: Option<End>,
-    /// The time of the last read, of the first unread data, or at which the door dropped the body.
-    since: Instant,
-    is_dropped: bool,
+    /// When the door dropped the body.
+    dropped: Option<Instant>,
     reader: Option<Waker>,
     receiver: Option<Waker>,
-    evict: Option<oneshot::Sender<()>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,26 +52,22 @@ enum End {
     Broken,
 }
 
-/// Returns both sides of a body, and a channel that reports its eviction. An empty body needs no [`Upload`].
+/// Returns both sides of a body. An empty body needs no [`Upload`].
 pub(super) fn split(
     mut stream: RecvStream,
     headers: &HeaderMap,
     ticket: &Arc<Ticket>,
-) -> (Body, Option<Upload>, oneshot::Receiver<()>) {
-    let (evict, evicted) = oneshot::channel();
+) -> (Body, Option<Upload>) {
     if stream.is_end_stream() {
-        return (Body::empty(), None, evicted);
+        return (Body::empty(), None);
     }
     let queue = Arc::new(Mutex::new(Queue {
         pieces: VecDeque::new(),
         flow: stream.flow_control().clone(),
-        total: Arc::clone(&ticket.queued_bytes),
         end: None,
-        since: Instant::now(),
-        is_dropped: false,
+        dropped: None,
         reader: None,
         receiver: None,
-        evict: Some(evict),
     }));
     let length = headers.get(CONTENT_LENGTH);
     let body = RequestBody {
@@ -90,35 +79,14 @@ pub(super) fn split(
         queue,
         _ticket: Arc::clone(ticket),
     };
-    (Body::new(body), Some(upload), evicted)
+    (Body::new(body), Some(upload))
 }
 
 impl Upload {
-    /// Returns the size of the queue if the door has not read from it for this time, and otherwise 0.
-    pub(super) fn stalled_bytes(&self, time: Duration) -> usize {
-        let queue = self.queue.lock();
-        match queue.since.elapsed() >= time {
-            true => queue.pieces.iter().map(Vec::len).sum(),
-            false => 0,
-        }
-    }
-
-    /// Discards the queue, and has the request's task reset the stream.
-    pub(super) fn evict(&self) {
-        let mut queue = self.queue.lock();
-        if let Some(evict) = queue.evict.take() {
-            // The response may be complete already.
-            let _ = evict.send(());
-        }
-        queue.discard();
-        queue.end = Some(End::Broken);
-        wake(&mut queue.reader);
-    }
-
     /// Stops receiving a body that the door dropped long enough ago.
     pub(super) fn check_linger(&self) {
         let mut queue = self.queue.lock();
-        if queue.is_dropped && queue.since.elapsed() >= LINGER {
+        if queue.dropped.is_some_and(|since| since.elapsed() >= LINGER) {
             queue.end = Some(End::Broken);
             wake(&mut queue.receiver);
         }
@@ -141,7 +109,7 @@ impl Future for Upload {
             }
             wake(&mut queue.reader);
         }
-        if queue.is_dropped {
+        if queue.dropped.is_some() {
             queue.discard();
             if queue.end.is_some() {
                 return Poll::Ready(());
@@ -162,17 +130,12 @@ impl Drop for Upload {
 
 impl Queue {
     fn push(&mut self, data: &[u8]) {
-        self.total.fetch_add(data.len(), Ordering::Relaxed);
         match self.pieces.back_mut() {
             _ if data.is_empty() => {}
             Some(last) if last.len() + data.len() <= PIECE_BYTES => {
                 // Plain doubling could exceed the size of a piece.
                 last.reserve_exact((last.len() + data.len()).next_power_of_two() - last.len());
                 last.extend_from_slice(data);
-            }
-            None if !self.is_dropped => {
-                self.since = Instant::now();
-                self.pieces.push_back(data.to_vec());
             }
             _ => self.pieces.push_back(data.to_vec()),
         }
@@ -181,7 +144,6 @@ impl Queue {
     /// Takes the next piece, and lets the client send as much again.
     fn pop(&mut self) -> Option<Vec<u8>> {
         let piece = self.pieces.pop_front()?;
-        self.total.fetch_sub(piece.len(), Ordering::Relaxed);
         // This fails only for a stream whose window no longer matters.
         let _ = self.flow.release_capacity(piece.len());
         Some(piece)
@@ -203,7 +165,6 @@ impl HttpBody for RequestBody {
         let this = self.get_mut();
         let mut queue = this.queue.lock();
         if let Some(piece) = queue.pop() {
-            queue.since = Instant::now();
             this.length = this.length.map(|it| it.saturating_sub(piece.len() as u64));
             return Poll::Ready(Some(Ok(Frame::data(piece.into()))));
         }
@@ -230,7 +191,7 @@ impl HttpBody for RequestBody {
 impl Drop for RequestBody {
     fn drop(&mut self) {
         let mut queue = self.queue.lock();
-        (queue.is_dropped, queue.since) = (true, Instant::now());
+        queue.dropped = Some(Instant::now());
         wake(&mut queue.receiver);
     }
 }

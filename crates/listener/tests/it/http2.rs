@@ -200,61 +200,14 @@ async fn a_list_of_addresses_is_accepted_as_the_authority() {
 }
 
 #[tokio::test]
-async fn requests_beyond_the_slots_of_the_node_are_refused_one_by_one() {
-    let address = listen(Limits {
-        connections_max: 1000,
-        ..Limits::default()
-    })
-    .await;
-    let (mut first, mut second) = (
-        Client::connect(address).await,
-        Client::connect(address).await,
-    );
-    for _ in 0..999 {
-        first.open("/hang", END_STREAM);
-    }
-    assert_eq!(first.ask("/go").await, "ok");
-    for _ in 0..300 {
-        second.open("/hang", END_STREAM);
-    }
-    assert_eq!(second.expect(DATA).await.payload, b"Streams(1000)");
-
-    let mut third = Client::connect(address).await;
-    assert_eq!(third.ask("/go").await, "ok", "it has slots of its own");
-}
-
-#[tokio::test]
-async fn stalled_streams_are_reset_once_they_hold_the_whole_window() {
-    let address = listen(Limits {
-        memory_timeout: Duration::ZERO,
-        ..Limits::default()
-    })
-    .await;
-    let [mut few, mut many] = [
-        Client::connect(address).await,
-        Client::connect(address).await,
-    ];
-    for (client, streams) in [(&mut few, 10), (&mut many, 128)] {
-        client.expect(WINDOW_UPDATE).await;
-        client.push(SETTINGS, 1, 0, b"");
-        for _ in 0..streams {
-            let stream = client.open("/hang", 0);
-            for _ in 0..4 {
-                client.push(DATA, 0, stream, &[0; 16_384]);
-            }
-        }
-    }
-    assert_eq!(few.ask("/go").await, "ok");
-    // The connection's window opens, and the streams are reset, in either order.
-    let (mut is_open, mut is_reset) = (false, false);
-    while !(is_open && is_reset) {
-        let frame = many.next().await.unwrap();
-        is_open |= (frame.kind, frame.stream) == (WINDOW_UPDATE, 0);
-        is_reset |= frame.kind == RESET && frame.payload == 11_u32.to_be_bytes();
-    }
-    few.open("/go", END_STREAM);
-    let frame = few.next().await.unwrap();
-    assert_eq!(frame.kind, HEADERS, "none of its streams was reset");
+async fn the_connection_window_has_room_for_all_stream_windows() {
+    let mut client = Client::connect(listen(Limits::default()).await).await;
+    let number = |bytes: &[u8]| u32::from_be_bytes(bytes.try_into().unwrap());
+    let settings = client.expect(SETTINGS).await.payload;
+    let setting = |id: u8| number(&settings.chunks(6).find(|it| it[1] == id).unwrap()[2..]);
+    let (streams, window) = (setting(3), setting(4));
+    let increment = number(&client.expect(WINDOW_UPDATE).await.payload);
+    assert_eq!(65_535 + increment, streams * window);
 }
 
 #[tokio::test]

@@ -152,13 +152,30 @@ async fn a_thousand_subscriptions_leave_room_for_a_publish() {
     let (_dir, node) = e2e::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     hark.publish(message("t", "first")).await.unwrap();
-    let subscribed = join_all((0..1000).map(|_| hark.subscribe(follow("t", "1"))));
-    let mut streams = timeout(DEADLINE, subscribed).await.unwrap();
+    let subscribed = join_all((0..1000).map(|_| hark.try_subscribe(follow("t", "1"))));
+    let mut streams = Vec::new();
+    for outcome in timeout(DEADLINE, subscribed).await.unwrap() {
+        match outcome {
+            Ok(stream) => streams.push(stream),
+            Err(refusal) => assert_eq!(code_of(&refusal), Some("too_many_connections")),
+        }
+    }
+    assert_eq!(streams.len(), model::limits::HTTP2_STREAMING_CALLS_MAX);
     let published = timeout(DEADLINE, hark.publish(message("t", "second")));
     published.await.unwrap().unwrap();
     for (read, _) in join_all(streams.iter_mut().map(|stream| records(stream, 1))).await {
         assert_eq!(read[0].message(), b"second");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streaming_calls_beyond_the_limit_wait_while_others_end() {
+    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let hark = Hark::of(&node);
+    hark.publish(message("t", "m")).await.unwrap();
+    let read_one = async || records(&mut hark.subscribe(follow("t", "earliest")).await, 1).await;
+    let all = timeout(DEADLINE, join_all((0..500).map(|_| read_one()))).await;
+    assert!(all.unwrap().iter().all(|(read, _)| read.len() == 1));
 }
 
 /// Together they exceed the memory for requests, and the window of their connection. The name is invalid, so that each is

@@ -111,7 +111,7 @@ fn of_the_listener() -> Vec<Refusal> {
             "ulimit -n",
         ),
         ("too_many_connections", LimitError::Readers(1), "ulimit -n"),
-        ("too_many_connections", LimitError::Streams(1), "ulimit -n"),
+        ("too_many_connections", LimitError::StreamingCalls, FIXED),
         ("too_many_connections", LimitError::Descriptors, "ulimit -n"),
     ];
     let refusals = rows.map(|(code, error, remedy)| (code.to_owned(), error.to_string(), remedy));
