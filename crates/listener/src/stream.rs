@@ -74,7 +74,7 @@ impl Stream {
     pub(crate) fn certificate(&self) -> Option<Subject> {
         match self {
             Self::Plain(_) => None,
-            Self::Tls(stream) => Subject::of(stream.get_ref().1.peer_certificates()?.first()?),
+            Self::Tls(stream) => Subject::of_chain(stream.get_ref().1.peer_certificates()?),
         }
     }
 

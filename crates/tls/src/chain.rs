@@ -1,8 +1,12 @@
 //! Orders the certificates of a file into a chain.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::certificate::Certificate;
+use model::Timestamp;
+use rustls_pki_types::{CertificateDer, UnixTime};
+
+use crate::certificate::{Certificate, Subject};
 
 /// The longest certification path that is followed. rustls accepts fewer.
 const PATH_MAX: usize = 16;
@@ -40,6 +44,24 @@ impl Chain {
     /// Returns the leaf and its issuers.
     pub(crate) fn path(&self) -> impl Iterator<Item = &Certificate> {
         [&self.leaf].into_iter().chain(&self.issuers)
+    }
+}
+
+impl Subject {
+    /// Returns the subject of a chain that a handshake has just verified. It expires with its first intermediate to expire.
+    #[must_use]
+    pub fn of_chain(presented: &[CertificateDer<'_>]) -> Option<Self> {
+        let (leaf, others) = presented.split_first()?;
+        let now = Timestamp::default().after(Duration::from_secs(UnixTime::now().as_secs()));
+        // The verified path has no expired certificate, and the dates of its root do not count.
+        let others = others.iter().filter_map(|it| Certificate::parse(it));
+        let others = others.filter(|it| it.subject.expires >= now && !it.is_self_issued());
+        let chain = Chain::new(Certificate::parse(leaf)?, others.collect());
+        let expires = chain.path().map(|it| it.subject.expires).min()?;
+        Some(Self {
+            expires,
+            ..chain.leaf.subject
+        })
     }
 }
 

@@ -129,6 +129,11 @@ fn wrong_name(expected: &str, presented: &[String]) -> String {
         )
     });
     match Vec::from_iter(hosts).join(", ") {
+        hosts if hosts.split(", ").any(|host| host == expected) => {
+            format!(
+                "names the address {expected} as a host name; issue it again with IP:{expected} instead of DNS:"
+            )
+        }
         hosts if hosts.is_empty() => format!(
             "has no subject alternative name (SAN), and the common name does not count; issue it again for {expected}"
         ),

@@ -76,7 +76,7 @@ impl Identity {
                  and alternative names marked as critical",
             ),
             _ => about(key_path)(format!(
-                "it is not the key of any certificate in {}",
+                "it is not the key of any certificate in {}; of several keys in a file, only the first is read",
                 certificate_path.display()
             )),
         }

@@ -1,6 +1,6 @@
 //! Client certificates.
 
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, now};
 
 /// Logs in with `crt` and `key`, and returns the name of the user or the complaints.
 fn log_in(it: &Workspace) -> Result<Option<String>, String> {
@@ -44,6 +44,16 @@ fn the_user_is_the_only_common_name_or_the_end_of_a_directory_path() {
         it.run(&format!("{settings} SUBJECT={subject} issue"));
         assert_eq!(log_in(&it).unwrap().as_deref(), expected, "{subject}");
     }
+}
+
+#[test]
+fn a_login_expires_with_its_intermediate() {
+    let Some(it) = Workspace::new() else { return };
+    let server = it.server(Some("ca.crt")).unwrap();
+    it.run("authority middle $P256 -CA ca.crt -CAkey ca.key -days 2; CA=middle issue -out leaf; cat leaf middle.crt > chain");
+    let subject = it.connect(&server, Some(&it.identity("chain", "key")));
+    let in_three_days = now().after(std::time::Duration::from_secs(3 * 86_400));
+    assert!(subject.unwrap().unwrap().expires < in_three_days);
 }
 
 #[test]

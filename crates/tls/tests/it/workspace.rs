@@ -124,7 +124,7 @@ impl Workspace {
         }
         assert!(!client.is_handshaking() && !server.is_handshaking());
         let presented = server.peer_certificates();
-        Ok(presented.map(|chain| Subject::of(&chain[0]).unwrap()))
+        Ok(presented.map(|chain| Subject::of_chain(chain).unwrap()))
     }
 
     fn output(&self, script: &str) -> io::Result<Output> {
