@@ -127,7 +127,7 @@ impl ProxyError {
                 "the request is too large for the proxy; raise its limit (nginx: client_max_body_size)"
             }
             (Denied, 401) => {
-                "the proxy wants a login of its own; write it as https://NAME:PASSWORD@HOST in --server"
+                "the proxy wants a login of its own; write NAME:PASSWORD@HOST after the scheme in --server"
             }
             (Denied, 407) => {
                 "a forward proxy wants a login, which hark cannot send; use a direct route to the server"

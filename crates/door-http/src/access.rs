@@ -12,6 +12,7 @@ use login::{AclEntry, Effect};
 use serde::Deserialize;
 
 use crate::door::Door;
+use crate::error::{Code, Refusal};
 use crate::input::{Json, NoQuery, Param, Query};
 use crate::reply::{self, Reply};
 
@@ -38,8 +39,10 @@ pub(crate) async fn users(door: Door, _: NoQuery) -> Reply {
 pub(crate) async fn add_user(
     door: Door,
     _: NoQuery,
-    Json(request, _memory): Json<CreateUserRequest>,
+    body: Result<Json<CreateUserRequest>, Refusal>,
 ) -> Reply {
+    let fields = "the string 'name', and optionally the string 'password' and the flag 'admin'";
+    let Json(request, _memory) = body.map_err(|refusal| unquoted(refusal, fields))?;
     let settings = changes(request.password, Some(request.admin));
     let user = door.client().add_user(&request.name, settings).await?;
     Ok(reply::json(StatusCode::CREATED, &user_answer(user)))
@@ -50,8 +53,10 @@ pub(crate) async fn change_user(
     door: Door,
     Param(name): Param,
     _: NoQuery,
-    Json(request, _memory): Json<ChangeUserRequest>,
+    body: Result<Json<ChangeUserRequest>, Refusal>,
 ) -> Reply {
+    let fields = "the string 'password', the flag 'admin', or both";
+    let Json(request, _memory) = body.map_err(|refusal| unquoted(refusal, fields))?;
     let changes = changes(request.password, request.admin);
     reply::ok(&user_answer(
         door.client().change_user(&name, changes).await?,
@@ -134,6 +139,14 @@ pub(crate) async fn remove_rule(door: Door, Query(query): Query<Acl>) -> Reply {
     let rule = rule(query)?;
     door.client().remove_rule(&rule).await?;
     reply::ok(&acl(&rule))
+}
+
+/// Replaces the parser's message about a misplaced value, which may be a password.
+fn unquoted(refusal: Refusal, fields: &str) -> Refusal {
+    match refusal.is(Code::InvalidRequest) {
+        true => refusal.with_message(|_| format!("write an object with {fields}")),
+        false => refusal,
+    }
 }
 
 fn changes(password: Option<SecretText>, is_admin: Option<bool>) -> UserChanges {

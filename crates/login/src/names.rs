@@ -146,7 +146,7 @@ pub fn check_user_name(name: &str) -> Result<(), Invalid> {
 /// Refuses a password that could not be used to log in.
 pub fn check_password(password: &str) -> Result<(), Invalid> {
     check_length("a password", password, PASSWORD_BYTES_MAX)?;
-    match Token::parse(password) {
+    match Token::parse(password.trim()) {
         Some(_) => Err(Invalid("a password must not look like a token".to_owned())),
         None => Ok(()),
     }

@@ -66,7 +66,7 @@ impl Proof {
     /// A name and a password. A token works as a password, with any name.
     #[must_use]
     pub fn of_password(user: &str, password: &str) -> Self {
-        match Token::parse(password) {
+        match Token::parse(password.trim()) {
             Some(token) => Self::Token(token),
             None => Self::Password {
                 user: user.to_owned(),

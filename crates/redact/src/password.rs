@@ -82,7 +82,11 @@ pub(crate) fn in_argument(argument: &str) -> Option<&str> {
 
 fn in_login(text: &str) -> Option<&str> {
     if let Some((_, rest)) = text.split_once("://") {
-        return Some(rest.rsplit_once('@')?.0.split_once(':')?.1);
+        return match rest.rsplit_once('@') {
+            Some((login, _)) => Some(login.split_once(':')?.1),
+            // The host may have been forgotten.
+            None => in_login(rest.split(['/', ',']).next()?),
+        };
     }
     let (name, rest) = text.split_once(':')?;
     let is_name = |it: char| it.is_alphanumeric() || "._-@".contains(it);

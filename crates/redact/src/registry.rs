@@ -49,7 +49,7 @@ impl Registry {
         } else if let Some(password) = in_argument(value) {
             match is_distinctive(password) {
                 true => self.add_secret(password),
-                false if value.contains("://") => {}
+                false if value.contains("://") && value.contains('@') => {}
                 false => self.add_secret(value),
             }
         }

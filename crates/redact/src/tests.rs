@@ -94,6 +94,17 @@ fn passwords_in_arguments_are_masked_in_messages() {
         ("HARK_PASSWORD", "Hunter2!", "***"),
         ("data", "ann:Hunter2!", "ann:***"),
         ("data", "ann:sesame", "***"),
+        (
+            "server",
+            "https://ann:Hunter2!/hark",
+            "https://ann:***/hark",
+        ),
+        ("server", "https://ann:sesame", "***"),
+        (
+            "server",
+            "https://[::1]:7070/a:bcdefgh",
+            "https://[::1]:7070/a:bcdefgh",
+        ),
         ("data", "ann:p@ssw0rd", "ann:***"),
         ("", "--user=ann:Hunter2!", "--user=ann:***"),
         ("", "HARK_PASSWORD=two words", "HARK_PASSWORD=***"),

@@ -337,6 +337,25 @@ async fn the_token_of_an_administrator_provisions_only_other_users() {
 }
 
 #[tokio::test]
+async fn a_misplaced_password_is_not_repeated() {
+    let node = node().await;
+    for route in ["POST /admin/users", "PATCH /admin/users/ann"] {
+        for body in [
+            r#"{"password":918273}"#,
+            r#""918273""#,
+            r#"{"918273":1}"#,
+            r#"{"admin":"918273"}"#,
+        ] {
+            let (status, refusal) = answer(request(&node, route, body)).await;
+            assert!(
+                status == 400 && !refusal.to_string().contains("918273"),
+                "{refusal}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn tokens_that_are_added_at_once_all_stay() {
     let node = guarded(node().await, &[]).await;
     let names = Vec::from_iter((0..20).map(|n| n.to_string()));

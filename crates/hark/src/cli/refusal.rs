@@ -59,7 +59,7 @@ fn word_after_user<'a>(error: &'a clap::Error, arguments: &[String]) -> Option<&
     };
     let before = arguments.get(..arguments.iter().rposition(|it| it == word)?)?;
     let follows_name = match before {
-        [.., option, _] if option == "--user" => true,
+        [.., option, _] if option == "--user" || option == "--first-user-file" => true,
         [.., option] if option.starts_with("--user=") => true,
         // The word after `user` is its subcommand.
         [earlier @ .., _] => earlier.iter().any(|it| it == "user"),

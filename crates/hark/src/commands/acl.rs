@@ -85,7 +85,8 @@ pub(crate) async fn run(command: AclCommand, mut context: Context) -> Outcome {
 
 async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<Vec<Acl>> {
     let (mut added, mut printed) = (Vec::new(), BTreeSet::new());
-    for rule in args.rules(effect)? {
+    args.check()?;
+    for rule in args.rules(effect) {
         let request = Request::post(&PATH).json(&rule).harmless();
         let (rule, warnings) = with_users(context.client.call_with_warnings(&request).await)?;
         for warning in warnings.into_iter().filter(|it| printed.insert(it.clone())) {
@@ -97,14 +98,12 @@ async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<
 }
 
 async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
-    let named = [
-        args.rules(EffectName::Allow)?,
-        args.rules(EffectName::Deny)?,
-    ]
-    .concat();
+    let named = [args.rules(EffectName::Allow), args.rules(EffectName::Deny)].concat();
     let mut present = list(context).await?;
     present.retain(|rule| named.contains(rule));
     if present.is_empty() {
+        // Only now, because an earlier release may have stored a rule that is no longer valid.
+        args.check()?;
         let why = format!(
             "there is no such rule; list them with `{} acl list`",
             context.program
@@ -133,43 +132,56 @@ async fn list(context: &Context) -> Outcome<Vec<Acl>> {
 }
 
 impl RuleArgs {
-    /// All are checked before the first is sent.
-    fn rules(&self, effect: EffectName) -> Outcome<Vec<Acl>> {
-        let (Operations(operations), resources) = (&self.operations, self.resources());
-        if resources.is_empty() {
+    /// Checks all rules, so that none is sent if one is invalid.
+    fn check(&self) -> Outcome {
+        let pairs = self.pairs();
+        if pairs.is_empty() {
             return Err(Failure::usage("name a topic, or give --group or --cluster"));
         }
-        let mut rules = Vec::new();
+        pairs.into_iter().try_for_each(|(operation, resource)| {
+            let rule = AclEntry {
+                principal: self.who.clone(),
+                operation,
+                resource,
+                effect: Effect::Allow,
+            };
+            login::check_rule(&rule).map_err(|why| Failure::usage(why.0))
+        })
+    }
+
+    fn rules(&self, effect: EffectName) -> Vec<Acl> {
+        let rules = self.pairs().into_iter().map(|(operation, resource)| {
+            let (kind, name) = login::pattern_parts(&resource);
+            Acl {
+                principal: self.who.clone(),
+                effect,
+                operation: login::operation_name(operation).to_owned(),
+                resource: kind.to_owned(),
+                name: name.map(str::to_owned),
+            }
+        });
+        rules.collect()
+    }
+
+    /// Pairs each resource with the operations that it has: `read,write TOPIC --group GROUP` is three rules. An operation
+    /// or resource that fits nothing stays, so that [`check`](Self::check) reports it.
+    fn pairs(&self) -> Vec<(Operation, Pattern)> {
+        let (Operations(operations), resources) = (&self.operations, self.resources());
+        let mut pairs = Vec::new();
         for resource in &resources {
             for &operation in operations {
-                // `read,write TOPIC --group GROUP` is three rules. What fits nothing else is a mistake.
                 let is_used = resources
                     .iter()
                     .any(|other| login::applies_to(operation, other))
                     && operations
                         .iter()
                         .any(|other| login::applies_to(*other, resource));
-                if is_used && !login::applies_to(operation, resource) {
-                    continue;
+                if !is_used || login::applies_to(operation, resource) {
+                    pairs.push((operation, resource.clone()));
                 }
-                let checked = login::check_rule(&AclEntry {
-                    principal: self.who.clone(),
-                    operation,
-                    resource: resource.clone(),
-                    effect: Effect::Allow,
-                });
-                checked.map_err(|why| Failure::usage(why.0))?;
-                let (kind, name) = login::pattern_parts(resource);
-                rules.push(Acl {
-                    principal: self.who.clone(),
-                    effect,
-                    operation: login::operation_name(operation).to_owned(),
-                    resource: kind.to_owned(),
-                    name: name.map(str::to_owned),
-                });
             }
         }
-        Ok(rules)
+        pairs
     }
 
     fn resources(&self) -> Vec<Pattern> {

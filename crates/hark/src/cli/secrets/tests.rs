@@ -126,6 +126,7 @@ fn no_unknown_argument_repeats_a_secret() {
         "user add ann sesame",
         "--user ann sesame status",
         "status --user=ann sesame",
+        "serve --first-user-file ann sesame",
     ] {
         let printed = printed(&mut command, &Vec::from_iter(line.split(' ')), "sesame");
         assert!(
