@@ -295,7 +295,8 @@ impl Join {
                 return;
             }
             tracing::warn!(
-                "could not catch up with the cluster within {CATCH_UP_TIMEOUT:?}; serving readers with the users and rules from before this start"
+                timeout_s = CATCH_UP_TIMEOUT.as_secs(),
+                "could not catch up with the cluster in time; serving readers with the users and rules from before this start"
             );
         }
         if self.control.has_missed_first_user(members).await {
