@@ -10,7 +10,12 @@ use tls::{Contents, Subject};
 begin_with!(|| {
     let authority = Authority::generate().unwrap();
     let node = authority.issue(Holder::Any).unwrap();
-    let pem = [node.key.as_str(), node.certificate.as_str(), authority.certificate()].concat();
+    let pem = [
+        node.key.as_str(),
+        node.certificate.as_str(),
+        authority.certificate(),
+    ]
+    .concat();
     let certificates = Contents::of(pem.as_bytes()).certificates;
     let ders = certificates.iter().map(|it| it.der.to_vec());
     ders.chain([pem.into_bytes()]).collect::<Vec<_>>()
