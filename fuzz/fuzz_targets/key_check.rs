@@ -22,7 +22,7 @@ begin_with!(|| vec![
 ]);
 
 fuzz_target!(|input: &[u8]| {
-    if let Ok(text) = in_proportion(input, || textfile::decoded(input)) {
+    if let Ok(text) = in_proportion(input, || files::text::decoded(input)) {
         let _ = ClusterKeys::from_text(&text);
         if let Ok(ring) = Sealer::from_text(&text) {
             assert!(ring.key_ids().any(|id| id == ring.current()));

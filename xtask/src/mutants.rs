@@ -77,7 +77,7 @@ struct Check {
 }
 
 /// The crates whose mistakes the storage sample finds.
-const STORAGE: [&str; 2] = ["wire", "seglog"];
+const STORAGE: [&str; 2] = ["base/wire/", "storage/seglog/"];
 /// A mutant may hang instead of failing; that counts as not caught.
 const RUN_LIMIT: Duration = Duration::from_secs(400);
 /// How many runs of whole brokers have to find a mistake. Most are found by one of the first few, and the run ends
@@ -213,7 +213,7 @@ impl Check {
 impl Mutant {
     /// What finds a mistake below the brokers.
     fn sample(&self) -> Sample {
-        let is_in = |name: &&str| self.file.split('/').next() == Some(*name);
+        let is_in = |name: &&str| self.file.starts_with(name);
         if STORAGE.iter().any(is_in) {
             Sample::Storage
         } else {

@@ -86,7 +86,7 @@ impl Agreed {
         let _turn = self.turn.lock();
         let mut catalog = Catalog::clone(&self.newest.borrow());
         let outcome = catalog.apply(command)?;
-        let written = durable::replace(&self.data.join(FILE), &catalog.encode(), 0o600);
+        let written = files::durable::replace(&self.data.join(FILE), &catalog.encode(), 0o600);
         written.map_err(|error| ProposeError::Unavailable(format!("{FILE}: {error}")))?;
         self.newest.send_replace(Arc::new(catalog));
         Ok(outcome)
@@ -182,7 +182,7 @@ fn found(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalog, O
         ..claim(&catalog)?
     };
     bind(data, &never_registered)?;
-    durable::replace(&data.join(FILE), &catalog.encode(), 0o600).map_err(corrupt)?;
+    files::durable::replace(&data.join(FILE), &catalog.encode(), 0o600).map_err(corrupt)?;
     Ok(catalog)
 }
 

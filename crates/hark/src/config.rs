@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::url::UrlText;
+use hark_client::url::UrlText;
 use node::{ServeOptions, hand_written};
 use serde::{Deserialize, Deserializer};
 use terminal::access::AccessOptions;

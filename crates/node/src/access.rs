@@ -52,7 +52,7 @@ impl AccessPlan {
     pub(crate) fn login_options(&self, data: &Path) -> LoginOptions {
         let (path, (token, text)) = (data.join(ADMIN_TOKEN), Token::generate("", &OsEntropy));
         let line = Secret::from(format!("{}\n", text.exposed()));
-        let local_token = match durable::replace(&path, line.exposed().as_bytes(), 0o600) {
+        let local_token = match files::durable::replace(&path, line.exposed().as_bytes(), 0o600) {
             Ok(()) => Some(token),
             // On a full disk an administrator is needed most.
             Err(error) => {

@@ -46,7 +46,7 @@ pub fn serve(
         let (local, listeners) = (port.local, port.listen()?);
         let registry = Arc::new(FileRegistry::open(file.to_owned())?);
         ready(local, registry.map().brokers.len())?;
-        let http = ::client::plain_http()
+        let http = hark_client::plain_http()
             .redirect(reqwest::redirect::Policy::none())
             .build()
             .while_doing("start the HTTP client")?;

@@ -19,7 +19,7 @@ pub fn read<T, E: fmt::Display>(
     path: &Path,
     parse: impl FnOnce(&str) -> Result<T, E>,
 ) -> Result<T, String> {
-    let text = textfile::read(path, BYTES_MAX).map_err(described)?;
+    let text = files::text::read(path, BYTES_MAX).map_err(described)?;
     parse(&text).map_err(described)
 }
 

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use client::url::UrlText;
 use door::TrustedProxy;
 use door_http::{HostName, Origin};
+use hark_client::url::UrlText;
 use model::{NodeId, Site};
 use serde::{Deserialize, Deserializer};
 use terminal::mode::ModeArg;

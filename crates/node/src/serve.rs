@@ -11,7 +11,7 @@ use terminal::text::quoted;
 
 use crate::node::Node;
 use crate::plan::{NodePlan, plan};
-use crate::{KEY_VARIABLE, ServeOptions, files, logging, storage};
+use crate::{KEY_VARIABLE, ServeOptions, logging, open_files, storage};
 
 /// Threads for work that blocks. Reads from a slow disk may take their share for long; what remains
 /// is for the control database and for checks, without which nothing can be published.
@@ -32,7 +32,7 @@ pub fn serve(options: ServeOptions, format: Format) -> Outcome {
     }
     let data = plan.data.clone();
     storage::make_directory(&data)?;
-    files::check(files::raise_limit())?;
+    open_files::check(open_files::raise_limit())?;
     let _last_lines = logging::start(&plan.data, &plan.name, &level)?;
     memory::watch(plan.broker.memory.limit);
     if let Some(shortage) = plan.broker.memory.shortage() {

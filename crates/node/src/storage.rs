@@ -20,7 +20,7 @@ use terminal::output;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::ServeOptions;
-use crate::files::Shares;
+use crate::open_files::Shares;
 use crate::plan::{NodePlan, plan};
 
 /// Names the engine in the data directory: with the other one it would look empty.
@@ -53,7 +53,7 @@ impl Engine {
 /// otherwise a warning says that they can read it.
 pub(crate) fn make_directory(data: &Path) -> Outcome {
     directory(data)?;
-    let closed = textfile::close_to_others(data);
+    let closed = files::text::close_to_others(data);
     let data = data.display();
     if let Some(open) = closed.while_doing(format_args!("close {data} to other users"))? {
         output::note(&format!("warning: {data}: {open}"));
@@ -232,8 +232,8 @@ pub(crate) fn check_marker(engine: Engine, data: &Path) -> Outcome {
 /// What the marker says, if there is one. Releases before 0.2.0 left it empty on a full disk.
 fn read_marker(data: &Path) -> Outcome<Option<String>> {
     let path = data.join(MARKER);
-    let found =
-        durable::read_unless_empty(&path).while_doing(format_args!("read {}", path.display()))?;
+    let found = files::durable::read_unless_empty(&path)
+        .while_doing(format_args!("read {}", path.display()))?;
     Ok(found.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
@@ -243,8 +243,8 @@ fn write_marker(engine: Engine, data: &Path) -> Outcome {
         return Ok(());
     }
     let path = data.join(MARKER);
-    match durable::replace(&path, format!("{}\n", engine.name()).as_bytes(), 0o600) {
-        Err(error) if durable::is_full(&error) => {
+    match files::durable::replace(&path, format!("{}\n", engine.name()).as_bytes(), 0o600) {
+        Err(error) if files::durable::is_full(&error) => {
             tracing::warn!(%error, "cannot write {} yet", path.display());
             Ok(())
         }

@@ -2,13 +2,13 @@
 
 use super::Mutant;
 
-const REGISTER: &str = "catalog/src/apply/register.rs";
-const NODES: &str = "catalog/src/apply/nodes.rs";
-const TOPICS: &str = "catalog/src/apply/topics.rs";
-const LOG: &str = "control/src/log.rs";
-const PROPOSE: &str = "control/src/propose.rs";
-const CONTROLLER: &str = "control/src/controller.rs";
-const LOOK: &str = "control/src/decide/look.rs";
+const REGISTER: &str = "machines/catalog/src/apply/register.rs";
+const NODES: &str = "machines/catalog/src/apply/nodes.rs";
+const TOPICS: &str = "machines/catalog/src/apply/topics.rs";
+const LOG: &str = "cluster/control/src/log.rs";
+const PROPOSE: &str = "cluster/control/src/propose.rs";
+const CONTROLLER: &str = "cluster/control/src/controller.rs";
+const LOOK: &str = "cluster/control/src/decide/look.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -30,7 +30,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "start-not-written-down-before-it-registers",
-        file: "control/src/life.rs",
+        file: "cluster/control/src/life.rs",
         find: "self.save(identity.clone()).await?;",
         replace: "",
         caught_by: &["M5"],
@@ -47,7 +47,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "read-index-without-a-quorum",
-        file: "control/src/handle.rs",
+        file: "cluster/control/src/handle.rs",
         find: "let read = running.raft.get_read_linearizer(ReadPolicy::ReadIndex);",
         replace: "let here = *self.views.applied.borrow(); \
                   if let Some(applied) = here { return Response::ReadFrom(applied); } \
@@ -57,7 +57,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "proposal-takes-effect-twice",
-        file: "control/src/machine.rs",
+        file: "cluster/control/src/machine.rs",
         find: "if let Some(answer) = self.recent.answer(&proposal.id, &self.catalog) {",
         replace: "if let Some(answer) = self.recent.answer(&proposal.id, &self.catalog)\
                   .filter(|_| false) {",
@@ -154,7 +154,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "last-start-is-not-heard",
-        file: "peer/src/membership/swim/rivals.rs",
+        file: "cluster/peer/src/membership/swim/rivals.rs",
         find: "id.process() <= known.process",
         replace: "id.process() < known.process",
         caught_by: &["G1"],
@@ -162,7 +162,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "later-start-does-not-win",
-        file: "peer/src/membership/identity.rs",
+        file: "cluster/peer/src/membership/identity.rs",
         find: "self > adversary",
         replace: "self < adversary",
         caught_by: &["M3", "G1"],

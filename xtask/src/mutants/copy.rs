@@ -32,9 +32,11 @@ pub(super) fn build(
         fs::remove_dir_all(&copy)?;
     }
     copy_tree(&root.join("crates"), &crates).context("copy the crates")?;
-    change(&crates.join("sim/Cargo.toml"), |text| Ok(renamed(text)))?;
-    fs::write(crates.join(format!("sim/tests/{TEST}.rs")), "")?;
-    change(&crates.join("model/src/lib.rs"), |text| {
+    change(&crates.join("testing/sim/Cargo.toml"), |text| {
+        Ok(renamed(text))
+    })?;
+    fs::write(crates.join(format!("testing/sim/tests/{TEST}.rs")), "")?;
+    change(&crates.join("base/model/src/lib.rs"), |text| {
         Ok(text.to_owned() + &plant::switch())
     })?;
     plant_all(&crates, &mistakes.collect::<Vec<_>>())?;
@@ -100,9 +102,8 @@ fn renamed(manifest: &str) -> String {
 
 /// The workspace's manifest for [`FOLDER`].
 fn moved(manifest: &str) -> String {
-    let members = "members = [\"crates/*\", \"xtask\"]";
     manifest
-        .replacen(members, "members = [\"crates/*\"]", 1)
+        .replacen("\"xtask\",", "", 1)
         .replace("\"crates/", &format!("\"{FOLDER}/"))
 }
 

@@ -57,7 +57,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "what-the-tree-missed-is-not-asked-for",
-        file: "overlay/src/spread/telling.rs",
+        file: "machines/overlay/src/spread/telling.rs",
         find: "if *end <= log.end {",
         replace: "if *end <= log.end || true {",
         caught_by: &["G6"],
@@ -97,7 +97,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "offsets-left-out-are-damage",
-        file: "seglog/src/log/read.rs",
+        file: "storage/seglog/src/log/read.rs",
         find: "Some(next) if next.begins_epoch() => Source::Later(next),",
         replace: "Some(next) if next.begins_epoch() && false => Source::Later(next),",
         caught_by: &["G6", "G7", "S2"],
@@ -105,7 +105,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "two-epochs-in-one-segment",
-        file: "seglog/src/log/flush.rs",
+        file: "storage/seglog/src/log/flush.rs",
         find: "has_room && first.stored.header.base <= end",
         replace: "has_room || first.stored.header.base > end",
         caught_by: &["G4", "G6", "G7", "S2", "G5"],

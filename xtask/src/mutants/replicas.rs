@@ -3,9 +3,9 @@
 
 use super::Mutant;
 
-const REPLICA: &str = "replica/src/lib.rs";
-const HISTORY: &str = "replica/src/history.rs";
-const COPIES: &str = "catalog/src/apply/copies.rs";
+const REPLICA: &str = "machines/replica/src/lib.rs";
+const HISTORY: &str = "machines/replica/src/history.rs";
+const COPIES: &str = "machines/catalog/src/apply/copies.rs";
 const CONFIRM: &str = "broker/src/read/confirm.rs";
 const PARTITION: &str = "broker/src/replica.rs";
 const COPY: &str = "broker/src/replica/copying.rs";

@@ -2,16 +2,16 @@
 
 use super::Mutant;
 
-const COMMIT: &str = "seglog/src/log/commit.rs";
-const JOURNAL: &str = "seglog/src/log/journal.rs";
-const MAKING: &str = "seglog/src/log/journal/making.rs";
-const CHECKPOINT: &str = "seglog/src/log/checkpoint.rs";
-const CONTROL: &str = "seglog/src/log/control.rs";
-const RECOVER: &str = "seglog/src/log/recover.rs";
-const TAIL: &str = "seglog/src/log/recover/tail.rs";
-const FLUSH: &str = "seglog/src/log/flush.rs";
-const QUEUE: &str = "seglog/src/log/queue.rs";
-const REPLACE: &str = "seglog/src/log/replace.rs";
+const COMMIT: &str = "storage/seglog/src/log/commit.rs";
+const JOURNAL: &str = "storage/seglog/src/log/journal.rs";
+const MAKING: &str = "storage/seglog/src/log/journal/making.rs";
+const CHECKPOINT: &str = "storage/seglog/src/log/checkpoint.rs";
+const CONTROL: &str = "storage/seglog/src/log/control.rs";
+const RECOVER: &str = "storage/seglog/src/log/recover.rs";
+const TAIL: &str = "storage/seglog/src/log/recover/tail.rs";
+const FLUSH: &str = "storage/seglog/src/log/flush.rs";
+const QUEUE: &str = "storage/seglog/src/log/queue.rs";
+const REPLACE: &str = "storage/seglog/src/log/replace.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -241,7 +241,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "index-rebuilt-one-batch-off",
-        file: "seglog/src/log/segment/lookup.rs",
+        file: "storage/seglog/src/log/segment/lookup.rs",
         find: "index.note(&header, found_at);",
         replace: "index.note(&header, found_at + header.stored_bytes());",
         caught_by: &["S2", "S3", "S7"],
@@ -249,7 +249,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "served-without-checksum",
-        file: "wire/src/batch.rs",
+        file: "base/wire/src/batch.rs",
         find: "if computed != fields.crc {",
         replace: "if computed != fields.crc && false {",
         caught_by: &["S2", "S3"],

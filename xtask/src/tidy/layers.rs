@@ -23,16 +23,15 @@ const LAW: &[(&str, &str)] = &[
     ("groups", "model wire"),
     ("redact", ""),
     ("login", "model wire catalog redact"),
-    ("textfile", ""),
-    ("tls", "model textfile"),
-    ("durable", "system"),
-    ("statedb", "durable"),
-    ("seglog", "model wire system textfile durable statedb"),
+    ("files", "system"),
+    ("tls", "model files"),
+    ("statedb", "files"),
+    ("seglog", "model wire system files statedb"),
     ("control", "model wire catalog statedb"),
-    ("peer", "model wire memory catalog textfile tls durable"),
+    ("peer", "model wire memory catalog files tls"),
     (
         "broker",
-        "redact model wire system memory compress overlay catalog replica groups login durable statedb seglog",
+        "redact model wire system memory compress overlay catalog replica groups login files statedb seglog",
     ),
     ("listener", "model wire system memory compress tls"),
     ("grpc-api", ""),
@@ -43,44 +42,44 @@ const LAW: &[(&str, &str)] = &[
     ),
     (
         "door-http",
-        "redact model wire memory compress textfile login broker listener door http-api",
+        "redact model wire memory compress files login broker listener door http-api",
     ),
     (
         "door-grpc",
         "redact model wire memory broker listener door http-api grpc-api",
     ),
     ("envelope", ""),
-    ("client", "redact model wire tls http-api envelope"),
-    ("terminal", "redact model system textfile http-api client"),
+    ("hark-client", "redact model wire tls http-api envelope"),
+    ("terminal", "redact model system files http-api hark-client"),
     (
         "node",
-        "redact model wire system memory overlay catalog textfile durable seglog control peer login tls broker listener door http-api door-http door-grpc client terminal",
+        "redact model wire system memory overlay catalog files seglog control peer login tls broker listener door http-api door-http door-grpc hark-client terminal",
     ),
-    ("harness", "model system http-api client terminal"),
+    ("harness", "model system http-api hark-client terminal"),
     (
         "pubsub",
-        "model wire system compress textfile durable seglog broker http-api envelope client terminal node",
+        "model wire system compress files seglog broker http-api envelope hark-client terminal node",
     ),
     (
         "local",
-        "redact model durable http-api client terminal node harness",
+        "redact model files http-api hark-client terminal node harness",
     ),
     ("fleet", "redact terminal node"),
     ("analysis", ""),
     (
         "measure",
-        "model wire system overlay textfile broker http-api client terminal node harness local analysis",
+        "model wire system overlay files broker http-api hark-client terminal node harness local analysis",
     ),
     (
         "hark",
-        "redact model catalog login control peer broker http-api door-http client terminal node pubsub local fleet measure",
+        "redact model catalog login control peer broker http-api door-http hark-client terminal node pubsub local fleet measure",
     ),
     (
         "sim",
         "model wire simdisk memory catalog login seglog control peer broker",
     ),
     ("test-support", ""),
-    ("e2e", "client harness"),
+    ("e2e", "hark-client harness"),
     ("xtask", ""),
 ];
 
@@ -88,7 +87,7 @@ const LAW: &[(&str, &str)] = &[
 const HOMES: &[(&str, &str)] = &[
     (
         "tokio",
-        "memory control peer broker listener door door-http door-grpc client terminal node harness pubsub local measure hark sim e2e",
+        "memory control peer broker listener door door-http door-grpc hark-client terminal node harness pubsub local measure hark sim e2e",
     ),
     ("openraft", "control"),
     ("foca", "peer"),
@@ -105,21 +104,21 @@ const HOMES: &[(&str, &str)] = &[
     ("rusqlite", "statedb seglog control broker"),
     (
         "rustix",
-        "system memory textfile durable seglog node harness pubsub test-support",
+        "system memory files seglog node harness pubsub test-support",
     ),
     ("aes-gcm", "seglog envelope"),
     ("hpke", "envelope"),
     ("maud", "analysis"),
     (
         "serde",
-        "http-api door-http client terminal node harness pubsub local fleet analysis measure hark",
+        "http-api door-http hark-client terminal node harness pubsub local fleet analysis measure hark",
     ),
     (
         "serde_json",
-        "http-api door-http client terminal node harness pubsub local fleet analysis measure hark e2e xtask",
+        "http-api door-http hark-client terminal node harness pubsub local fleet analysis measure hark e2e xtask",
     ),
     ("clap", "terminal node pubsub local fleet measure hark"),
-    ("reqwest", "client node harness pubsub measure e2e"),
+    ("reqwest", "hark-client node harness pubsub measure e2e"),
     ("anyhow", "e2e xtask"),
     ("zstd", "compress"),
     ("snap", "compress"),
@@ -128,7 +127,14 @@ const HOMES: &[(&str, &str)] = &[
 ];
 
 /// Crates whose purity the compiler holds: no file, socket, clock, task or thread can be named.
-const NO_STD: &[&str] = &["model", "wire", "overlay", "catalog", "replica", "groups"];
+const NO_STD: &[&str] = &[
+    "base/model",
+    "base/wire",
+    "machines/overlay",
+    "machines/catalog",
+    "machines/replica",
+    "machines/groups",
+];
 
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let metadata = metadata(root)?;

@@ -30,7 +30,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
             continue;
         }
         let lines = own_lines(&text);
-        if name.starts_with("crates/model/src") {
+        if name.starts_with("crates/base/model/src") {
             model_lines += lines;
         }
         if lines > FILE_LINES_MAX && !name.contains("/tests/") {
@@ -43,7 +43,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     }
     if model_lines > MODEL_LINES_MAX {
         found.push(format!(
-            "crates/model: {model_lines} lines; it holds words, not behaviour"
+            "crates/base/model: {model_lines} lines; it holds words, not behaviour"
         ));
     }
     found.extend(unnamed_targets(root)?);

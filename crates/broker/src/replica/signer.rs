@@ -27,11 +27,11 @@ impl Signer {
     pub(crate) fn open(dir: &Path, new_seed: [u8; SEED_BYTES]) -> std::io::Result<Self> {
         let path = dir.join(FILE);
         // An earlier release left an empty file on a full disk. No key was used then.
-        let seed = match durable::read_unless_empty(&path)? {
+        let seed = match files::durable::read_unless_empty(&path)? {
             Some(seed) => <[u8; SEED_BYTES]>::try_from(seed)
                 .map_err(|_| std::io::Error::new(ErrorKind::InvalidData, "it is no key"))?,
             None => {
-                durable::replace(&path, &new_seed, 0o600)?;
+                files::durable::replace(&path, &new_seed, 0o600)?;
                 new_seed
             }
         };

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use clap::builder::Styles;
 use clap::error::{ContextKind, ContextValue};
-use client::url::UrlText;
+use hark_client::url::UrlText;
 use redact::{MASK, Registry};
 use terminal::exit::Outcome;
 use terminal::output::{Format, Out, note};

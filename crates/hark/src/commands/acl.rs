@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use client::Request;
+use hark_client::Request;
 use http_api::{Acl, AclsAnswer, EffectName};
 use login::{AclEntry, Effect, Operation, Pattern};
 use terminal::context::Context;

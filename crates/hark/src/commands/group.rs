@@ -3,7 +3,7 @@
 mod table;
 
 use clap::Subcommand;
-use client::Request;
+use hark_client::Request;
 use http_api::{DeletedAnswer, GroupAnswer, GroupsAnswer, ResetRequest};
 use model::TopicName;
 use pubsub::group_request;

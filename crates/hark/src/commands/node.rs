@@ -9,7 +9,7 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use client::Request;
+use hark_client::Request;
 use http_api::{ClusterAnswer, NodeRef};
 use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};

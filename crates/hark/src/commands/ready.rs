@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use client::{Access, CallError, Client, Request};
+use hark_client::{Access, CallError, Client, Request};
 use http_api::HealthAnswer;
 use node::{ListenAddress, ProcessPorts};
 use terminal::access::AccessOptions;

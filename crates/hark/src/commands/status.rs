@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::Request;
+use hark_client::Request;
 use http_api::{CountersAnswer, StatusAnswer};
 use model::NodeId;
 use node::majority;

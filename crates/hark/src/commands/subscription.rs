@@ -1,7 +1,7 @@
 //! `hark subscribe`, `hark unsubscribe`, `hark subscribers`: subscriptions of nodes to topics.
 
 use clap::Args;
-use client::Request;
+use hark_client::Request;
 use http_api::{
     NodeRef, SubscribeRequest, SubscribersAnswer, SubscriptionAnswer, UnsubscribeRequest,
 };

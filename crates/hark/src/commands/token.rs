@@ -1,7 +1,7 @@
 //! `hark token`: what programs log in with.
 
 use clap::{Args, Subcommand};
-use client::Request;
+use hark_client::Request;
 use http_api::{CreateTokenRequest, DeletedAnswer, TokenAnswer};
 use serde_json::json;
 use terminal::context::Context;

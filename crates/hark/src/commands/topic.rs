@@ -5,7 +5,7 @@ mod table;
 use std::io::IsTerminal as _;
 
 use clap::{Args, Subcommand, ValueEnum};
-use client::Request;
+use hark_client::Request;
 use http_api::{
     CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, DeletedAnswer, IntegrityName,
     ModeName, ModeRequest, TopicAnswer, TopicConfig, TopicsAnswer,

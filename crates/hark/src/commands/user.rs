@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use client::{CallError, Request};
+use hark_client::{CallError, Request};
 use http_api::{
     Acl, AclsAnswer, ChangeUserRequest, ClusterAnswer, CreateUserRequest, DeletedAnswer,
     EffectName, UserAnswer, UsersAnswer, WhoamiAnswer,

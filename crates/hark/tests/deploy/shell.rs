@@ -206,5 +206,5 @@ fn the_scripts_pass_shellcheck() {
     let Some(shell) = Shell::with("shellcheck", "shellcheck --version") else {
         return;
     };
-    shell.ok("cd \"$ROOT\"; shellcheck .ci/run deploy/{package,image-root,licenses,debian/*} crates/fleet/src/scripts/* crates/hark/tests/deploy/systemctl");
+    shell.ok("cd \"$ROOT\"; shellcheck .ci/run deploy/{package,image-root,licenses,debian/*} crates/cli/fleet/src/scripts/* crates/hark/tests/deploy/systemctl");
 }

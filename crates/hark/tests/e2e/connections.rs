@@ -46,7 +46,7 @@ async fn clients_leave_the_store_its_files() {
         .await
         .unwrap();
     // Goes on using its first connection.
-    let client = client::plain_http().build().unwrap();
+    let client = hark_client::plain_http().build().unwrap();
     assert!(publishes_to(&client, &node, "first").await);
     let mut held = Vec::new();
     for _ in 0..3 * FILES {
@@ -91,7 +91,12 @@ async fn reads(client: &reqwest::Client, node: &Node, topic: &str) -> bool {
 }
 
 async fn publishes(node: &Node) -> bool {
-    publishes_to(&client::plain_http().build().unwrap(), node, "still-here").await
+    publishes_to(
+        &hark_client::plain_http().build().unwrap(),
+        node,
+        "still-here",
+    )
+    .await
 }
 
 async fn publishes_to(client: &reqwest::Client, node: &Node, topic: &str) -> bool {

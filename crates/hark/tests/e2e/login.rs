@@ -21,7 +21,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The status of a publish over plain HTTP.
 async fn publish(node: &e2e::Node, login: Option<(&str, &str)>) -> u16 {
-    let request = client::plain_http()
+    let request = hark_client::plain_http()
         .build()
         .unwrap()
         .post(node.url() + "/publish");
@@ -191,7 +191,7 @@ async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
 
 /// Returns the status of an anonymous read, or 0 without an answer.
 async fn anonymous_status(node: &e2e::Node) -> u16 {
-    let http = client::plain_http().build().unwrap();
+    let http = hark_client::plain_http().build().unwrap();
     let request = http.get(node.url() + "/admin/topics");
     let answer = request.timeout(Duration::from_secs(2)).send().await;
     answer.map_or(0, |it| it.status().as_u16())
@@ -246,7 +246,7 @@ async fn a_change_of_a_user_outlasts_a_crash() {
         .input(PASSWORD)
         .ok();
 
-    let http = client::plain_http().build().unwrap();
+    let http = hark_client::plain_http().build().unwrap();
     let changed = http
         .patch(url + "/admin/users/app")
         .basic_auth("app", Some(PASSWORD))

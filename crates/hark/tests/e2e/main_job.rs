@@ -137,7 +137,7 @@ fn write_as_allowed(mut input: impl Write, lines: &[Line], allowed: &Receiver<us
 /// How many lines the topic holds.
 async fn published(node: &Node) -> u64 {
     let url = format!("{}/admin/topics/{TOPIC}", node.url());
-    let topic: Value = client::plain_http()
+    let topic: Value = hark_client::plain_http()
         .build()
         .unwrap()
         .get(url)

@@ -124,7 +124,7 @@ async fn fill_with_small_records(node: &Node) {
     let create = "/admin/topics?name=small&partitions=64";
     node.post(create, None).await.unwrap();
     let line = |key| format!("{{\"key\":\"{key}\",\"message\":\"{key:050}\"}}\n");
-    let client = client::plain_http().build().unwrap();
+    let client = hark_client::plain_http().build().unwrap();
     let request = client.post(format!("{}/topics/small/records", node.url()));
     let request = request.header("content-type", "application/x-ndjson");
     let answer = request
@@ -135,7 +135,7 @@ async fn fill_with_small_records(node: &Node) {
 
 /// Topics of which the answers are large.
 async fn prepare(node: &Node) {
-    let client = client::plain_http().build().unwrap();
+    let client = hark_client::plain_http().build().unwrap();
     let send = async |path: &str, body: Vec<u8>| {
         let request = client.post(format!("{}{path}", node.url())).body(body);
         let answer = request.send().await.unwrap();
@@ -215,7 +215,7 @@ async fn send_slowly(mut stream: TcpStream) {
 
 /// How long the receipt of a small message takes in 99 of 100 cases.
 async fn publish_quietly(node: &Node) -> Duration {
-    let client = client::plain_http().build().unwrap();
+    let client = hark_client::plain_http().build().unwrap();
     let url = format!("{}/publish", node.url());
     let mut times = Vec::new();
     for _ in 0..SMALL_PUBLISHES {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::Addresses;
-use client::url::{ServerUrl, UrlText};
 use control::Control;
+use hark_client::url::{ServerUrl, UrlText};
 use http_api::{BrokerEntry, BrokerMap};
 use model::limits::BROKER_MAP_BYTES_MAX;
 use model::{Entropy as _, NodeId, Rng};
@@ -54,7 +54,7 @@ impl Client {
         if parsed.scheme() != "http" {
             return Err(wrong("write http://HOST:PORT"));
         }
-        let client = ::client::plain_http()
+        let client = hark_client::plain_http()
             .timeout(TIMEOUT)
             .dns_resolver(Arc::new(Names))
             .redirect(reqwest::redirect::Policy::none())

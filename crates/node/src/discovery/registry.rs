@@ -122,7 +122,7 @@ fn directory(path: &Path) -> &Path {
 fn write(path: &Path, map: &BrokerMap) -> io::Result<()> {
     let mut text = serde_json::to_vec_pretty(map)?;
     text.push(b'\n');
-    durable::replace(path, &text, 0o666)
+    files::durable::replace(path, &text, 0o666)
 }
 
 #[cfg(test)]

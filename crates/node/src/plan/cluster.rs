@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use client::url::UrlText;
+use hark_client::url::UrlText;
 use model::{NodeId, Site};
 use peer::Security;
 use terminal::exit::{Exit, Failure, Outcome};

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::Request;
+use hark_client::Request;
 use http_api::{ClusterAnswer, StatusAnswer};
 use model::{NodeId, Site};
 use peer::pki::Holder;

@@ -128,7 +128,7 @@ fn discovery(cluster: &Cluster, address: &str) -> Process {
 
 /// How many brokers with an id the service knows.
 async fn known(url: &str) -> Option<usize> {
-    let client = client::plain_http().timeout(Duration::from_secs(3));
+    let client = hark_client::plain_http().timeout(Duration::from_secs(3));
     let answer = client.build().unwrap().get(format!("{url}/brokers")).send();
     let map: Value = answer.await.ok()?.json().await.ok()?;
     let brokers = map["brokers"].as_array()?;

@@ -102,7 +102,7 @@ async fn foreign_pages_change_nothing() {
     cluster.up().await.unwrap();
     let cursor = prepare(&cluster).await;
     let member = cluster.any().unwrap();
-    let client = client::plain_http().build().unwrap();
+    let client = hark_client::plain_http().build().unwrap();
     let table = client.get(member.url()).send().await.unwrap();
     let table = table.text().await.unwrap();
     let description = member.get("/openapi.json").await.unwrap();

@@ -37,7 +37,7 @@ async fn a_rolling_restart_holds_up_nobody() {
 /// Changes a setting again and again, on whichever node answers: how often it worked, and the longest
 /// time between two times that it did.
 async fn call_all_the_time(urls: Vec<String>, done: Arc<AtomicBool>) -> (u32, Duration) {
-    let client = client::plain_http()
+    let client = hark_client::plain_http()
         .timeout(ANSWER_TIMEOUT)
         .build()
         .unwrap();

@@ -85,7 +85,7 @@ async fn a_node_without_a_majority_is_read_from_and_takes_nothing() {
 
 /// A request that must be refused: the status, and what was said.
 async fn refused(member: &Node, method: Method, target: &str, body: Option<Value>) -> (u16, Value) {
-    let request = client::plain_http()
+    let request = hark_client::plain_http()
         .build()
         .unwrap()
         .request(method, format!("{}{target}", member.url()));

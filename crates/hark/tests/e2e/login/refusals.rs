@@ -197,7 +197,7 @@ fn outcome(answer: &[u8]) -> String {
 }
 
 async fn by_http(it: &Secured, offer: Offer<'_>) -> String {
-    let http = client::plain_http().tls_backend_preconfigured(offer.tls(it));
+    let http = hark_client::plain_http().tls_backend_preconfigured(offer.tls(it));
     let mut request = http
         .build()
         .unwrap()

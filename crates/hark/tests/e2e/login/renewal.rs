@@ -190,7 +190,7 @@ async fn an_expired_certificate_for_other_nodes_is_in_the_status_and_the_metrics
         matches!(&warnings[..], [only] if only.starts_with(expected)),
         "{warnings:?}"
     );
-    let http = client::plain_http().build().unwrap();
+    let http = hark_client::plain_http().build().unwrap();
     let metrics = http.get(other.node.url() + "/metrics").send().await;
     let metrics = metrics.unwrap().text().await.unwrap();
     assert!(metrics.contains("hark_tls_certificate_expiry_timestamp_seconds 978307200\n"));

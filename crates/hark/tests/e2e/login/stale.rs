@@ -14,7 +14,7 @@ async fn a_restarted_node_refuses_a_token_that_was_revoked_meanwhile() {
         .input(PASSWORD)
         .ok();
     let root = |words: &str| run(&url, words).login("root", PASSWORD).ok();
-    let http = client::plain_http().build().unwrap();
+    let http = hark_client::plain_http().build().unwrap();
     let status = async |token: &str| {
         let request = http.get(format!("{returning}/topics")).bearer_auth(token);
         request.send().await.map_or(0, |it| it.status().as_u16())

@@ -74,7 +74,7 @@ impl Front {
     }
 
     pub(super) fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        let http = client::plain_http().tls_backend_preconfigured(self.tls());
+        let http = hark_client::plain_http().tls_backend_preconfigured(self.tls());
         let http = http.local_address(self.source).build().unwrap();
         http.request(method, self.url() + path)
             .header("authorization", self.authorization())
@@ -145,7 +145,7 @@ impl Front {
         let path = format!("/topics/t/stream?{}", start(cursor.as_deref()));
         let response = self.request(Method::GET, &path).send().await?;
         let mut response = response.error_for_status()?;
-        let mut parser = client::sse::Parser::default();
+        let mut parser = hark_client::sse::Parser::default();
         while let Some(chunk) = response.chunk().await? {
             parser.push(&chunk).unwrap();
             while let Some(event) = parser.next_event() {

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use catalog::Node;
-use client::{Access, CallError, Client, Request};
 use control::Survivor;
 use futures_util::future::join_all;
+use hark_client::{Access, CallError, Client, Request};
 use http_api::{HealthAnswer, StatusAnswer};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output;

@@ -1,0 +1,131 @@
+//! Writing again what a process that has ended left in the system's cache.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use super::small::sync_directory_of;
+
+/// Bytes that are written before each sync: a file system that puts them in new places needs room for only that much.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// Writes a file once more as it is read now, and syncs it and its name.
+///
+/// After a failed sync the system's cache may hold what the disk does not, for as long as nobody writes it again. A
+/// process that trusted what it reads there would build on something that is gone after the next power cut. The bytes are
+/// the same, so a crash in the middle harms nothing. An absent file is fine.
+pub fn write_again(path: &Path) -> io::Result<()> {
+    let file = match OpenOptions::new().read(true).write(true).open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
+    let len = file.metadata()?.len();
+    if len > 0 {
+        copy_onto_itself(&file, len)?;
+    }
+    sync_directory_of(path)
+}
+
+/// What this needs of a file.
+trait Pieces {
+    fn read(&self, buf: &mut [u8], position: u64) -> io::Result<()>;
+    fn write(&self, bytes: &[u8], position: u64) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()>;
+}
+
+impl Pieces for File {
+    fn read(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
+        self.read_exact_at(buf, position)
+    }
+
+    fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.write_all_at(bytes, position)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+}
+
+fn copy_onto_itself(file: &impl Pieces, len: u64) -> io::Result<()> {
+    let mut buffer = vec![0; usize::try_from(len).map_or(PIECE_BYTES, |len| len.min(PIECE_BYTES))];
+    let mut at = 0;
+    while at < len {
+        let left = usize::try_from(len - at).unwrap_or(usize::MAX);
+        buffer.truncate(left);
+        file.read(&mut buffer, at)?;
+        file.write(&buffer, at)?;
+        file.sync()?;
+        at += buffer.len() as u64;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    /// A file whose last sync has failed: the system believes that the disk has what it has not.
+    struct Doubtful {
+        cache: RefCell<Vec<u8>>,
+        dirty: RefCell<Vec<bool>>,
+        disk: RefCell<Vec<u8>>,
+    }
+
+    impl Pieces for Doubtful {
+        fn read(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
+            let from = usize::try_from(position).unwrap();
+            buf.copy_from_slice(&self.cache.borrow()[from..from + buf.len()]);
+            Ok(())
+        }
+
+        fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+            let from = usize::try_from(position).unwrap();
+            self.cache.borrow_mut()[from..from + bytes.len()].copy_from_slice(bytes);
+            self.dirty.borrow_mut()[from..from + bytes.len()].fill(true);
+            Ok(())
+        }
+
+        fn sync(&self) -> io::Result<()> {
+            let (cache, mut disk) = (self.cache.borrow(), self.disk.borrow_mut());
+            for (at, dirty) in self.dirty.borrow_mut().iter_mut().enumerate() {
+                if std::mem::take(dirty) {
+                    disk[at] = cache[at];
+                }
+            }
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn the_disk_has_afterwards_what_was_read() {
+        for len in [1, PIECE_BYTES - 1, PIECE_BYTES, 2 * PIECE_BYTES + 7] {
+            let cache: Vec<u8> = (0..len).map(|at| (at % 251 + 1) as u8).collect();
+            let file = Doubtful {
+                dirty: RefCell::new(vec![false; len]),
+                disk: RefCell::new(vec![0; len]),
+                cache: RefCell::new(cache.clone()),
+            };
+            file.sync().unwrap();
+            assert!(file.disk.borrow().iter().all(|byte| *byte == 0));
+            copy_onto_itself(&file, len as u64).unwrap();
+            assert!(*file.disk.borrow() == cache, "{len} bytes");
+            assert!(*file.cache.borrow() == cache, "{len} bytes");
+        }
+    }
+
+    #[test]
+    fn a_file_stays_as_it_is_and_may_be_absent() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        write_again(&path).unwrap();
+        for bytes in [&b""[..], b"some bytes"] {
+            std::fs::write(&path, bytes).unwrap();
+            write_again(&path).unwrap();
+            assert_eq!(std::fs::read(&path).unwrap(), bytes);
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Small files: [`durable`] writes them crash-safely, and [`text`] reads text in the encodings that
+//! editors use.
+
+pub mod durable;
+pub mod text;

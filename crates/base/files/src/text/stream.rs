@@ -1,0 +1,233 @@
+//! A text of any length, read as UTF-8.
+
+use std::io::{self, ErrorKind, Read};
+
+use super::encoding::Utf16;
+
+/// How much UTF-16 is decoded at once.
+const BLOCK_BYTES: usize = 64 * 1024;
+
+/// Reads a text as UTF-8, whether it is that or UTF-16. What is neither passes as it is.
+#[derive(Debug)]
+pub struct Utf8Reader<R> {
+    input: R,
+    /// What is read before the input: the bytes that told the encoding, or decoded text.
+    ready: Vec<u8>,
+    given: usize,
+    utf_16: Option<Decoder>,
+}
+
+#[derive(Debug)]
+struct Decoder {
+    order: Utf16,
+    /// Half a character: at most three bytes.
+    begun: Vec<u8>,
+    /// Nothing was decoded yet, and a byte order mark may come.
+    is_at_start: bool,
+}
+
+impl<R: Read> Utf8Reader<R> {
+    /// Reads just enough to tell the encoding.
+    ///
+    /// # Errors
+    /// When nothing can be read, or the text is UTF-32.
+    pub fn new(mut input: R) -> io::Result<Self> {
+        let mut head = vec![0; 4];
+        let mut filled = 0;
+        while let Some(room) = head.get_mut(filled..).filter(|room| !room.is_empty()) {
+            let read = read_some(&mut input, room)?;
+            filled += read;
+            let known = head.get(..filled).unwrap_or_default();
+            if read == 0 || !is_undecided(known) {
+                break;
+            }
+        }
+        head.truncate(filled);
+        if matches!(head.as_slice(), [0xff, 0xfe, 0, 0] | [0, 0, 0xfe, 0xff]) {
+            return Err(io::Error::other("it is UTF-32: save it as UTF-8"));
+        }
+        let utf_16 = Utf16::of(&head).map(|order| Decoder {
+            order,
+            begun: std::mem::take(&mut head),
+            is_at_start: true,
+        });
+        Ok(Self {
+            input,
+            ready: head,
+            given: 0,
+            utf_16,
+        })
+    }
+
+    /// Whether the text is UTF-16.
+    #[must_use]
+    pub const fn is_utf_16(&self) -> bool {
+        self.utf_16.is_some()
+    }
+}
+
+impl<R: Read> Read for Utf8Reader<R> {
+    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let ready = self.ready.get(self.given..).unwrap_or_default();
+            if !ready.is_empty() {
+                let count = ready.len().min(room.len());
+                for (to, from) in room.iter_mut().zip(ready) {
+                    *to = *from;
+                }
+                self.given += count;
+                return Ok(count);
+            }
+            self.given = 0;
+            self.ready.clear();
+            let Some(decoder) = &mut self.utf_16 else {
+                return self.input.read(room);
+            };
+            if !decoder.decode(&mut self.input, &mut self.ready)? {
+                return Ok(0);
+            }
+        }
+    }
+}
+
+impl Decoder {
+    /// Decodes what one read brings. `false` at the end.
+    fn decode(&mut self, input: &mut impl Read, text: &mut Vec<u8>) -> io::Result<bool> {
+        let mut bytes = std::mem::take(&mut self.begun);
+        let begun = bytes.len();
+        bytes.resize(begun + BLOCK_BYTES, 0);
+        let read = read_some(input, bytes.get_mut(begun..).unwrap_or_default())?;
+        bytes.truncate(begun + read);
+        let whole = bytes.len() - bytes.len() % 2;
+        let (pairs, odd) = bytes.split_at(whole);
+        let mut units: Vec<u16> = pairs
+            .chunks_exact(2)
+            .map(|it| self.order.unit(it))
+            .collect();
+        self.begun = odd.to_vec();
+        // The second half of a character may come with the next read.
+        if read > 0
+            && units
+                .last()
+                .is_some_and(|unit| (0xd800..0xdc00).contains(unit))
+        {
+            units.pop();
+            self.begun = bytes.split_off(whole - 2);
+        }
+        if read == 0 && !self.begun.is_empty() {
+            return Err(broken());
+        }
+        let mut buffer = [0; 4];
+        for character in char::decode_utf16(units) {
+            let character = character.map_err(|_| broken())?;
+            let is_mark = std::mem::take(&mut self.is_at_start) && character == '\u{feff}';
+            if !is_mark {
+                text.extend_from_slice(character.encode_utf8(&mut buffer).as_bytes());
+            }
+        }
+        Ok(read > 0 || !text.is_empty())
+    }
+}
+
+/// Whether more bytes may turn what looks like UTF-8 into something else.
+const fn is_undecided(head: &[u8]) -> bool {
+    match head {
+        [b'\n'] => false,
+        [] | [_] | [0xff, 0xfe] | [0xff, 0xfe, 0] => true,
+        [_, 0] | [0, _] | [_, 0, _] | [0, _, _] => true,
+        _ => false,
+    }
+}
+
+fn broken() -> io::Error {
+    io::Error::new(
+        ErrorKind::InvalidData,
+        "it looks like UTF-16 and is not: save it as UTF-8",
+    )
+}
+
+fn read_some(input: &mut impl Read, room: &mut [u8]) -> io::Result<usize> {
+    loop {
+        match input.read(room) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            read => return read,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Gives at most this many bytes with each read.
+    struct Slow<'a>(&'a [u8], usize);
+
+    impl Read for Slow<'_> {
+        fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+            let most = self.1.min(room.len());
+            self.0.read(&mut room[..most])
+        }
+    }
+
+    fn read(bytes: &[u8], at_once: usize) -> io::Result<Vec<u8>> {
+        let mut text = Vec::new();
+        Utf8Reader::new(Slow(bytes, at_once))?.read_to_end(&mut text)?;
+        Ok(text)
+    }
+
+    #[test]
+    fn every_encoding_becomes_utf_8() {
+        let text = "[\u{fc}\u{1f980}]\r\n".repeat(30_000);
+        let units = |text: &str| text.encode_utf16().collect::<Vec<u16>>();
+        for at_once in [1, 3, 1 << 20] {
+            assert_eq!(read(text.as_bytes(), at_once).unwrap(), text.as_bytes());
+            for mark in ["", "\u{feff}"] {
+                let units = units(&format!("{mark}ab{text}"));
+                let little: Vec<u8> = units.iter().flat_map(|it| it.to_le_bytes()).collect();
+                let big: Vec<u8> = units.iter().flat_map(|it| it.to_be_bytes()).collect();
+                let expected = format!("ab{text}");
+                assert!(read(&little, at_once).unwrap() == expected.as_bytes());
+                assert!(read(&big, at_once).unwrap() == expected.as_bytes());
+            }
+        }
+    }
+
+    #[test]
+    fn other_bytes_pass_and_broken_text_is_named() {
+        for bytes in [
+            b"".as_slice(),
+            b"a",
+            b"a\n",
+            b"\xfc\n",
+            b"a\0",
+            b"a\0\0\0",
+            b"\xef\xbb\xbfa",
+        ] {
+            assert_eq!(read(bytes, 1).unwrap(), bytes, "{bytes:?}");
+        }
+        for (bytes, named) in [
+            (b"\xff\xfe\0\xd8".as_slice(), "UTF-16"),
+            (b"\xff\xfea", "UTF-16"),
+            (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
+        ] {
+            let error = read(bytes, 1).unwrap_err().to_string();
+            assert!(error.contains(named), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_first_line_that_is_short_is_not_held_back() {
+        struct Typed(usize);
+        impl Read for Typed {
+            fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+                self.0 += 1;
+                assert_eq!(self.0, 1, "nothing more is typed");
+                room[..2].copy_from_slice(b"a\n");
+                Ok(2)
+            }
+        }
+        let mut room = [0; 9];
+        let mut reader = Utf8Reader::new(Typed(0)).unwrap();
+        assert_eq!(reader.read(&mut room).unwrap(), 2);
+    }
+}

@@ -1,0 +1,202 @@
+//! Reads certificates and keys from files.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use model::limits::TLS_FILE_BYTES_MAX;
+use ring::digest::{Context, SHA256};
+use rustls::RootCertStore;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use thiserror::Error;
+
+use crate::advice::{self, Wanted};
+use crate::certificate::{Certificate, Purpose};
+use crate::chain::Chain;
+use crate::contents::{Contents, Other};
+use crate::key::PrivateKey;
+
+/// The reason why TLS cannot be used with some files.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct TlsError(pub(crate) String);
+
+/// The files with which one side authenticates itself. Both may be the same file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Identity {
+    /// Its certificate and those of intermediate authorities, in any order.
+    pub certificate: PathBuf,
+    /// Its private key, which other users must not be able to read.
+    pub key: PathBuf,
+}
+
+/// The contents of an [`Identity`]: a key, and the chain of its certificate.
+#[derive(Debug)]
+pub struct KeyedChain {
+    /// The private key.
+    pub key: PrivateKeyDer<'static>,
+    pub(crate) chain: Chain,
+    pub(crate) files: Identity,
+}
+
+/// The trusted certificates in a file; at least one.
+#[derive(Debug)]
+pub struct Authorities {
+    pub(crate) certificates: Vec<Certificate>,
+    path: PathBuf,
+}
+
+/// A hash of the contents and permissions of files. Modification times miss a swap of symbolic links.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fingerprint(Vec<u8>);
+
+impl Identity {
+    /// Reads both files, and finds the certificate of the key.
+    pub fn read(&self) -> Result<KeyedChain, TlsError> {
+        let mut certificates = certificates(&self.certificate, Wanted::Certificate)?;
+        let key = private_key(&self.key)?;
+        let Some((at, key)) = key.find_in(&certificates) else {
+            return Err(self.mismatch(&certificates, &key));
+        };
+        Ok(KeyedChain {
+            key,
+            chain: Chain::new(certificates.remove(at), certificates),
+            files: self.clone(),
+        })
+    }
+
+    fn mismatch(&self, certificates: &[Certificate], key: &PrivateKey) -> TlsError {
+        let (certificate_path, key_path) = (&self.certificate, &self.key);
+        if let Some(why) = advice::unusable_pair(self, certificates, key) {
+            return about(certificate_path)(why);
+        }
+        let parses = |it: &Certificate| webpki::EndEntityCert::try_from(&it.der).map(drop);
+        match certificates.first().map(parses) {
+            Some(Err(webpki::Error::UnsupportedCriticalExtension)) => about(certificate_path)(
+                "it has a critical extension that is not supported; issue it again with only key usage, basic constraints \
+                 and alternative names marked as critical",
+            ),
+            _ => about(key_path)(format!(
+                "it is not the key of any certificate in {}; of several keys in a file, only the first is read",
+                certificate_path.display()
+            )),
+        }
+    }
+}
+
+impl KeyedChain {
+    /// Returns the certificate of the key.
+    #[must_use]
+    pub const fn leaf(&self) -> &Certificate {
+        &self.chain.leaf
+    }
+
+    /// Returns the certificates in the order in which TLS sends them.
+    #[must_use]
+    pub fn certificates(&self) -> Vec<CertificateDer<'static>> {
+        let all = self.chain.path().chain(&self.chain.others);
+        all.map(|it| it.der.clone()).collect()
+    }
+}
+
+impl Authorities {
+    /// Reads the authorities for certificates with this `purpose`.
+    pub fn read(path: &Path, purpose: Purpose) -> Result<Self, TlsError> {
+        let mut certificates = certificates(path, Wanted::Authority)?;
+        certificates.retain(|it| !it.distrusted_for.contains(&purpose));
+        if certificates.is_empty() {
+            let purpose = purpose.name();
+            return Err(about(path)(format!(
+                "the OpenSSL trust settings in it rule out {purpose}; `openssl x509` prints a certificate without them"
+            )));
+        }
+        Ok(Self {
+            certificates,
+            path: path.to_owned(),
+        })
+    }
+
+    /// Returns the certificates in the order of the file.
+    #[must_use]
+    pub fn certificates(&self) -> &[Certificate] {
+        &self.certificates
+    }
+
+    /// Fails if no authority has a key with which signatures can be verified.
+    pub(crate) fn check_keys(&self) -> Result<(), TlsError> {
+        let reasons = self.certificates.iter().map(advice::unusable_authority);
+        match reasons.collect::<Option<Vec<_>>>().as_deref() {
+            Some([why, ..]) => Err(about(&self.path)(why)),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn roots(&self) -> Result<RootCertStore, TlsError> {
+        let mut roots = RootCertStore::empty();
+        for certificate in &self.certificates {
+            let why = |_| format!("the certificate {} is damaged", certificate.label());
+            let added = roots.add(certificate.der.clone());
+            added.map_err(why).map_err(about(&self.path))?;
+        }
+        Ok(roots)
+    }
+}
+
+impl Fingerprint {
+    /// Hashes the regular files among `paths`. A pipe can be read only once.
+    pub fn of<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Self {
+        let mut hash = Context::new(&SHA256);
+        for path in paths.into_iter().filter(|path| path.is_file()) {
+            match files::text::read_bytes(path, TLS_FILE_BYTES_MAX) {
+                Ok(file) => {
+                    hash.update(&file.bytes);
+                    hash.update(&[u8::from(file.privacy.is_ok())]);
+                }
+                Err(error) => hash.update(error.to_string().as_bytes()),
+            }
+        }
+        Self(hash.finish().as_ref().to_vec())
+    }
+}
+
+fn certificates(path: &Path, wanted: Wanted) -> Result<Vec<Certificate>, TlsError> {
+    let file = files::text::read_bytes(path, TLS_FILE_BYTES_MAX).map_err(about(path))?;
+    let contents = intact(path, &file.bytes)?;
+    if contents.certificates.is_empty() || contents.others.contains(&Other::Pkcs7) {
+        return Err(about(path)(advice::missing(path, &contents, wanted)));
+    }
+    Ok(contents.certificates)
+}
+
+/// Checks the contents before the permissions, because `chmod` does not help with a wrong file.
+fn private_key(path: &Path) -> Result<PrivateKey, TlsError> {
+    let file = files::text::read_bytes(path, TLS_FILE_BYTES_MAX).map_err(about(path))?;
+    let mut contents = intact(path, &file.bytes)?;
+    let missing = advice::missing(path, &contents, Wanted::Key);
+    let key = contents.key.take().ok_or_else(|| about(path)(missing))?;
+    file.privacy.map_err(about(path))?;
+    Ok(key)
+}
+
+fn intact(path: &Path, bytes: &[u8]) -> Result<Contents, TlsError> {
+    let contents = Contents::of(bytes);
+    match contents.damaged_line {
+        None => Ok(contents),
+        Some(line) => Err(about(path)(format!(
+            "the PEM block at line {line} is damaged or incomplete; copy the file again"
+        ))),
+    }
+}
+
+/// Returns a function that puts the name of the file before an error.
+pub(crate) fn about<E: Display>(path: &Path) -> impl FnOnce(E) -> TlsError {
+    move |error| {
+        let name = path.to_string_lossy();
+        // "LS0tLS1" is the base64 of the dashes with which PEM begins.
+        TlsError(
+            match name.contains("-----") || name.starts_with("LS0tLS1") {
+                true => "a key or certificate was given instead of the name of its file".to_owned(),
+                false => format!("{name}: {error}"),
+            },
+        )
+    }
+}

@@ -1,0 +1,31 @@
+//! Certificates and keys in files, and TLS 1.2 and 1.3 between clients and nodes. Connections between nodes are in `peer`,
+//! which reads its files with this crate.
+
+mod advice;
+mod certificate;
+mod chain;
+mod client;
+mod contents;
+mod explain;
+mod files;
+mod key;
+mod pem;
+mod report;
+mod server;
+mod verifier;
+
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
+
+pub use self::files::{Authorities, Fingerprint, Identity, KeyedChain, TlsError};
+pub use certificate::{Certificate, Purpose, Subject};
+pub use client::{Trust, client_config};
+pub use contents::Contents;
+pub use explain::{CLIENT_CERTIFICATE_REFUSED, describe, explain};
+pub use report::Report;
+pub use server::{ServerFiles, ServerTls};
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}

@@ -1,0 +1,114 @@
+//! `hark analyze`: makes a report of the logs of `hark load` and `hark verify`.
+
+use std::fs::File;
+use std::io::{BufReader, Read, stdin};
+use std::path::{Path, PathBuf};
+
+use analysis::{LogError, Report, Tally, Verdict};
+use clap::Args;
+use files::text::Utf8Reader;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Format, Out, Table, note};
+use terminal::text::escaped;
+
+use crate::traffic::progress::Bar;
+
+/// Rows of a table for a terminal; JSON has all.
+const ROWS_MAX: usize = 40;
+
+/// Options of `hark analyze`.
+#[derive(Debug, Args)]
+pub struct AnalyzeArgs {
+    /// Files that `hark load` and `hark verify` have written with --log, on one machine or on
+    /// several; `-` is standard input.
+    #[arg(required = true, value_name = "LOG")]
+    logs: Vec<PathBuf>,
+    /// Also write the report with plots to this file, which needs no other one.
+    #[arg(long, env = "HARK_ANALYZE_HTML", value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+/// Reads and reports. The exit code is 1 if a message went wrong.
+pub fn run(args: &AnalyzeArgs, format: Format) -> Outcome {
+    if args.html.as_deref().is_some_and(is_log) {
+        return Err(Failure::usage("--html names a log, and would overwrite it"));
+    }
+    let report = read(&args.logs)?.report();
+    if let Some(page) = &args.html {
+        if let Some(folder) = page.parent() {
+            std::fs::create_dir_all(folder).while_doing(format!("create {}", folder.display()))?;
+        }
+        std::fs::write(page, report.html()).while_doing(format!("write {}", page.display()))?;
+        note(&format!("hark: wrote {}", page.display()));
+    }
+    show(&report, &mut Out::new(format)?)?;
+    judge(&report)
+}
+
+fn is_log(path: &Path) -> bool {
+    let file = path
+        .is_file()
+        .then(|| File::open(path).and_then(Utf8Reader::new).ok());
+    let beginning = file
+        .flatten()
+        .map(|text| BufReader::new(text.take(1 << 16)));
+    let mut tally = Tally::default();
+    beginning
+        .is_some_and(|text| !matches!(tally.read("", text), Err(LogError::NoLog | LogError::Io(_))))
+}
+
+fn read(logs: &[PathBuf]) -> Outcome<Tally> {
+    let bytes = logs
+        .iter()
+        .filter_map(|log| Some(log.metadata().ok()?.len()));
+    let bar = Bar::new(Some(bytes.sum()), "{bytes}/{total_bytes}");
+    let mut tally = Tally::default();
+    for log in logs {
+        let name = log.to_string_lossy();
+        let text =
+            Utf8Reader::new(bar.0.wrap_read(open(log)?)).while_doing(format!("read {name}"))?;
+        let read = tally.read(&name, BufReader::with_capacity(1 << 16, text));
+        read.map_err(|why| Failure::new(Exit::Refused, format!("cannot use {name}: {why}")))?;
+    }
+    Ok(tally)
+}
+
+fn open(log: &Path) -> Outcome<Box<dyn Read>> {
+    Ok(match log.as_os_str() == "-" {
+        true => Box::new(stdin()),
+        false => Box::new(File::open(log).while_doing(format!("read {}", log.display()))?),
+    })
+}
+
+/// For a person the main figures come last, where a terminal shows them.
+pub(crate) fn show(report: &Report, out: &mut Out) -> Outcome {
+    if out.format == Format::Json {
+        out.json(report)?;
+        return out.flush();
+    }
+    for section in report.sections(ROWS_MAX) {
+        let mut table = Table::default();
+        table.row(section.header.iter().map(|name| name.to_uppercase()));
+        section.rows.iter().for_each(|row| table.row(row));
+        out.line(&format!("{}\n{}\n", section.title, table.text()))?;
+    }
+    let mut table = Table::default();
+    let over_time = report.sparkline().map(|bars| ("over time", bars));
+    for (name, text) in report.summary().into_iter().chain(over_time) {
+        table.row([name, &text]);
+    }
+    out.line(&format!(
+        "{}\n\n{}",
+        table.text(),
+        escaped(&report.headline())
+    ))?;
+    out.flush()
+}
+
+/// Fails if a message went wrong. The report has said how.
+pub(crate) fn judge(report: &Report) -> Outcome {
+    match report.verdict {
+        Verdict::Wrong => Err(Failure::failed("")),
+        Verdict::Correct | Verdict::Partial | Verdict::Unchecked => Ok(()),
+    }
+}

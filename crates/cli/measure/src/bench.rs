@@ -1,0 +1,248 @@
+//! `hark bench`: Hark beside the limits of this machine, measured in the same run.
+//!
+//! Every run first measures what disk and memory can do, and prints each result beside that. Data
+//! goes into a fresh directory that is removed at the end.
+
+mod cluster;
+mod connection;
+mod consume;
+mod copies;
+mod failover;
+mod grow;
+mod http;
+mod idle;
+mod latency;
+mod local;
+mod machine;
+mod nodes;
+mod partitions;
+mod produce;
+mod report;
+mod scratch;
+mod start;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::builder::RangedU64ValueParser;
+use clap::{Args, Subcommand};
+use hark_client::url::UrlText;
+use terminal::context::Settings;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Out, note};
+use terminal::stop::StopSignal;
+use terminal::units::{Size, Span};
+
+use self::machine::Limits;
+use self::report::Report;
+pub(crate) use self::report::Times;
+use self::scratch::Scratch;
+
+/// Options of every measurement.
+#[derive(Debug, Args)]
+pub struct BenchArgs {
+    /// Directory on the disk to measure; the data is deleted at the end.
+    #[arg(
+        long,
+        global = true,
+        env = "HARK_BENCH_DIR",
+        value_name = "DIR",
+        default_value = "."
+    )]
+    dir: PathBuf,
+    /// Write the results to this file too, as JSON.
+    #[arg(long, global = true, env = "HARK_BENCH_JSON", value_name = "FILE")]
+    json: Option<PathBuf>,
+    /// How long each limit of the machine is measured.
+    #[arg(
+        long,
+        global = true,
+        env = "HARK_BENCH_LIMITS_FOR",
+        value_name = "DURATION",
+        default_value = "2s",
+        value_parser = some_time
+    )]
+    limits_for: Span,
+    /// What to measure.
+    #[command(subcommand)]
+    what: What,
+}
+
+/// The measurements.
+#[derive(Debug, Subcommand)]
+enum What {
+    /// This machine: synced writes of 1 MiB and 4 KiB, and a plain memory copy.
+    Disk,
+    /// Produce in process: 1 KB records in 64 KB batches, many in flight, each synced before its
+    /// acknowledgement.
+    Produce(produce::ProduceArgs),
+    /// Publish NDJSON over HTTP.
+    Http(http::HttpArgs),
+    /// Read old records, and new ones as they are written.
+    Consume(consume::ConsumeArgs),
+    /// Publish single messages over one HTTP connection, each on disk before the next.
+    Latency(latency::LatencyArgs),
+    /// Write small batches evenly to 1 and to 1,000 partitions.
+    Partitions(partitions::PartitionsArgs),
+    /// Hold idle long polls on one node, and wake them all with one publish.
+    Idle(idle::IdleArgs),
+    /// Start a node on a large log, after a clean stop and after a kill.
+    Start(start::StartArgs),
+    /// Start clusters on this machine, make topics, kill nodes, and measure idle nodes.
+    Cluster(cluster::ClusterArgs),
+    /// Publish while the leader of a partition is killed, paused or stopped.
+    Failover(failover::FailoverArgs),
+    /// Publish to a node with many topics while other nodes join it.
+    Grow(grow::GrowArgs),
+    /// All measurements, with their default sizes.
+    All,
+}
+
+/// What every measurement works with.
+#[derive(Debug)]
+struct Session {
+    dir: PathBuf,
+    limits: Limits,
+    report: Report,
+    /// The server named on the command line, for those measurements that can use one.
+    server: Option<UrlText>,
+}
+
+/// Measures and reports.
+pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
+    if cfg!(debug_assertions) {
+        note("warning: this is a debug build; its numbers mean nothing (use --release)");
+    }
+    if let Some(path) = &args.json {
+        check_place(path)?;
+    }
+    // Made before the runtime and so removed after it, when nothing writes any more.
+    let scratch = Scratch::outer(&args.dir)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .while_doing("start the runtime")?;
+    let report = runtime.block_on(async {
+        // Its nodes and their data go with it, whichever signal ends it.
+        let mut stop = StopSignal::new()?;
+        tokio::select! {
+            report = measure(&args, scratch.path(), settings) => report,
+            _ = stop.next() => Err(Failure::new(Exit::Interrupted, "interrupted")),
+        }
+    })?;
+    let mut out = Out::new(settings.format)?;
+    out.show(&report, || report.table())?;
+    out.flush()?;
+    if let Some(path) = &args.json {
+        let json = serde_json::to_vec_pretty(&report).while_doing("write JSON")?;
+        fs::write(path, json).while_doing(format_args!("write {}", path.display()))?;
+    }
+    Ok(())
+}
+
+/// Refuses a file for the results whose directory does not exist, before anything is measured.
+fn check_place(file: &Path) -> Outcome {
+    match file.parent() {
+        Some(parent) if parent != Path::new("") && !parent.is_dir() => Err(Failure::config(
+            format!("--json {}: no such directory", file.display()),
+        )),
+        _ => Ok(()),
+    }
+}
+
+async fn measure(args: &BenchArgs, dir: &Path, settings: &Settings) -> Outcome<Report> {
+    let limits = machine::measure(dir, args.limits_for.0).await?;
+    let mut session = Session {
+        dir: dir.to_owned(),
+        report: Report::new(&limits),
+        limits,
+        server: settings.server_on_command_line.clone(),
+    };
+    match &args.what {
+        What::Disk => {}
+        What::Produce(args) => produce::run(&mut session, args).await?,
+        What::Http(args) => http::run(&mut session, args).await?,
+        What::Consume(args) => consume::run(&mut session, args).await?,
+        What::Latency(args) => latency::run(&mut session, args).await?,
+        What::Partitions(args) => partitions::run(&mut session, args).await?,
+        What::Idle(args) => idle::run(&mut session, args).await?,
+        What::Start(args) => start::run(&mut session, args).await?,
+        What::Cluster(args) => cluster::run(&mut session, args).await?,
+        What::Failover(args) => failover::run(&mut session, args).await?,
+        What::Grow(args) => grow::run(&mut session, args).await?,
+        What::All => all(&mut session).await?,
+    }
+    Ok(session.report)
+}
+
+async fn all(session: &mut Session) -> Outcome {
+    produce::run(session, &defaults()?).await?;
+    consume::run(session, &defaults()?).await?;
+    partitions::run(session, &defaults()?).await?;
+    http::run(session, &defaults()?).await?;
+    latency::run(session, &defaults()?).await?;
+    idle::run(session, &defaults()?).await?;
+    start::run(session, &defaults()?).await?;
+    cluster::run(session, &defaults()?).await?;
+    failover::run(session, &defaults()?).await?;
+    grow::run(session, &defaults()?).await
+}
+
+/// The arguments of a measurement as they are when none is given.
+fn defaults<A: Args>() -> Outcome<A> {
+    let command = A::augment_args(clap::Command::new("defaults").no_binary_name(true));
+    let matches = command.try_get_matches_from(std::iter::empty::<&str>());
+    matches
+        .and_then(|matches| A::from_arg_matches(&matches))
+        .while_doing("read the defaults")
+}
+
+/// Reads a count of things that there must be.
+fn at_least_one<T>() -> RangedU64ValueParser<T>
+where
+    T: TryFrom<u64> + Clone + Send + Sync + 'static,
+{
+    RangedU64ValueParser::new().range(1..)
+}
+
+/// Reads a size that is not zero.
+fn some_bytes(text: &str) -> Result<Size, String> {
+    match text.parse()? {
+        Size(0) => Err("there is nothing to measure in 0 bytes".to_owned()),
+        size => Ok(size),
+    }
+}
+
+/// Reads a time that is not zero.
+fn some_time(text: &str) -> Result<Span, String> {
+    match text.parse()? {
+        Span(Duration::ZERO) => Err("nothing can be measured in no time".to_owned()),
+        time => Ok(time),
+    }
+}
+
+/// Bytes per second, as people read them.
+fn rate(bytes_per_second: f64) -> String {
+    format!("{}/s", Size(bytes_per_second as u64))
+}
+
+/// A bar over bytes, drawn only for a person.
+fn byte_bar(what: &str, bytes: u64) -> indicatif::ProgressBar {
+    let template = "{msg:12} {wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}";
+    bar(template, what, bytes)
+}
+
+/// A bar over things.
+fn count_bar(what: &str, count: u64) -> indicatif::ProgressBar {
+    bar("{msg:12} {wide_bar} {pos}/{len} {eta}", what, count)
+}
+
+fn bar(template: &str, what: &str, count: u64) -> indicatif::ProgressBar {
+    let style = indicatif::ProgressStyle::with_template(template);
+    let bar = indicatif::ProgressBar::new(count).with_message(what.to_owned());
+    match style {
+        Ok(style) => bar.with_style(style),
+        Err(_) => bar,
+    }
+}

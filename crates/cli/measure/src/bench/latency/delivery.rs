@@ -1,0 +1,77 @@
+//! A reader that notes when each message arrives.
+
+use std::net::SocketAddr;
+
+use hark_client::sse::Parser;
+use reqwest::Response;
+use terminal::exit::{Failure, Outcome, While as _};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+
+use crate::bench::copies::PATIENCE;
+use crate::bench::report::Times;
+
+/// Follows a topic by server-sent events.
+#[derive(Debug)]
+pub(super) struct Reader(JoinHandle<Outcome<Vec<Instant>>>);
+
+impl Reader {
+    /// Follows the topic from its end on, until `count` messages have arrived.
+    pub(super) async fn start(address: SocketAddr, topic: &str, count: u32) -> Outcome<Self> {
+        let client = hark_client::plain_http().tcp_nodelay(true).build();
+        let url = format!("http://{address}/topics/{topic}/stream?from=latest");
+        let answer = client
+            .while_doing("follow the topic")?
+            .get(url)
+            .send()
+            .await;
+        let answer = answer.and_then(Response::error_for_status);
+        let mut stream = Stream {
+            answer: answer.while_doing("follow the topic")?,
+            events: Parser::default(),
+        };
+        // Once the node has sent anything, it knows where the stream begins.
+        stream.receive().await?;
+        Ok(Self(tokio::spawn(stream.arrivals(count as usize))))
+    }
+
+    /// Waits for the last message. They arrive in the order in which they were published, at these moments.
+    pub(super) async fn times(self, published: &[Instant]) -> Outcome<Times> {
+        let arrivals = timeout(PATIENCE, self.0).await;
+        let arrivals = arrivals
+            .while_doing("read every message")?
+            .while_doing("read every message")??;
+        let mut times = Times::new();
+        for (published, arrived) in published.iter().zip(arrivals) {
+            times.note(arrived - *published);
+        }
+        Ok(times)
+    }
+}
+
+#[derive(Debug)]
+struct Stream {
+    answer: Response,
+    events: Parser,
+}
+
+impl Stream {
+    async fn arrivals(mut self, count: usize) -> Outcome<Vec<Instant>> {
+        let mut arrivals = Vec::with_capacity(count);
+        while arrivals.len() < count {
+            match self.events.next_event() {
+                Some(event) if event.kind.is_empty() => arrivals.push(Instant::now()),
+                Some(event) => return Err(Failure::failed(format!("the node says {event:?}"))),
+                None => self.receive().await?,
+            }
+        }
+        Ok(arrivals)
+    }
+
+    async fn receive(&mut self) -> Outcome {
+        let bytes = self.answer.chunk().await.while_doing("follow the topic")?;
+        let bytes = bytes.ok_or_else(|| Failure::failed("the node has ended the stream"))?;
+        let taken = self.events.push(&bytes);
+        taken.map_err(|_| Failure::failed("the node sends a line without end"))
+    }
+}

@@ -1,0 +1,213 @@
+//! `hark load`: sends numbered messages to a topic from several senders, receives them, and tells how that went.
+//!
+//! ```text
+//! senders ─► topic ─► receivers
+//!    └────► events ◄──────┘
+//!              └─► the log, and the same report as `hark analyze` makes of it
+//! ```
+
+mod options;
+mod receiver;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use analysis::Tally;
+use analysis::event::Event;
+use futures_util::future::{join, try_join_all};
+use hark_client::Client;
+use hark_client::producer::{Producer, Retry};
+use terminal::context::{Context, Settings, with_client};
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::note_producer;
+use terminal::stop::StopSignal;
+use tokio::time::Instant;
+
+pub use self::options::LoadArgs;
+use self::receiver::Receiver;
+use crate::analyze;
+use crate::traffic::log::Log;
+use crate::traffic::message::{Series, Shape};
+use crate::traffic::nodes::{self, Node};
+use crate::traffic::progress::Bar;
+use crate::traffic::{Traffic, random, sender};
+
+/// How long the cluster has to create the topic.
+const START_PATIENCE: Duration = Duration::from_secs(15);
+
+/// One run.
+#[derive(Debug)]
+struct Run {
+    args: LoadArgs,
+    traffic: Traffic,
+    log: RefCell<Log>,
+    tally: RefCell<Tally>,
+    /// One past the last acknowledged number of each series.
+    ends: RefCell<BTreeMap<Series, u64>>,
+    acknowledged: Cell<u64>,
+    /// By all receivers together.
+    received: Cell<u64>,
+}
+
+/// Sends, receives and reports.
+pub fn run(args: LoadArgs, settings: &Settings) -> Outcome {
+    args.check()?;
+    with_client(settings, |context| load(args, context))
+}
+
+async fn load(args: LoadArgs, mut context: Context) -> Outcome {
+    let nodes = routes(&context.client, args.no_spread).await?;
+    let log = Log::create(args.log.as_deref())?;
+    let run = Run::begin(args, log, &context.client).await?;
+    let mut stop = StopSignal::new()?;
+    let outcome = tokio::select! {
+        outcome = run.send_and_receive(&nodes) => outcome,
+        () = run.show_progress() => Ok(()),
+        () = run.traffic.interrupts(&mut stop) => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+    };
+    if let Err(failure) = &outcome {
+        let what = format!("the run has failed: {failure}");
+        run.tell(&Event::Problem { what });
+    }
+    run.tell(&Event::End {
+        at: run.traffic.now(),
+    });
+    let logged = run.log.into_inner().finish();
+    if run.acknowledged.get() + run.received.get() == 0 {
+        outcome.clone()?;
+    }
+    let report = run.tally.into_inner().report();
+    analyze::show(&report, &mut context.out)?;
+    outcome.and(logged)?;
+    analyze::judge(&report)?;
+    match run.traffic.is_interrupted.get() {
+        true => Err(Failure::new(Exit::Interrupted, "")),
+        false => Ok(()),
+    }
+}
+
+/// Where messages go in and come out. A user who may not see the nodes uses the server that is named.
+async fn routes(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
+    let named = nodes::named(client);
+    if named.len() > 1 || no_spread {
+        return Ok(named);
+    }
+    match nodes::find_named_first(client).await {
+        Err(failure) if failure.exit == Exit::Denied => Ok(named),
+        found => found,
+    }
+}
+
+impl Run {
+    async fn begin(args: LoadArgs, log: Log, client: &Client) -> Outcome<Self> {
+        let retry = Retry {
+            time: START_PATIENCE,
+            is_asked_for: false,
+        };
+        let partitions = match args.senders {
+            0 => 1,
+            _ => {
+                Producer::new(client, &args.topic, None, retry, note_producer)
+                    .await?
+                    .terms()
+                    .partitions
+            }
+        };
+        let mut shape = Shape::new(random(), partitions, args.size()?);
+        shape.key.clone_from(&args.key);
+        shape.text = args.message.clone().unwrap_or_default();
+        let duration = args.duration.map(|span| span.0);
+        let mut traffic = Traffic::new(args.topic.clone(), shape, args.interval(), duration);
+        traffic.acks.clone_from(&args.acks);
+        let mut tally = Tally::default();
+        let name = args.log.as_ref().map(|it| it.to_string_lossy());
+        tally.begin_log(name.as_deref().unwrap_or("-"));
+        let run = Self {
+            args,
+            traffic,
+            log: RefCell::new(log),
+            tally: RefCell::new(tally),
+            ends: RefCell::default(),
+            acknowledged: Cell::new(0),
+            received: Cell::new(0),
+        };
+        run.tell(&run.traffic.start("load", run.args.setup()?));
+        Ok(run)
+    }
+
+    /// Receivers take their places first, at the other end of the list of nodes. They also check a run whose senders fail.
+    async fn send_and_receive(&self, nodes: &[Node]) -> Outcome {
+        let turn = |id: u32| {
+            nodes
+                .len()
+                .saturating_sub(1 + id as usize % nodes.len().max(1))
+        };
+        let receivers =
+            (0..self.args.receivers).map(|id| Receiver::begin(self, id, nodes, turn(id)));
+        let receivers = try_join_all(receivers).await?;
+        let sending = async {
+            let sent = try_join_all((0..self.args.senders).map(|id| self.send(id, nodes))).await;
+            self.traffic.written_at.set(Some(Instant::now()));
+            sent
+        };
+        let receiving = async {
+            let received = try_join_all(receivers.into_iter().map(Receiver::receive)).await;
+            received.inspect_err(|_| self.traffic.ends.set(Instant::now()))
+        };
+        let (sent, received) = join(sending, receiving).await;
+        sent.and(received).map(drop)
+    }
+
+    async fn send(&self, id: u32, nodes: &[Node]) -> Outcome {
+        let (node, client) = nodes::beginning_at(nodes, id as usize)?;
+        let node = node.name.clone();
+        self.tell(&Event::Sender { sender: id, node });
+        let share = self.args.share(id);
+        sender::send(&self.traffic, id, share, &client, &|event| self.tell(event)).await
+    }
+
+    fn tell(&self, event: &Event) {
+        self.log.borrow_mut().write(event);
+        let taken = self.tally.borrow_mut().take(event);
+        debug_assert!(taken.is_ok(), "a run begins once, and with its start");
+        match event {
+            Event::Acknowledged(batch) => {
+                let count = batch.waits.len() as u64;
+                self.acknowledged.update(|before| before + count);
+                let series = Series {
+                    writer: batch.sender,
+                    partition: batch.partition,
+                };
+                let mut ends = self.ends.borrow_mut();
+                let end = ends.entry(series).or_default();
+                *end = (batch.first + count).max(*end);
+            }
+            Event::Received(messages) => self.received.update(|before| before + messages.count),
+            _ => {}
+        }
+    }
+
+    async fn show_progress(&self) {
+        let (count, duration) = (self.args.count(), self.args.duration);
+        let bar = match (count, duration) {
+            (Some(_), _) => Bar::new(count, "{human_pos}/{human_len}"),
+            (None, Some(time)) => Bar::new(Some(time.0.as_secs()), "{pos}/{len} s"),
+            (None, None) => Bar::new(None, "{pos} s"),
+        };
+        let now = || {
+            let received = self.received.get() / u64::from(self.args.receivers.max(1));
+            let acknowledged = self.acknowledged.get();
+            let position = match (count, self.args.senders) {
+                (None, _) => self.traffic.began.elapsed().as_secs(),
+                (Some(_), 0) => received,
+                (Some(_), _) => acknowledged,
+            };
+            (
+                position,
+                format!("{acknowledged} acknowledged, {received} received"),
+            )
+        };
+        bar.show(now).await;
+    }
+}

@@ -1,0 +1,149 @@
+//! A receiver of `hark load`: it follows the topic, and logs what comes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use analysis::event::{self, Duty, Event};
+use hark_client::Client;
+use http_api::PollAnswer;
+use terminal::exit::Outcome;
+use tokio::time::{Instant, sleep};
+
+use super::Run;
+use super::options::Start;
+use crate::traffic::message::Series;
+use crate::traffic::nodes::{self, Node};
+use crate::traffic::receive::{self, PAUSE, POLL_WAIT, RECORDS_PER_POLL, SILENCE_MAX};
+
+/// An answer of this size may have been cut short.
+const FULL_BYTES: usize = 1 << 20;
+
+pub(super) struct Receiver<'a> {
+    run: &'a Run,
+    id: u32,
+    client: Client,
+    cursor: String,
+    /// One past the highest number that came, in each series of its own run.
+    ends: BTreeMap<Series, u64>,
+    /// Messages of all runs.
+    count: u64,
+    /// Whether the last answer had all that there was.
+    has_caught_up: bool,
+    /// When it last came closer to its end.
+    moved: Instant,
+}
+
+impl<'a> Receiver<'a> {
+    /// Takes its place in the topic, through the node whose turn it is.
+    pub(super) async fn begin(run: &'a Run, id: u32, nodes: &[Node], turn: usize) -> Outcome<Self> {
+        let (node, client) = nodes::beginning_at(nodes, turn)?;
+        let (from, duty) = match run.args.from {
+            Start::Latest => ("latest", Duty::New),
+            Start::Earliest => ("earliest", Duty::All),
+        };
+        let request = receive::poll(&run.traffic.topic, Duration::ZERO).query("from", from);
+        let first = client.call(&request).await?;
+        client.keep_learning();
+        run.tell(&Event::Receiver(event::Receiver {
+            at: run.traffic.now(),
+            receiver: id,
+            name: node.name.clone(),
+            duty,
+        }));
+        let mut receiver = Self {
+            run,
+            id,
+            client,
+            cursor: String::new(),
+            ends: BTreeMap::new(),
+            count: 0,
+            has_caught_up: false,
+            moved: Instant::now(),
+        };
+        receiver.take(first);
+        Ok(receiver)
+    }
+
+    /// Reads until the run is over and it has everything, or nothing more comes.
+    pub(super) async fn receive(mut self) -> Outcome {
+        loop {
+            let (is_over, asked) = (self.is_over(), self.run.traffic.now());
+            if !is_over {
+                self.moved = Instant::now();
+            }
+            // The senders may finish while it waits.
+            let wait = if is_over { PAUSE } else { POLL_WAIT / 2 };
+            let request =
+                receive::poll(&self.run.traffic.topic, wait).query("cursor", &self.cursor);
+            let is_silent = self.moved.elapsed() >= SILENCE_MAX;
+            match self.client.ask(&request).await {
+                Ok(answer) => self.take(answer),
+                Err(error) if error.may_pass() && !is_silent => {
+                    self.has_caught_up = false;
+                    sleep(PAUSE).await;
+                }
+                Err(error) => return Err(error.into()),
+            }
+            if is_over && (is_silent || self.has_caught_up && self.has_own()) {
+                self.run.tell(&Event::Stopped {
+                    at: asked,
+                    receiver: self.id,
+                });
+                return Ok(());
+            }
+        }
+    }
+
+    fn take(&mut self, answer: PollAnswer<'_>) {
+        let (run, records) = (self.run, &answer.records);
+        let is_timed = run.args.from == Start::Latest;
+        for event in receive::events(self.id, run.traffic.now(), is_timed, records) {
+            if let Event::Received(messages) = &event {
+                self.count += messages.count;
+                self.note(messages);
+            }
+            run.tell(&event);
+        }
+        let bytes = records
+            .iter()
+            .filter_map(|it| Some(it.message.as_ref()?.len()));
+        let is_full = records.len() >= RECORDS_PER_POLL || bytes.sum::<usize>() >= FULL_BYTES;
+        // What lies in the past may come in small answers, and some of it only after a wait.
+        let is_empty = records.is_empty() && !self.cursor.is_empty();
+        self.has_caught_up = answer.unavailable.is_empty() && (is_empty || is_timed && !is_full);
+        if is_full {
+            self.moved = Instant::now();
+        }
+        self.cursor = answer.cursor;
+    }
+
+    fn note(&mut self, messages: &event::Received) {
+        if messages.run == self.run.traffic.shape.run {
+            let series = Series {
+                writer: messages.sender,
+                partition: messages.partition,
+            };
+            let end = self.ends.entry(series).or_default();
+            *end = (messages.first + messages.count).max(*end);
+            self.moved = Instant::now();
+        }
+    }
+
+    /// Whether it waits for nothing but what has been published.
+    fn is_over(&self) -> bool {
+        let (args, traffic) = (&self.run.args, &self.run.traffic);
+        match (args.senders, args.count(), args.duration) {
+            (1.., _, _) => traffic.written_at.get().is_some(),
+            _ if Instant::now() >= traffic.ends.get() => true,
+            (0, Some(count), _) => self.count >= count,
+            (0, None, time) => time.is_none() && args.from == Start::Earliest,
+        }
+    }
+
+    /// Whether the last messages of its own run have come.
+    fn has_own(&self) -> bool {
+        let ends = self.run.ends.borrow();
+        ends.iter()
+            .all(|(series, end)| self.ends.get(series) >= Some(end))
+    }
+}

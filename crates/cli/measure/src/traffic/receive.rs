@@ -1,0 +1,90 @@
+//! What a receiver asks for, and what it logs of an answer.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use analysis::event::{Event, Received, Strange};
+use hark_client::Request;
+use http_api::RecordAnswer;
+use model::TopicName;
+
+use super::message::{self, Series};
+
+/// Records of one answer, at most.
+pub(crate) const RECORDS_PER_POLL: usize = 2_000;
+/// Pause before the next try when no node could answer.
+pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+/// After so much time without anything new, what is missing is lost.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How long a poll waits for something new.
+pub(crate) const POLL_WAIT: Duration = Duration::from_millis(500);
+/// An answer that takes longer is asked for elsewhere.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// Characters of a strange key or message that are logged.
+const EXAMPLE_CHARACTERS: usize = 200;
+
+/// A poll, still without its place.
+pub(crate) fn poll(topic: &TopicName, wait: Duration) -> Request {
+    Request::get(&["poll"])
+        .or_post(&["poll"])
+        .query("topic", topic)
+        .query("max", RECORDS_PER_POLL)
+        .query("timeout_ms", wait.as_millis())
+        .answers_within(ANSWER_MAX)
+}
+
+/// The events of records that came at this time. Those of one series keep their order.
+pub(crate) fn events(
+    receiver: u32,
+    at: u64,
+    is_timed: bool,
+    records: &[RecordAnswer<'_>],
+) -> Vec<Event> {
+    let mut events = Vec::new();
+    let mut open: BTreeMap<(u32, Series), Received> = BTreeMap::new();
+    let mut strange: BTreeMap<bool, Strange> = BTreeMap::new();
+    for record in records {
+        let (key, value) = message::texts(record);
+        let Some((run, message)) = message::read(key, value) else {
+            let is_corrupted = message::is_meant(value);
+            let first = || example(receiver, is_corrupted, record);
+            strange.entry(is_corrupted).or_insert_with(first).count += 1;
+            continue;
+        };
+        let new = || Received {
+            at,
+            receiver,
+            run,
+            sender: message.series.writer,
+            partition: message.series.partition,
+            log: record.partition,
+            first: message.number,
+            count: 0,
+            waits: Vec::new(),
+        };
+        let row = open.entry((run, message.series)).or_insert_with(new);
+        if row.first.checked_add(row.count) != Some(message.number) || row.log != record.partition {
+            events.push(Event::Received(std::mem::replace(row, new())));
+        }
+        row.count += 1;
+        row.waits
+            .extend(is_timed.then(|| at.saturating_sub(message.micros)));
+    }
+    events.extend(open.into_values().map(Event::Received));
+    events.extend(strange.into_values().map(Event::Strange));
+    events
+}
+
+fn example(receiver: u32, is_corrupted: bool, record: &RecordAnswer<'_>) -> Strange {
+    let (key, value) = message::texts(record);
+    let beginning = |text: &str| text.chars().take(EXAMPLE_CHARACTERS).collect();
+    Strange {
+        receiver,
+        is_corrupted,
+        count: 0,
+        partition: record.partition,
+        offset: record.offset,
+        key: beginning(key),
+        message: beginning(value),
+    }
+}

@@ -1,0 +1,88 @@
+//! The topic of a run and its consumer group: made for it, and removed after it.
+
+use hark_client::Request;
+use http_api::{
+    CommitAnswer, CreateTopicRequest, DeletedAnswer, ModeName, TopicAnswer, TopicConfig,
+    UnsubscribeRequest,
+};
+use terminal::context::{Context, delete_command};
+use terminal::exit::Outcome;
+use terminal::output::note;
+
+use super::options::VerifyArgs;
+use crate::traffic::nodes::Node;
+use crate::traffic::random;
+
+/// Ten years.
+const RETENTION_MS: u64 = 10 * 365 * 86_400_000;
+/// Copies of the topic, unless there are fewer nodes.
+const COPIES: usize = 3;
+
+/// Makes it; one that is there already is refused.
+pub(super) async fn make(
+    args: &VerifyArgs,
+    nodes: &[Node],
+    context: &Context,
+) -> Outcome<TopicAnswer> {
+    let copies = u16::try_from(nodes.len().min(COPIES)).unwrap_or(1);
+    let name = match &args.topic {
+        Some(name) => name.to_string(),
+        None => format!("hark-verify-{:08x}", random()),
+    };
+    let request = Request::post(&["admin", "topics"]).json(&CreateTopicRequest {
+        name,
+        partitions: (!args.is_gossiped()).then(|| args.partitions_to_choose()),
+        replication_factor: match args.is_gossiped() {
+            true => args.replication_factor,
+            false => Some(args.replication_factor.unwrap_or(copies)),
+        },
+        mode: Some(match args.is_gossiped() {
+            true => ModeName::Gossip,
+            false => ModeName::Leader,
+        }),
+        // Whatever the cluster does with other topics, nothing of this one may go by itself.
+        config: TopicConfig {
+            retention_ms: Some(RETENTION_MS),
+            retention_bytes: Some(i64::MAX.cast_unsigned()),
+            ..TopicConfig::default()
+        },
+    });
+    Ok(context.client.call(&request).await?)
+}
+
+/// The group is named like the topic. An interrupted run leaves its members in it.
+pub(super) async fn remove_group(args: &VerifyArgs, name: &str, context: &Context) {
+    for id in 0..args.members as usize {
+        let leave = Request::post(&["unsubscribe"]).json(&UnsubscribeRequest {
+            group: Some(name.to_owned()),
+            consumer: Some(consumer(id)),
+            ..UnsubscribeRequest::default()
+        });
+        // One that never joined cannot leave.
+        drop(context.client.ask::<CommitAnswer>(&leave).await);
+    }
+    let request = Request::delete(&["admin", "groups", name]);
+    match context.client.ask::<DeletedAnswer>(&request).await {
+        Err(error) if error.code() != Some("unknown_group") => {
+            note(&format!("hark: the group {name} is still there: {error}"));
+        }
+        _ => {}
+    }
+}
+
+/// Removes it with its records.
+pub(super) async fn remove(name: &str, context: &Context) {
+    let request = Request::delete(&["admin", "topics", name]);
+    if let Err(failure) = context.client.call::<DeletedAnswer>(&request).await {
+        note(&format!(
+            "hark: the topic {name} is still there: {failure}\nhark: remove it with: {} {}",
+            context.program,
+            delete_command(name)
+        ));
+    }
+}
+
+/// The name of a member.
+pub(super) fn consumer(id: usize) -> String {
+    format!("member-{id}")
+}

@@ -1,0 +1,116 @@
+//! The messages that a cluster has already.
+//!
+//! A message is known again by its time, key, text and headers: another copy may have it at another offset. Each takes about
+//! 40 bytes of memory.
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use hark_client::{Backoff, Client, Request};
+use http_api::record_answer;
+use http_api::{PollAnswer, RecordAnswer};
+use model::{Delivered, TopicName};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use wire::cursor::Cursor;
+
+use crate::subscribe::Ends;
+
+/// How many messages are asked for at once.
+const RECORDS: usize = 5000;
+
+/// How often a cluster has each message, by two hashes of it.
+#[derive(Debug, Default)]
+pub(super) struct Present(HashMap<(u64, u64), u32>);
+
+impl Present {
+    /// Reads a topic of the cluster to its end. One that it does not have is empty.
+    pub(super) async fn ask(client: &Client, topic: &TopicName) -> Outcome<Self> {
+        let mut present = Self::default();
+        let mut ends = match Ends::ask(client, Backoff::brief(), topic, &[]).await {
+            Ok(ends) => ends,
+            Err(failure) if failure.exit == Exit::NotFound => return Ok(present),
+            Err(failure) => return Err(failure),
+        };
+        let mut cursor = None::<String>;
+        loop {
+            let request = Request::get(&["poll"]).or_post(&["poll"]);
+            let request = request.query("topic", topic).query("max", RECORDS);
+            let request = match &cursor {
+                Some(cursor) => request.query("cursor", cursor),
+                None => request.query("from", "earliest"),
+            };
+            let answer: PollAnswer<'_> = client.call(&request.query("timeout_ms", 0)).await?;
+            if let Some(away) = answer.unavailable.first() {
+                let why = format!(
+                    "partition {} cannot be read now, so it is not known what is missing: {}; try again later",
+                    away.partition, away.reason
+                );
+                return Err(Failure::new(Exit::Busy, why));
+            }
+            for record in &answer.records {
+                *present.0.entry(hashes(record)).or_default() += 1;
+            }
+            let at: Cursor = answer.cursor.parse().while_doing("read the cursor")?;
+            if ends.is_reached(&at) {
+                return Ok(present);
+            }
+            cursor = Some(answer.cursor);
+        }
+    }
+
+    /// Whether the cluster has this message, once for each time that it is there.
+    pub(super) fn take(&mut self, delivered: &Delivered) -> bool {
+        if self.0.is_empty() {
+            return false;
+        }
+        match self.0.get_mut(&hashes(&record_answer(delivered))) {
+            Some(count) if *count > 0 => {
+                *count -= 1;
+                true
+            }
+            _ => false,
+        }
+    }
+}
+
+fn hashes(record: &RecordAnswer<'_>) -> (u64, u64) {
+    let content = serde_json::to_vec(&RecordAnswer {
+        partition: 0,
+        offset: 0,
+        ..record.clone()
+    });
+    let content = content.unwrap_or_default();
+    let hash = |seed: u8| {
+        let mut hasher = DefaultHasher::new();
+        (seed, &content).hash(&mut hasher);
+        hasher.finish()
+    };
+    (hash(0), hash(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{Offset, PartitionIndex, Record, Timestamp};
+
+    use super::*;
+
+    #[test]
+    fn a_message_counts_as_often_as_it_is_there() {
+        let delivered = |text: &'static str, offset: u64, time: i64| Delivered {
+            partition: PartitionIndex(3),
+            offset: Offset::new(offset).unwrap(),
+            record: Record {
+                value: Some(text.into()),
+                timestamp: Timestamp::from_millis(time),
+                ..Record::default()
+            },
+        };
+        let mut present = Present::default();
+        for there in [delivered("a", 1, 7), delivered("a", 2, 7)] {
+            *present.0.entry(hashes(&record_answer(&there))).or_default() += 1;
+        }
+        assert!(!present.take(&delivered("b", 1, 7)) && !present.take(&delivered("a", 1, 8)));
+        assert!(present.take(&delivered("a", 9, 7)) && present.take(&delivered("a", 9, 7)));
+        assert!(!present.take(&delivered("a", 9, 7)));
+    }
+}

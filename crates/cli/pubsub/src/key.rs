@@ -1,0 +1,171 @@
+//! `hark key`: the keys of sealed messages. No node ever sees them.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use envelope::{PublicKey, SecretKey};
+use serde_json::json;
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Format, Out, Table};
+use terminal::text::quoted;
+use terminal::time::{now, rfc3339};
+
+use crate::sealing::{FILE_BYTES_MAX, read_keys, read_secret_keys};
+
+/// The commands.
+#[derive(Debug, Subcommand)]
+pub enum KeyCommand {
+    /// Make a secret key for readers in FILE, and its public key for publishers in FILE.pub.
+    New(KeyFile),
+    /// Add a new secret key to FILE, which keeps the old ones, and put its public key in FILE.pub.
+    Rotate(KeyFile),
+    /// Show the ids and public keys in a file, the newest first.
+    Show(KeyFile),
+}
+
+/// The argument of each.
+#[derive(Debug, Args)]
+pub struct KeyFile {
+    /// The file with the keys.
+    #[arg(default_value = "hark.key")]
+    file: PathBuf,
+}
+
+/// Runs one.
+pub fn run(command: &KeyCommand, format: Format) -> Outcome {
+    let mut out = Out::new(format)?;
+    match command {
+        KeyCommand::New(KeyFile { file }) => {
+            let key = create(file)?;
+            let (secret, public) = (typed(file), typed(&public_file(file)));
+            let advice = format!(
+                "For publishers:  hark pub TOPIC --seal {public}\n\
+                 For readers:     hark sub TOPIC --open {secret}\n\n\
+                 Keep a copy of {secret}: without it nobody can read the messages."
+            );
+            tell(&mut out, file, &key, &advice)?;
+        }
+        KeyCommand::Rotate(KeyFile { file }) => {
+            let key = rotate(file)?;
+            let (secret, public) = (typed(file), typed(&public_file(file)));
+            let advice =
+                format!("Give {secret} to all readers first, and then {public} to the publishers.");
+            tell(&mut out, file, &key, &advice)?;
+        }
+        KeyCommand::Show(KeyFile { file }) => show(&mut out, file)?,
+    }
+    out.flush()
+}
+
+fn create(file: &Path) -> Outcome<PublicKey> {
+    let is_there = |path: &Path| {
+        let why = format!(
+            "{} exists; `hark key rotate {}` adds a key to it",
+            path.display(),
+            typed(file)
+        );
+        Failure::new(Exit::Refused, why)
+    };
+    let public = public_file(file);
+    if !file.exists() && public.exists() {
+        let why = format!("{} exists, and belongs to another key", public.display());
+        return Err(Failure::new(Exit::Refused, why));
+    }
+    let key = SecretKey::generate();
+    match files::durable::create(file, entry(&key).as_bytes(), 0o600) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(is_there(file)),
+        written => written.while_doing(format!("write {}", file.display()))?,
+    }
+    publish(file, &key, "")
+}
+
+/// The secret key is on disk before anybody can seal for it.
+fn rotate(file: &Path) -> Outcome<PublicKey> {
+    let doing = || format!("change {}", file.display());
+    read_secret_keys(file)?;
+    // A link stays a link. Of two rotations at once, neither may lose its key.
+    let real = file.canonicalize().while_doing(doing())?;
+    let directory = std::fs::File::open(real.parent().unwrap_or(&real)).while_doing(doing())?;
+    directory.lock().while_doing(doing())?;
+    let old = read_secret_keys(&real)?;
+    let text = files::text::read(&real, FILE_BYTES_MAX).while_doing(doing())?;
+    let key = SecretKey::generate();
+    let text = entry(&key) + &text;
+    if text.len() > FILE_BYTES_MAX {
+        let why = format!(
+            "{} is full: remove keys that no message needs",
+            file.display()
+        );
+        return Err(Failure::new(Exit::Refused, why));
+    }
+    let others = other_recipients(&public_file(file), &old)?;
+    files::durable::replace(&real, text.as_bytes(), 0o600).while_doing(doing())?;
+    publish(file, &key, &others)
+}
+
+/// The lines that somebody has added to the file, so that other readers can open the messages too.
+fn other_recipients(public: &Path, own: &[SecretKey]) -> Outcome<String> {
+    if !public.exists() {
+        return Ok(String::new());
+    }
+    let own = Vec::from_iter(own.iter().map(|key| key.public().to_string()));
+    let text = files::text::read(public, FILE_BYTES_MAX)
+        .while_doing(format!("read {}", public.display()))?;
+    let is_own = |line: &str| own.iter().any(|key| key.eq_ignore_ascii_case(line.trim()));
+    let others = text.lines().filter(|line| !is_own(line));
+    Ok(others.flat_map(|line| [line, "\n"]).collect())
+}
+
+fn entry(key: &SecretKey) -> String {
+    let (id, time) = (key.public().id(), rfc3339(now()));
+    format!("# {id}, made {time}\n{}\n", *key.exposed())
+}
+
+fn publish(file: &Path, key: &SecretKey, others: &str) -> Outcome<PublicKey> {
+    let (path, key) = (public_file(file), key.public());
+    let path = path.canonicalize().unwrap_or(path);
+    let written = files::durable::replace(&path, format!("{key}\n{others}").as_bytes(), 0o644);
+    written.while_doing(format!("write {}", path.display()))?;
+    Ok(key)
+}
+
+fn public_file(file: &Path) -> PathBuf {
+    file.with_added_extension("pub")
+}
+
+fn typed(path: &Path) -> String {
+    // Otherwise it would be taken for an option.
+    let prefix = if path.to_string_lossy().starts_with('-') {
+        "./"
+    } else {
+        ""
+    };
+    quoted(&format!("{prefix}{}", path.display()))
+}
+
+fn tell(out: &mut Out, file: &Path, key: &PublicKey, advice: &str) -> Outcome {
+    match out.format {
+        Format::Json => out.json(&json!({
+            "id": key.id().to_string(),
+            "public_key": key.to_string(),
+            "secret_file": file.to_string_lossy(),
+            "public_file": public_file(file).to_string_lossy(),
+        })),
+        Format::Table => out.line(&format!("Made key {}.\n\n{advice}", key.id())),
+    }
+}
+
+fn show(out: &mut Out, file: &Path) -> Outcome {
+    let keys = read_keys(file)?;
+    let secret = keys.secret.iter().map(|key| (key.public(), true));
+    let all = secret.chain(keys.public.into_iter().map(|key| (key, false)));
+    let mut table = Table::new(&["ID", "SECRET", "PUBLIC KEY"]);
+    let mut rows = Vec::new();
+    for (key, has_secret) in all {
+        let (id, key) = (key.id().to_string(), key.to_string());
+        table.row([id.as_str(), if has_secret { "yes" } else { "no" }, &key]);
+        rows.push(json!({ "id": id, "has_secret": has_secret, "public_key": key }));
+    }
+    out.show(&json!({ "keys": rows }), || table)
+}

@@ -1,0 +1,248 @@
+//! `hark pub`: one message, a file as one message, or the lines of standard input.
+//!
+//! Exactly once: every batch carries the publisher's identity and a number, and is sent again, the
+//! same bytes, until there is an answer; the node appends what it has not taken before, in the order of the
+//! numbers, so lines with the same key keep their order.
+//!
+//! ```text
+//! input (a thread) ─► batcher: a batch for each partition ─► producer ─► node ─► progress
+//! ```
+
+mod input;
+mod json;
+mod lines;
+mod progress;
+mod sender;
+
+use std::fs::File;
+use std::io::{IsTerminal as _, Read, stdin};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use hark_client::batcher::{Batcher, Unfit};
+use hark_client::producer::{Acks, Producer, Retry};
+use http_api::Receipt;
+use model::limits::BATCH_BYTES_MAX;
+use model::{Header, PartitionIndex, Record, TopicName};
+use terminal::advice;
+use terminal::context::{Context, block_on};
+use terminal::exit::{Exit, Failure, Outcome, While as _};
+use terminal::output::{Table, note_producer};
+use terminal::prompt::{prompt, prompt_topic};
+use terminal::time::timestamp;
+use terminal::units::Span;
+use tokio::sync::mpsc::Receiver;
+
+use crate::sealing::Sealing;
+
+/// How long to try again, where nobody says.
+const RETRY_DEFAULT: Duration = Duration::from_secs(60);
+
+/// Options of `hark pub`.
+#[derive(Debug, Default, Args)]
+pub struct PublishArgs {
+    /// The topic; without it, the command asks for one.
+    topic: Option<TopicName>,
+    /// The message; without it, each line of standard input is a message. Of JSON over several
+    /// lines, each element of an array and each other value is one.
+    #[arg(allow_negative_numbers = true)]
+    message: Option<String>,
+    /// Publish this whole file as one message, byte for byte; `-` is standard input.
+    #[arg(
+        long,
+        short,
+        env = "HARK_PUB_FILE",
+        value_name = "FILE",
+        conflicts_with_all = ["message", "key_separator"]
+    )]
+    file: Option<PathBuf>,
+    /// Key of the message, or of all lines.
+    #[arg(long, short, env = "HARK_PUB_KEY", conflicts_with = "key_separator")]
+    key: Option<String>,
+    /// Separator between key and message in each line of standard input (`\t` for a tab).
+    #[arg(long, env = "HARK_PUB_KEY_SEPARATOR", value_name = "TEXT")]
+    key_separator: Option<String>,
+    /// Publish the lines of any input, and keep their bytes. Otherwise a byte order mark at the
+    /// start and carriage returns at line ends are removed, and UTF-16 becomes UTF-8.
+    #[arg(long, env = "HARK_PUB_RAW", value_parser = BoolishValueParser::new())]
+    raw: bool,
+    /// A header, as NAME=VALUE; can be repeated.
+    #[arg(long, short = 'H', env = "HARK_PUB_HEADER", value_name = "NAME=VALUE", value_parser = header)]
+    header: Vec<(String, String)>,
+    /// Partition [default: chosen by key; without a key, spread].
+    #[arg(long, short, env = "HARK_PUB_PARTITION", value_name = "N")]
+    partition: Option<u32>,
+    /// Encrypt the messages for this public key, or for the keys in this file (see `hark key new`);
+    /// can be repeated. Keys of messages and headers stay readable.
+    #[arg(long, env = "HARK_SEAL", value_name = "KEY", hide_env_values = true)]
+    seal: Vec<String>,
+    /// Who must have a message on disk before it counts as published: `all` in-sync copies, only
+    /// the node that accepts it (`1` or `local`), or N nodes (`copies=N`, gossiped topics only)
+    /// [default: all; for gossiped topics local].
+    #[arg(long, env = "HARK_PUB_ACKS", value_name = "ACKS")]
+    acks: Option<Acks>,
+    /// How long to retry when no server answers; retries never publish a message twice [default:
+    /// 60s; a server that is not there at the start is not waited for].
+    #[arg(long, env = "HARK_PUB_RETRY_FOR", value_name = "DURATION")]
+    retry_for: Option<Span>,
+    /// File to which `FIRST LAST` is appended whenever these input lines, counted from 1, and all
+    /// before them are acknowledged.
+    #[arg(long, env = "HARK_PUB_ACKS_FILE", value_name = "FILE")]
+    acks_file: Option<PathBuf>,
+}
+
+impl PublishArgs {
+    fn retry(&self) -> Retry {
+        Retry {
+            time: self.retry_for.map_or(RETRY_DEFAULT, |span| span.0),
+            is_asked_for: self.retry_for.is_some(),
+        }
+    }
+}
+
+/// What all lines of one run have in common.
+#[derive(Debug, Clone)]
+struct Shape {
+    key: Option<Bytes>,
+    key_separator: Option<Vec<u8>>,
+    headers: Vec<Header>,
+    /// Whether lines keep every byte.
+    is_raw: bool,
+}
+
+/// Publishes.
+pub fn run(args: PublishArgs, context: Context) -> Outcome {
+    block_on(Box::pin(publish(args, context)))
+}
+
+async fn publish(args: PublishArgs, context: Context) -> Outcome {
+    let sealing = Sealing::new(&args.seal)?;
+    let at_terminal = stdin().is_terminal();
+    let topic = match &args.topic {
+        Some(topic) => topic.clone(),
+        None if at_terminal => prompt_topic()?,
+        None => return Err(Failure::usage("name the topic: hark pub TOPIC [MESSAGE]")),
+    };
+    let message = match (&args.file, &args.message) {
+        (Some(path), _) => Some(whole(path)?),
+        (None, None) if at_terminal => Some(prompt("Message:")?.into()),
+        (None, given) => given.clone().map(Bytes::from),
+    };
+    match message {
+        Some(message) => publish_one(&topic, message, &args, sealing, context).await,
+        None => {
+            let shape = shape(&args)?;
+            let lines = input::read(stdin(), shape);
+            sender::run(topic, &args, sealing, context, lines).await
+        }
+    }
+}
+
+/// Publishes records of any source as lines are published. Those that have a time keep it.
+pub(crate) async fn publish_records(
+    topic: TopicName,
+    context: Context,
+    records: Receiver<Outcome<Vec<Record>>>,
+) -> Outcome {
+    sender::run(topic, &PublishArgs::default(), None, context, records).await
+}
+
+/// A file as one message.
+fn whole(path: &Path) -> Outcome<Bytes> {
+    let doing = || format!("read {}", path.display());
+    let input: Box<dyn Read> = match path.as_os_str() == "-" {
+        true => Box::new(stdin()),
+        false => Box::new(File::open(path).while_doing(doing())?),
+    };
+    let mut message = Vec::new();
+    let most = BATCH_BYTES_MAX as u64 + 1;
+    let length = input.take(most).read_to_end(&mut message);
+    if length.while_doing(doing())? > BATCH_BYTES_MAX {
+        let why = format!(
+            "{} has more than {BATCH_BYTES_MAX} bytes, the most that a message can have (the limit is fixed)",
+            path.display()
+        );
+        return Err(Failure::new(Exit::Refused, why));
+    }
+    Ok(message.into())
+}
+
+async fn publish_one(
+    topic: &TopicName,
+    message: Bytes,
+    args: &PublishArgs,
+    sealing: Option<Sealing>,
+    mut context: Context,
+) -> Outcome {
+    if args.key_separator.is_some() {
+        return Err(Failure::usage(
+            "--key-separator is for lines of standard input; use --key",
+        ));
+    }
+    let producer = Producer::new(
+        &context.client,
+        topic,
+        args.acks.clone(),
+        args.retry(),
+        note_producer,
+    )
+    .await?;
+    let mut batcher = Batcher::new(producer.terms(), args.partition.map(PartitionIndex));
+    if let Some(sealing) = sealing {
+        batcher.seal_for(sealing.recipients());
+    }
+    let record = Record {
+        key: args.key.clone().map(Bytes::from),
+        value: Some(message),
+        headers: headers(args),
+        timestamp: timestamp(),
+    };
+    let refused = |unfit: Unfit| Failure::new(Exit::Refused, advice::unfit(topic.as_str(), &unfit));
+    batcher.push(1, &record).map_err(refused)?;
+    let nothing = || Failure::failed("there is nothing to publish");
+    let load = batcher.next(true).ok_or_else(nothing)?;
+    let receipt = producer.deliver(&load).await?.receipt;
+    context.out.show(&receipt, || receipt_line(&receipt))?;
+    context.out.flush()
+}
+
+fn receipt_line(receipt: &Receipt) -> Table {
+    let mut table = Table::default();
+    table.row([format!(
+        "published to {}, partition {}, offset {}",
+        receipt.topic, receipt.partition, receipt.offset
+    )]);
+    table
+}
+
+fn shape(args: &PublishArgs) -> Outcome<Shape> {
+    let key_separator = args
+        .key_separator
+        .as_ref()
+        .map(|text| text.replace("\\t", "\t"));
+    if key_separator.as_ref().is_some_and(String::is_empty) {
+        return Err(Failure::usage("--key-separator must not be empty"));
+    }
+    Ok(Shape {
+        key: args.key.clone().map(Bytes::from),
+        key_separator: key_separator.map(String::into_bytes),
+        headers: headers(args),
+        is_raw: args.raw,
+    })
+}
+
+fn headers(args: &PublishArgs) -> Vec<Header> {
+    let header = |(name, value): &(String, String)| Header {
+        name: Bytes::from(name.clone()),
+        value: Some(Bytes::from(value.clone())),
+    };
+    args.header.iter().map(header).collect()
+}
+
+fn header(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}

@@ -1,0 +1,97 @@
+//! Topics that match a pattern and may not be read. They are probed until the right is granted.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use hark_client::{Client, Request};
+use model::TopicName;
+use tokio::time::Instant;
+
+use super::membership::is_of_deleted_topic;
+
+/// Between two probes of a topic.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+const PROBES_AT_ONCE: usize = 16;
+
+/// The cursor at which a reading without a group has stopped, shared with the reading that resumes it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Bookmark(Rc<RefCell<Option<String>>>);
+
+/// The topics that are left out.
+#[derive(Debug, Default)]
+pub(super) struct DeniedTopics(BTreeMap<TopicName, DeniedTopic>);
+
+#[derive(Debug)]
+struct DeniedTopic {
+    bookmark: Bookmark,
+    next_probe: Instant,
+}
+
+impl Bookmark {
+    pub(super) fn get(&self) -> Option<String> {
+        self.0.borrow().clone()
+    }
+
+    pub(super) fn set(&self, cursor: Option<String>) {
+        self.0.replace(cursor);
+    }
+}
+
+impl DeniedTopics {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, topic: &TopicName) -> bool {
+        self.0.contains_key(topic)
+    }
+
+    pub(super) fn insert(&mut self, topic: TopicName, bookmark: Bookmark) {
+        let next_probe = Instant::now() + PROBE_INTERVAL;
+        self.0.insert(
+            topic,
+            DeniedTopic {
+                bookmark,
+                next_probe,
+            },
+        );
+    }
+
+    pub(super) fn remove(&mut self, topic: &TopicName) -> Option<Bookmark> {
+        self.0.remove(topic).map(|denied| denied.bookmark)
+    }
+
+    /// Returns the listed topics whose probe is due, and schedules their next one.
+    pub(super) fn due(&mut self, listed: &BTreeSet<TopicName>) -> Vec<(TopicName, Bookmark)> {
+        let (now, mut due) = (Instant::now(), Vec::new());
+        for (topic, denied) in &mut self.0 {
+            if listed.contains(topic) && denied.next_probe <= now {
+                denied.next_probe = now + PROBE_INTERVAL;
+                due.push((topic.clone(), denied.bookmark.clone()));
+            }
+        }
+        due
+    }
+}
+
+/// Returns the topics that may be read now. A probe does not join the group, so it causes no rebalance.
+pub(super) async fn readable(client: &Client, due: Vec<(TopicName, Bookmark)>) -> Vec<TopicName> {
+    let probe = async |(topic, bookmark): (TopicName, Bookmark)| {
+        let request = Request::get(&["poll"])
+            .or_post(&["poll"])
+            .query("topic", &topic)
+            .query("max", 1)
+            .query("timeout_ms", 0)
+            .query_opt("cursor", bookmark.get());
+        let answer = client.ask_bytes(&request).await;
+        if answer.as_ref().is_err_and(is_of_deleted_topic) {
+            bookmark.set(None);
+        }
+        answer.is_ok().then_some(topic)
+    };
+    let probes = stream::iter(due).map(probe).buffered(PROBES_AT_ONCE);
+    probes.filter_map(std::future::ready).collect().await
+}

@@ -1,0 +1,273 @@
+//! `--failed-topic`: the dead-letter topic for messages that cannot be handled.
+//!
+//! No message may block the worker, so one that the topic refuses is published with less and less of its content. Every form
+//! says where the original is.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use envelope::OpenError;
+use hark_client::{Backoff, CallError, Client, Request};
+use http_api::{
+    ConfigRequest, Encoding, HeaderValue, Headers, PublishRequest, Receipt, RecordAnswer,
+    TopicAnswer,
+};
+use model::TopicName;
+use model::limits::BATCH_BYTES_MAX;
+use reqwest::StatusCode;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::command::{Phase, place};
+use super::queue::JobEnd;
+use crate::subscribe::show::contents;
+
+/// The prefix of the headers that describe a failure.
+const HEADER_PREFIX: &str = "hark-failed-";
+/// The longest message that a topic with the smallest `max_message_bytes` accepts, with a margin.
+const REFERENCE_BYTES_MAX: usize = 56;
+/// Attempts, and the pause between them, while a raised limit has not reached the partition's leader.
+const ATTEMPTS_AFTER_RAISE: u32 = 5;
+const PAUSE_AFTER_RAISE: Duration = Duration::from_millis(300);
+
+/// The failed topic of one source topic.
+#[derive(Debug)]
+pub(super) struct FailedTopic {
+    pub(super) name: TopicName,
+    pub(super) source: TopicName,
+    pub(super) group: Option<String>,
+    pub(super) client: Client,
+    pub(super) phase: watch::Receiver<Phase>,
+}
+
+/// The reason why a message is set aside.
+#[derive(Debug)]
+pub(super) enum Cause {
+    Command { code: i32, runs: u32 },
+    Unopenable(OpenError),
+}
+
+/// The parts of the original that a record in the failed topic has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Whole,
+    WithoutHeaders,
+    WithoutMessage,
+    KeyOnly,
+    /// Only the headers that describe the failure.
+    Empty,
+    /// No headers at all; the message is `TOPIC/PARTITION/OFFSET`.
+    Reference,
+}
+
+impl FailedTopic {
+    /// Publishes the message in the most complete form that the topic accepts.
+    pub(super) async fn set_aside(
+        &self,
+        message: &RecordAnswer<'_>,
+        cause: &Cause,
+    ) -> Outcome<JobEnd> {
+        let (mut form, mut attempts) = (Form::Whole, 0);
+        let mut refusal: Option<CallError> = None;
+        loop {
+            let request = Request::post(&["publish"]).json(&self.record(message, cause, form)?);
+            let error = match self.publish(&request).await {
+                Ok(()) => break,
+                Err(error) if error.is_passing() => return Ok(JobEnd::Unfinished),
+                Err(error) => error,
+            };
+            attempts += 1;
+            let may_raise = form == Form::Whole && attempts < ATTEMPTS_AFTER_RAISE;
+            if may_raise && error.code() == Some("message_too_large") && self.raise_limit().await {
+                sleep(PAUSE_AFTER_RAISE * (attempts - 1)).await;
+                continue;
+            }
+            let Some(smaller) = form.smaller(message).filter(|_| is_about_record(&error)) else {
+                let why = format!(
+                    "cannot set {} aside in '{}': {error}",
+                    place(message),
+                    self.name
+                );
+                return Err(Failure::new(Failure::from(error).exit, why));
+            };
+            form = smaller;
+            refusal.get_or_insert(error);
+        }
+        let (what, topic) = (cause.describe(&place(message)), &self.name);
+        note(&match refusal {
+            None => format!("hark: {what}: the message is in '{topic}' now"),
+            Some(refusal) => format!(
+                "hark: {what}: the message is in '{topic}' now, without its {}: {refusal}; the original is in '{}'",
+                form.omitted().replace(',', ", "),
+                self.source
+            ),
+        });
+        Ok(JobEnd::Done)
+    }
+
+    /// Publishes, and retries transient errors until the shutdown: a duplicate is better than a loss.
+    async fn publish(&self, request: &Request) -> Result<(), CallError> {
+        let mut backoff = Backoff::lasting(Duration::MAX);
+        loop {
+            let Err(error) = self.client.ask::<Receipt>(request).await else {
+                return Ok(());
+            };
+            let is_running = *self.phase.borrow() == Phase::Running;
+            if !(error.is_passing() && is_running && backoff.pause(&error).await) {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Gives the topic the highest size limit, unless it has a limit of its own. Returns whether it has the highest now.
+    async fn raise_limit(&self) -> bool {
+        let (path, highest) = (
+            ["admin", "topics", self.name.as_str()],
+            BATCH_BYTES_MAX as u64,
+        );
+        let Ok(topic) = self.client.call::<TopicAnswer>(&Request::get(&path)).await else {
+            return false;
+        };
+        if let Some(limit) = topic.config.max_message_bytes {
+            return limit == highest;
+        }
+        let request = Request::patch(&path).json(&ConfigRequest {
+            max_message_bytes: Some(Some(highest)),
+            ..ConfigRequest::default()
+        });
+        let is_raised = self.client.call::<TopicAnswer>(&request).await.is_ok();
+        if is_raised {
+            let topic = &self.name;
+            note(&format!(
+                "hark: raised max_message_bytes of '{topic}' to {highest}"
+            ));
+        }
+        is_raised
+    }
+
+    fn record(&self, of: &RecordAnswer<'_>, cause: &Cause, form: Form) -> Outcome<PublishRequest> {
+        let mut record = PublishRequest {
+            topic: self.name.to_string(),
+            // Not `null`, which would delete the key.
+            message: Some(String::new()),
+            ..PublishRequest::default()
+        };
+        if form == Form::Reference {
+            record.message = Some(reference(&self.source, of));
+            return Ok(record);
+        }
+        // As JSON text, control characters would grow sixfold and could exceed the limit of a request body.
+        let (key, message) = contents(of)?;
+        if form != Form::Empty {
+            record.key = key.map(|key| BASE64_STANDARD.encode(key));
+            record.key_encoding = Encoding::Base64;
+        }
+        if matches!(form, Form::Whole | Form::WithoutHeaders) {
+            record.message = message.map(|message| BASE64_STANDARD.encode(message));
+            record.message_encoding = Encoding::Base64;
+        }
+        if matches!(form, Form::Whole | Form::WithoutMessage) {
+            // The headers of an earlier failure are replaced, so a message that fails again and again does not grow.
+            let own = of.headers.0.iter();
+            let own = own.filter(|(name, _)| !name.starts_with(HEADER_PREFIX));
+            record.headers = Headers(own.cloned().collect());
+        }
+        record.headers.0.extend(self.headers(of, cause, form));
+        Ok(record)
+    }
+
+    fn headers(
+        &self,
+        of: &RecordAnswer<'_>,
+        cause: &Cause,
+        form: Form,
+    ) -> impl Iterator<Item = (String, Vec<HeaderValue>)> {
+        let mut headers = vec![
+            ("topic", self.source.to_string()),
+            ("partition", of.partition.to_string()),
+            ("offset", of.offset.to_string()),
+            ("timestamp", of.timestamp.to_string()),
+        ];
+        headers.extend(self.group.clone().map(|group| ("group", group)));
+        match cause {
+            Cause::Command { code, runs } => {
+                headers.extend([("exit-code", code.to_string()), ("runs", runs.to_string())]);
+            }
+            Cause::Unopenable(why) => {
+                headers.extend([("unopened", why.to_string()), ("runs", "0".to_owned())]);
+            }
+        }
+        if form != Form::Whole {
+            headers.push(("omitted", form.omitted().to_owned()));
+        }
+        let header = |(name, text)| {
+            (
+                format!("{HEADER_PREFIX}{name}"),
+                vec![HeaderValue::Text(text)],
+            )
+        };
+        headers.into_iter().map(header)
+    }
+}
+
+impl Cause {
+    /// Describes the failure of the message at `place`.
+    pub(super) fn describe(&self, place: &str) -> String {
+        match self {
+            Self::Command { code, runs } => {
+                format!("the command ended with {code} for {place}, run {runs}")
+            }
+            Self::Unopenable(why) => format!("cannot open {place} ({why})"),
+        }
+    }
+}
+
+impl Form {
+    /// Returns the next form to try.
+    fn smaller(self, message: &RecordAnswer<'_>) -> Option<Self> {
+        Some(match self {
+            Self::Whole if message.headers.is_empty() => Self::WithoutMessage,
+            Self::Whole => Self::WithoutHeaders,
+            Self::WithoutHeaders => Self::WithoutMessage,
+            Self::WithoutMessage => Self::KeyOnly,
+            Self::KeyOnly => Self::Empty,
+            Self::Empty => Self::Reference,
+            Self::Reference => return None,
+        })
+    }
+
+    /// Returns the value of the header `hark-failed-omitted`.
+    const fn omitted(self) -> &'static str {
+        match self {
+            Self::Whole => "",
+            Self::WithoutHeaders => "headers",
+            Self::WithoutMessage => "message",
+            Self::KeyOnly => "message,headers",
+            Self::Empty | Self::Reference => "message,headers,key",
+        }
+    }
+}
+
+/// Returns whether another record might be accepted. A proxy refuses a large body with a page of its own.
+fn is_about_record(error: &CallError) -> bool {
+    match error {
+        CallError::Refused { status, .. } => {
+            [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE].contains(status)
+        }
+        CallError::Proxy(error) => error.status == StatusCode::PAYLOAD_TOO_LARGE,
+        _ => false,
+    }
+}
+
+/// Returns `TOPIC/PARTITION/OFFSET`. A name that is too long becomes a pattern: its beginning and `*`.
+fn reference(topic: &TopicName, message: &RecordAnswer<'_>) -> String {
+    let place = format!("/{}/{}", message.partition, message.offset);
+    let (name, room) = (topic.as_str(), REFERENCE_BYTES_MAX - place.len());
+    match name.get(..room - 1).filter(|_| name.len() > room) {
+        Some(beginning) => format!("{beginning}*{place}"),
+        None => format!("{name}{place}"),
+    }
+}

@@ -1,0 +1,217 @@
+//! The requests of `--exec`: polls, which also serve as heartbeats, and commits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hark_client::{CallError, Request};
+use http_api::{PollAnswer, RecordAnswer};
+use terminal::exit::Outcome;
+use tokio::time::sleep;
+use wire::cursor::Cursor;
+
+use super::{Event, Runner};
+use crate::subscribe::membership::{is_of_deleted_topic, is_out, keep_alive};
+
+const POLL_WAIT: Duration = Duration::from_secs(20);
+/// The wait of the first poll, whose answer resolves "latest"; also with `--until` and during a hand-over.
+const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
+/// Most messages in an answer.
+const RECORDS_MAX: usize = 100;
+/// Longest interval between two polls while the queue is full.
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// The commit in flight. There is at most one, because `POST /commit` can move a group back.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Committing {
+    Idle,
+    ByRequest,
+    /// The request was refused, because it named a revoked partition or the membership is lost. A poll tells these apart.
+    Refused,
+    /// A poll's `cursor`, which never moves a commit back and is not refused for a revoked partition.
+    ByPoll(Cursor),
+}
+
+impl Runner {
+    pub(super) fn start_commit(&mut self) {
+        let (Some(member), Some(place)) = (&self.member, self.queue.uncommitted()) else {
+            return;
+        };
+        if self.committing != Committing::Idle
+            || self.queue.has_handover_commit()
+            || !std::mem::take(&mut self.may_commit)
+        {
+            return;
+        }
+        self.committing = Committing::ByRequest;
+        let (client, member) = (self.reading.context.client.clone(), Arc::clone(member));
+        self.tasks.spawn(async move {
+            let result = member.commit(&client, &place).await;
+            Event::Committed(place, result)
+        });
+    }
+
+    pub(super) fn on_committed(&mut self, place: &Cursor, result: Result<(), CallError>) {
+        self.committing = Committing::Idle;
+        match result {
+            Ok(()) => {
+                self.queue.committed(place);
+                self.may_commit = true;
+            }
+            Err(error) if is_out(&error) => self.committing = Committing::Refused,
+            // Retried after the next successful poll or command.
+            Err(_) => {}
+        }
+    }
+
+    pub(super) fn start_poll(&mut self) {
+        let is_full = self.is_stopping() || self.queue.waiting() >= RECORDS_MAX.max(self.jobs);
+        if self.is_polling || self.denied.is_some() || is_full && self.member.is_none() {
+            return;
+        }
+        let commit = self.commit_for_poll();
+        let is_brief = !self.reading.retry.is_connected()
+            || self.reading.until.is_some()
+            || self.queue.is_handing_over();
+        let (pause, most, wait) = match &self.member {
+            Some(member) if is_full => {
+                let interval = HEARTBEAT_INTERVAL_MAX.min(member.session() / 4);
+                (interval, 1, Duration::ZERO)
+            }
+            _ if commit.is_some() => (self.pause, RECORDS_MAX, Duration::ZERO),
+            _ if is_brief => (self.pause, RECORDS_MAX, POLL_WAIT_BRIEF),
+            _ => (
+                self.pause,
+                RECORDS_MAX,
+                self.idle.due_in().unwrap_or(POLL_WAIT),
+            ),
+        };
+        let never_commits = self.member.as_ref().is_some_and(|it| it.never_commits);
+        let fetched = || self.fetched.clone().filter(|_| never_commits);
+        self.after = self
+            .queue
+            .after()
+            .or_else(fetched)
+            .filter(|_| !self.reads_at_commits);
+        let busy_after = self.after.as_ref().filter(|_| self.running > 0);
+        let commit = commit.or_else(|| busy_after.map(keep_alive));
+        let request = self.poll(most, wait).query_opt("cursor", commit);
+        let client = self.reading.context.client.clone();
+        self.is_polling = true;
+        self.tasks.spawn(async move {
+            sleep(pause).await;
+            Event::Polled(Box::new(client.ask(&request).await))
+        });
+    }
+
+    /// Returns the positions that the next poll is to commit.
+    fn commit_for_poll(&mut self) -> Option<Cursor> {
+        let is_due = match self.committing {
+            Committing::Refused => true,
+            Committing::Idle => self.queue.has_handover_commit(),
+            Committing::ByRequest | Committing::ByPoll(_) => false,
+        };
+        if !is_due {
+            return None;
+        }
+        let place = self.queue.uncommitted();
+        self.committing = place.clone().map_or(Committing::Idle, Committing::ByPoll);
+        place
+    }
+
+    fn poll(&self, most: usize, wait: Duration) -> Request {
+        let wait = self.reading.context.client.poll_wait(wait);
+        let request = Request::get(&["poll"])
+            .or_post(&["poll"])
+            .query("topic", &self.reading.topic)
+            .query("max", most)
+            .query("timeout_ms", wait.as_millis())
+            .waits(wait);
+        if let Some(member) = &self.member {
+            return member
+                .introduce(request)
+                .query_opt("after", self.after.as_ref());
+        }
+        let request = request
+            .query_opt("partition", self.reading.partition_list())
+            .query_opt("prefer", self.reading.prefer.as_ref())
+            .query_opt("order", self.reading.is_by_time.then_some("hlc"));
+        match &self.fetched {
+            Some(fetched) => request.query("cursor", fetched),
+            None => request.query_opt("from", self.reading.from.as_ref()),
+        }
+    }
+
+    pub(super) async fn on_polled(
+        &mut self,
+        answer: Result<PollAnswer<'static>, CallError>,
+    ) -> Outcome {
+        self.is_polling = false;
+        if let Committing::ByPoll(place) = &self.committing {
+            if answer.is_ok() {
+                self.queue.committed(place);
+            }
+            self.committing = Committing::Idle;
+        }
+        match answer {
+            _ if self.is_stopping() => Ok(()),
+            Ok(answer) => self.accept(answer).await,
+            Err(error) => self.recover(error).await,
+        }
+    }
+
+    async fn accept(&mut self, mut answer: PollAnswer<'static>) -> Outcome {
+        self.reading.reached().await;
+        self.reading.retry.succeeded();
+        self.may_commit = true;
+        if answer.generation == Some(0) {
+            // The rebalance is still waiting for other members.
+            return Ok(());
+        }
+        let (topic, after) = (&self.reading.topic, self.after.as_ref());
+        let up_to = self.revocations.owned(topic, &answer, after)?;
+        self.reading.enter(&answer.cursor);
+        self.reading.hear_of_topic(&answer.cursor);
+        self.idle
+            .hear(&answer, self.reading.missing_topic.is_awaited());
+        self.reading.unavailable.hear(answer.unavailable);
+        answer
+            .gaps
+            .iter()
+            .for_each(|gap| self.reading.printer.gap(gap));
+        if self.member.is_some() {
+            let came = answer.records.len();
+            // A server of an earlier release repeats what is not committed, without waiting.
+            let has_repeats = self.queue.fetch(answer.records, &up_to) < came;
+            self.pause = match has_repeats {
+                true => POLL_WAIT_BRIEF,
+                false => Duration::ZERO,
+            };
+        } else {
+            let reading = &self.reading;
+            let is_asked = |it: &RecordAnswer<'_>| !reading.is_beyond_end(it.partition, it.offset);
+            answer.records.retain(is_asked);
+            self.queue.extend(answer.records);
+        }
+        self.fetched = Some(up_to);
+        Ok(())
+    }
+
+    async fn recover(&mut self, error: CallError) -> Outcome {
+        match (&self.member, &self.fetched) {
+            (Some(_), Some(_)) if is_out(&error) => self.queue.rewind(),
+            (Some(_), Some(_)) if is_of_deleted_topic(&error) => self.queue.clear(),
+            (Some(_), _) if error.code() == Some("invalid_query") && self.after.is_some() => {
+                self.reads_at_commits = true;
+                return Ok(());
+            }
+            (None, Some(fetched)) if error.is_about_login() && self.reading.origin.is_matched() => {
+                self.reading.bookmark.set(Some(fetched.encode()));
+                self.denied = Some(error.into());
+                return Ok(());
+            }
+            _ => return self.reading.retry.pause(error).await,
+        }
+        self.fetched = None;
+        Ok(())
+    }
+}

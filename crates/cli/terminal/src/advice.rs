@@ -1,0 +1,147 @@
+//! Commands that are suggested to the user. They must reach the same cluster, with the same login, as the running command.
+
+use std::sync::OnceLock;
+
+use hark_client::batcher::Unfit;
+use hark_client::url::UrlText;
+use model::limits::BATCH_BYTES_MAX;
+
+use crate::text::quoted;
+
+const PROGRAM: &str = "hark";
+/// The commands that connect to a node.
+const CLIENT_COMMANDS: [&str; 14] = [
+    "acl",
+    "export",
+    "group",
+    "last",
+    "node",
+    "pub",
+    "ready",
+    "status",
+    "sub",
+    "subscribe",
+    "subscribers",
+    "token",
+    "topic",
+    "user",
+];
+const MIB: usize = 1 << 20;
+
+/// Like the arguments that it comes from, this belongs to the whole process.
+static INVOCATION: OnceLock<String> = OnceLock::new();
+
+/// Records the connection options of this process's command line, each as [`option`] formats it. Only the first call counts.
+pub fn repeat_options(options: &str) {
+    INVOCATION.get_or_init(|| format!("{PROGRAM}{options}"));
+}
+
+/// Returns the beginning of a suggested command: `hark` and the connection options.
+pub fn program() -> &'static str {
+    INVOCATION.get().map_or(PROGRAM, String::as_str)
+}
+
+/// Formats an option for a shell, with a leading space.
+pub fn option(name: &str, value: &str) -> String {
+    let separator = match value.starts_with('-') && value != "-" {
+        true => '=',
+        false => ' ',
+    };
+    format!(" --{name}{separator}{}", quoted(value))
+}
+
+/// Formats `--server`. A password in a URL is never printed: `--user` replaces that login, and asks for the password.
+pub fn server_options(servers: &UrlText) -> String {
+    let (masked, mut user) = (servers.to_string(), None);
+    let without_login = masked.split(',').map(|url| {
+        let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
+        let login = rest.rsplit_once('@');
+        match login.and_then(|(login, host)| Some((login.split_once(':')?.0, host))) {
+            Some((name, host)) if !name.is_empty() && !name.contains('%') => {
+                user = Some(name);
+                format!("{scheme}{host}")
+            }
+            _ => url.to_owned(),
+        }
+    });
+    let servers = without_login.collect::<Vec<_>>().join(",");
+    option("server", &servers) + &user.map(|it| option("user", it)).unwrap_or_default()
+}
+
+/// Formats operands and options in an order that also works for an operand that begins with `-`.
+pub fn arguments(operands: &[&str], options: &str) -> String {
+    let words: Vec<String> = operands.iter().map(|operand| quoted(operand)).collect();
+    let words = words.join(" ");
+    match operands.iter().any(|operand| operand.starts_with('-')) {
+        true => format!("{options} -- {words}").trim_start().to_owned(),
+        false => format!("{words} {options}").trim_end().to_owned(),
+    }
+}
+
+/// Puts `program` in the place of `hark` in each client command between backticks. Nodes and libraries write such commands
+/// without knowing how the user connects.
+pub fn adapt(text: &str, program: &str) -> String {
+    let mut parts = text.split("`hark ");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, rest| {
+        let command = rest.split([' ', '`']).next().unwrap_or_default();
+        match CLIENT_COMMANDS.contains(&command) {
+            true => format!("{text}`{program} {rest}"),
+            false => format!("{text}`{PROGRAM} {rest}"),
+        }
+    })
+}
+
+/// Describes why a record does not fit a topic, with the command that raises the topic's limit if that helps.
+pub fn unfit(topic: &str, error: &Unfit) -> String {
+    match error {
+        Unfit::TooLarge { bytes, .. } if *bytes <= BATCH_BYTES_MAX => {
+            let size = format!("--max-message-bytes {}MiB", bytes.div_ceil(MIB));
+            let arguments = arguments(&[topic], &size);
+            format!("{error}\nTo accept it, run `hark topic config {arguments}`")
+        }
+        _ => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_client_commands_are_adapted() {
+        for (text, expected) in [
+            ("see `hark node list`", "see `hark -x node list`"),
+            (
+                "`hark status`, `hark init`",
+                "`hark -x status`, `hark init`",
+            ),
+            ("`hark -x acl list`", "`hark -x acl list`"),
+            ("hark status", "hark status"),
+        ] {
+            assert_eq!(adapt(text, "hark -x"), expected);
+        }
+    }
+
+    #[test]
+    fn operands_may_look_like_options() {
+        assert_eq!(arguments(&["a b", "c"], "--yes"), "'a b' c --yes");
+        assert_eq!(arguments(&["-a"], "--yes"), "--yes -- -a");
+        assert_eq!(arguments(&["-a"], ""), "-- -a");
+        assert_eq!(option("ca", "-it's"), r" --ca='-it'\''s'");
+    }
+
+    #[test]
+    fn passwords_in_urls_are_not_repeated() {
+        for (servers, expected) in [
+            ("a:1,b:2", " --server a:1,b:2"),
+            ("[::1]:7070", " --server '[::1]:7070'"),
+            ("https://al:secret@a", " --server https://a --user al"),
+        ] {
+            assert_eq!(server_options(&servers.into()), expected);
+        }
+        for servers in ["http://secret@a", "http://al:secret,secret@a"] {
+            assert!(!server_options(&servers.into()).contains("secret"));
+        }
+    }
+}

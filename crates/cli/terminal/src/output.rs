@@ -1,0 +1,228 @@
+//! What a command shows: a table for a person, JSON for a program.
+
+use std::fs::File;
+use std::io::{self, BufWriter, IsTerminal as _, Write as _};
+use std::os::fd::AsFd as _;
+
+use clap::ValueEnum;
+use hark_client::producer::Notice;
+use serde::{Deserialize, Serialize};
+
+use crate::advice;
+use crate::exit::{Outcome, While as _};
+use crate::text::{counted, escaped, escaped_json, harmless};
+
+/// So much is written at once. While a slow reader takes it, the command hears no signal.
+const BUFFER_BYTES: usize = 16 * 1024;
+
+/// How to show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Format {
+    /// Aligned columns for a person.
+    #[default]
+    Table,
+    /// One JSON document for a program.
+    Json,
+}
+
+/// Standard output, buffered.
+#[derive(Debug)]
+pub struct Out {
+    /// How to show.
+    pub format: Format,
+    /// Whether a person is looking.
+    pub terminal: bool,
+    to: BufWriter<File>,
+    /// What waits here for somebody who passes it on.
+    kept: Option<Vec<u8>>,
+}
+
+/// Rows under a header. Cells are aligned to the left.
+#[derive(Debug, Default)]
+pub struct Table {
+    rows: Vec<Vec<String>>,
+}
+
+impl Out {
+    /// Standard output in this format.
+    pub fn new(format: Format) -> Outcome<Self> {
+        let stdout = io::stdout();
+        // Past the standard library's own buffer, which looks for line ends.
+        let file = stdout
+            .as_fd()
+            .try_clone_to_owned()
+            .while_doing("open standard output")?;
+        Ok(Self {
+            format,
+            terminal: stdout.is_terminal(),
+            to: BufWriter::with_capacity(BUFFER_BYTES, File::from(file)),
+            kept: None,
+        })
+    }
+
+    /// Writes nothing from now on, but keeps it for [`kept`](Self::kept).
+    pub fn keep(&mut self) {
+        self.kept = Some(Vec::new());
+    }
+
+    /// What was shown since it was last taken out of here.
+    pub fn kept(&mut self) -> &mut Vec<u8> {
+        self.kept.get_or_insert_default()
+    }
+
+    /// Shows a value as the table or as JSON.
+    pub fn show(&mut self, value: &impl Serialize, table: impl FnOnce() -> Table) -> Outcome {
+        match self.format {
+            Format::Json => self.json(value),
+            Format::Table => self.line(&table().text()),
+        }
+    }
+
+    /// One line of JSON.
+    pub fn json(&mut self, value: &impl Serialize) -> Outcome {
+        let text = serde_json::to_string(value).while_doing("write JSON")?;
+        if self.terminal {
+            // JSON itself lets some characters stand that a terminal obeys.
+            self.bytes(escaped_json(&text).as_bytes())?;
+        } else {
+            self.bytes(text.as_bytes())?;
+        }
+        self.bytes(b"\n")
+    }
+
+    /// One line for a person, or several. What a node said may be part of it, so it is made harmless.
+    pub fn line(&mut self, text: &str) -> Outcome {
+        self.bytes(harmless(text).as_bytes())?;
+        self.bytes(b"\n")
+    }
+
+    /// Text from outside: escaped when it goes to a terminal.
+    pub fn foreign(&mut self, text: &str) -> Outcome {
+        if self.terminal {
+            self.bytes(escaped(text).as_bytes())
+        } else {
+            self.bytes(text.as_bytes())
+        }
+    }
+
+    /// The contents of a message: escaped text on a terminal, their own bytes anywhere else.
+    pub fn content(&mut self, bytes: &[u8]) -> Outcome {
+        match self.terminal {
+            true => self.foreign(&String::from_utf8_lossy(bytes)),
+            false => self.bytes(bytes),
+        }
+    }
+
+    /// Bytes as they are.
+    pub fn bytes(&mut self, bytes: &[u8]) -> Outcome {
+        match &mut self.kept {
+            Some(kept) => kept.extend_from_slice(bytes),
+            None => self.to.write_all(bytes)?,
+        }
+        Ok(())
+    }
+
+    /// Hands everything to the system.
+    pub fn flush(&mut self) -> Outcome {
+        Ok(self.to.flush()?)
+    }
+}
+
+impl Table {
+    /// A table with this header.
+    pub fn new(header: &[&str]) -> Self {
+        Self {
+            rows: vec![header.iter().map(|&cell| cell.to_owned()).collect()],
+        }
+    }
+
+    /// Adds a row.
+    pub fn row<C: ToString>(&mut self, cells: impl IntoIterator<Item = C>) {
+        self.rows.push(
+            cells
+                .into_iter()
+                .map(|cell| escaped(&cell.to_string()).into())
+                .collect(),
+        );
+    }
+
+    /// The aligned lines, without a line end after the last.
+    pub fn text(&self) -> String {
+        let widths = self.widths();
+        let lines: Vec<String> = self.rows.iter().map(|row| aligned(row, &widths)).collect();
+        lines.join("\n")
+    }
+
+    fn widths(&self) -> Vec<usize> {
+        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
+        let width = |column| {
+            let cells = self.rows.iter().filter_map(|row| row.get(column));
+            cells
+                .map(|cell: &String| cell.chars().count())
+                .max()
+                .unwrap_or(0)
+        };
+        (0..columns).map(width).collect()
+    }
+}
+
+fn aligned(row: &[String], widths: &[usize]) -> String {
+    let cells = row
+        .iter()
+        .zip(widths)
+        .map(|(cell, &width)| format!("{cell:<width$}"));
+    cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+}
+
+/// Prints an error, a warning or progress on standard error, with secrets masked and control characters escaped.
+/// Suggested commands get the user's connection options.
+pub fn note(text: &str) {
+    let text = &advice::adapt(text, advice::program());
+    // There is nobody to tell that standard error is closed.
+    let _ = writeln!(io::stderr(), "{}", harmless(&redact::redacted(text)));
+}
+
+/// Shows the notice of a producer.
+pub fn note_producer(notice: Notice<'_>) {
+    note(&match notice {
+        Notice::Created(topic) => {
+            let partitions = counted(u64::from(topic.partitions), "partition");
+            format!("hark: created topic '{}' with {partitions}", topic.name)
+        }
+        Notice::Retrying(error) => format!("hark: {error}\nhark: trying again"),
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    #[test]
+    fn contents_are_text_on_a_terminal_and_their_own_bytes_elsewhere() {
+        let content = "a\u{1b}[2J\n\u{fc}".as_bytes();
+        let bytes = [content, b"\xff\0"].concat();
+        let text = "a\\x1b[2J\\n\u{fc}\u{fffd}\\x00".as_bytes();
+        for (terminal, expected) in [(true, text), (false, &*bytes)] {
+            let mut out = Out::new(Format::Table).unwrap();
+            out.terminal = terminal;
+            out.keep();
+            out.content(&bytes).unwrap();
+            assert_eq!(out.kept(), expected);
+        }
+    }
+
+    #[test]
+    fn columns_are_aligned_and_cells_are_harmless() {
+        let mut table = Table::new(&["NAME", "PARTITIONS"]);
+        table.row(["orders", "8"]);
+        table.row(["a\u{1b}[2J", "12"]);
+        expect![[r#"
+            NAME      PARTITIONS
+            orders    8
+            a\x1b[2J  12"#]]
+        .assert_eq(&table.text());
+    }
+}

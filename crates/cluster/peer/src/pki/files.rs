@@ -1,0 +1,140 @@
+//! Certificates and keys as files.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use files::text::{OpenDirectory, TextFileError};
+use model::limits::PEER_SECURITY_FILE_BYTES_MAX;
+use zeroize::Zeroizing;
+
+use crate::ClusterKeys;
+use crate::security::SecurityError;
+
+/// Makes a directory that is its owner's alone; one that is there is left as it is.
+pub(super) fn make_dir(path: &Path) -> Result<(), SecurityError> {
+    let mut builder = DirBuilder::new();
+    builder.recursive(true);
+    builder.mode(0o700);
+    builder.create(path).map_err(failed("make", path))
+}
+
+/// Gives new directories their names: all of them, or none.
+pub(super) fn name_dirs(dirs: &[(PathBuf, PathBuf)]) -> Result<(), SecurityError> {
+    for (at, (draft, path)) in dirs.iter().enumerate() {
+        if let Err(error) = fs::rename(draft, path) {
+            // The error that is told is the first one.
+            for (draft, path) in dirs.iter().take(at) {
+                let _ = fs::rename(path, draft);
+            }
+            return Err(failed("make", path)(error));
+        }
+    }
+    Ok(())
+}
+
+/// Removes a directory with what is in it, as far as that can be done.
+pub(super) fn remove_dir(path: &Path) {
+    let _ = fs::remove_dir_all(path);
+}
+
+/// Removes a file; an absent one is fine.
+pub(super) fn remove(path: &Path) -> Result<(), SecurityError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("remove", path)(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a file is there. One without any bytes does not count: a full disk may have left it.
+pub(super) fn is_there(path: &Path) -> bool {
+    // The reader reports why that fails.
+    !matches!(files::durable::read_unless_empty(path), Ok(None))
+}
+
+/// Closes a directory to other users if it is empty, or says that they can look into it.
+pub(super) fn close(path: &Path) -> Result<Option<OpenDirectory>, SecurityError> {
+    files::text::close_to_others(path).map_err(failed("close", path))
+}
+
+/// Who may read a file.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Readers {
+    /// Everybody.
+    All,
+    /// Its owner alone.
+    Owner,
+}
+
+impl Readers {
+    const fn mode(self) -> u32 {
+        match self {
+            Self::All => 0o644,
+            Self::Owner => 0o600,
+        }
+    }
+}
+
+/// Makes a file, whole or not at all.
+pub(super) fn create(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
+    files::durable::create(path, text.as_bytes(), readers.mode()).map_err(failed("write", path))
+}
+
+/// Replaces a file atomically.
+pub(super) fn replace(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
+    files::durable::replace(path, text.as_bytes(), readers.mode()).map_err(failed("write", path))
+}
+
+/// Writes a file into a new directory, which is removed if that fails.
+pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
+    let mut options = OpenOptions::new();
+    let options = options.write(true).create_new(true).mode(readers.mode());
+    let written = options.open(path).and_then(|mut file| {
+        file.write_all(text.as_bytes())?;
+        file.sync_all()
+    });
+    written.map_err(failed("write", path))
+}
+
+/// The keys of a cluster in a file.
+pub(crate) fn read_cluster_keys(path: &Path) -> Result<ClusterKeys, SecurityError> {
+    let text = read_secret(path)?;
+    ClusterKeys::from_text(&text).map_err(|source| SecurityError::Key {
+        path: path.to_owned(),
+        source,
+    })
+}
+
+/// A secret. Refused when other users can read it.
+pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, SecurityError> {
+    files::text::read_secret(path, PEER_SECURITY_FILE_BYTES_MAX).map_err(unread(path))
+}
+
+/// A text of reasonable length.
+pub(super) fn read_text(path: &Path) -> Result<Zeroizing<String>, SecurityError> {
+    files::text::read(path, PEER_SECURITY_FILE_BYTES_MAX).map_err(unread(path))
+}
+
+fn unread(path: &Path) -> impl FnOnce(TextFileError) -> SecurityError {
+    move |error| match error {
+        TextFileError::Io(source) => failed("read", path)(source),
+        error => content(path, &error.to_string()),
+    }
+}
+
+fn failed(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> SecurityError {
+    let path = path.to_owned();
+    move |source| SecurityError::File {
+        doing,
+        path,
+        source,
+    }
+}
+
+fn content(path: &Path, reason: &str) -> SecurityError {
+    SecurityError::Content {
+        path: path.to_owned(),
+        reason: reason.to_owned(),
+    }
+}

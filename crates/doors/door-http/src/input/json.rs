@@ -1,0 +1,151 @@
+//! JSON of requests: what is refused, and with which code.
+
+use axum::extract::{FromRequest, Request};
+use files::text::{IsUtf16, utf_8_text};
+use http_api::{explained, parse_repairing};
+use listener::BodyReader;
+use memory::Hold;
+use model::limits::JSON_DEPTH_MAX;
+use serde::de::DeserializeOwned;
+
+use super::content::{coding, media_type};
+use crate::door::Door;
+use crate::error::{Code, Refusal};
+
+/// What `curl -d` calls every body that it is not told about.
+const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
+
+/// A JSON body. A body without a type counts as JSON, and so does the type that `curl -d` sends of
+/// itself; any other is refused. A foreign page's form could send that type too, but a browser
+/// names its origin, and the router refuses foreign ones.
+///
+/// Its memory is held for as long as the handler lives, which works with what was in it.
+#[derive(Debug)]
+pub(crate) struct Json<T>(pub(crate) T, pub(crate) Hold);
+
+impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, (): &()) -> Result<Self, Refusal> {
+        let door = &Door::of(request.extensions())?;
+        let (parts, body) = request.into_parts();
+        let coding = coding(&parts.headers)?;
+        if !media_type(&parts.headers).is_none_or(|media| counts_as_json(&media)) {
+            let message = "this route reads JSON: send 'content-type: application/json'";
+            return Err(Refusal::new(Code::UnsupportedType, message));
+        }
+        drop(parts);
+        let limit = door.limits().body_bytes_max;
+        let (bytes, mut memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
+        // Parsing copies its strings.
+        door.budget().grow(&mut memory, 2 * bytes.len()).await?;
+        let value = parse_json(&bytes)?;
+        memory.shrink_to(bytes.len());
+        Ok(Self(value, memory))
+    }
+}
+
+fn counts_as_json(media: &str) -> bool {
+    matches!(media, "application/json" | CURL_DEFAULT)
+        || (media.starts_with("application/") && media.ends_with("+json"))
+}
+
+pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
+    let bytes = json_text(bytes)?;
+    if is_too_deep(bytes) {
+        let message = format!(
+            "the JSON is nested deeper than {JSON_DEPTH_MAX} levels (the limit is fixed); send a message that is JSON as a string"
+        );
+        return Err(Refusal::new(Code::JsonTooDeep, message));
+    }
+    refuse_list(bytes)?;
+    parse_repairing(bytes).map_err(|(text, error)| json_refusal(&text, &error))
+}
+
+/// Refuses a list where an object belongs: the parser would take its values for the fields, by their order.
+pub(crate) fn refuse_list(text: &[u8]) -> Result<(), Refusal> {
+    match text.trim_ascii_start().first() {
+        Some(b'[') => {
+            let message = "write an object, {…}, not a list; POST /topics/{topic}/records takes several messages, one on \
+                           each line";
+            Err(Refusal::new(Code::InvalidRequest, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A text without the byte order mark that some editors and languages write before it.
+pub(crate) fn json_text(bytes: &[u8]) -> Result<&[u8], Refusal> {
+    utf_8_text(bytes).map_err(|IsUtf16| {
+        let message = "this text is UTF-16: send JSON as UTF-8";
+        Refusal::new(Code::InvalidJson, message)
+    })
+}
+
+/// What is wrong with JSON: the text, or what it says.
+pub(crate) fn json_refusal(text: &[u8], error: &serde_json::Error) -> Refusal {
+    let code = if error.is_data() {
+        Code::InvalidRequest
+    } else {
+        Code::InvalidJson
+    };
+    Refusal::new(code, explained(text, error))
+}
+
+/// Whether brackets nest deeper than [`JSON_DEPTH_MAX`]. The text need not be valid JSON.
+fn is_too_deep(json: &[u8]) -> bool {
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut escaped = false;
+    for byte in json {
+        match byte {
+            _ if escaped => escaped = false,
+            b'\\' if in_string => escaped = true,
+            b'"' => in_string = !in_string,
+            _ if in_string => {}
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        if depth > JSON_DEPTH_MAX {
+            return true;
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use http_api::CreateTopicRequest;
+
+    use super::*;
+
+    #[test]
+    fn a_list_is_no_object() {
+        for text in ["[\"t\"]", " []"] {
+            let refused = parse_json::<CreateTopicRequest>(text.as_bytes());
+            let refusal = format!("{:?}", refused.unwrap_err());
+            assert!(refusal.contains("not a list"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn json_is_read_as_editors_save_it() {
+        assert_eq!(parse_json::<u32>(b"\xef\xbb\xbf7\r\n").unwrap(), 7);
+        for utf_16 in [b"\xff\xfe7\0".as_slice(), b"\xfe\xff\x007", b"{\0}\0"] {
+            let refusal = format!("{:?}", parse_json::<u32>(utf_16).unwrap_err());
+            assert!(refusal.contains("UTF-16"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn depth_counts_brackets_outside_strings() {
+        let nested = |n: usize| [vec![b'['; n], vec![b']'; n]].concat();
+        assert!(!is_too_deep(&nested(JSON_DEPTH_MAX)));
+        assert!(is_too_deep(&nested(JSON_DEPTH_MAX + 1)));
+        assert!(!is_too_deep(&b"[]".repeat(1000)));
+        let text = format!("\"\\\"{}\"", "[".repeat(1000));
+        assert!(!is_too_deep(text.as_bytes()));
+        assert!(is_too_deep(&b"{\"a\":".repeat(JSON_DEPTH_MAX + 1)));
+    }
+}

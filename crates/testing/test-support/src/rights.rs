@@ -1,0 +1,37 @@
+//! The manual's table of rights, against which tests check the code.
+
+/// One row of the table.
+#[derive(Debug)]
+pub struct RequiredRights {
+    /// The first column, such as "create a topic".
+    pub action: String,
+    /// Each as an operation and a kind of resource, such as `("create", "topic")`.
+    pub rights: Vec<(String, String)>,
+}
+
+/// Returns the rows of the table under "Rules" in `docs/security.md`.
+///
+/// # Panics
+/// When the manual has no such table.
+#[must_use]
+pub fn required_rights() -> Vec<RequiredRights> {
+    let manual = std::fs::read_to_string("../../../docs/security.md").unwrap_or_default();
+    let table = manual.lines().skip_while(|line| *line != "| to | needs |");
+    let rows = table.skip(2).map_while(|line| {
+        let (action, needs) = line
+            .strip_prefix("| ")?
+            .strip_suffix(" |")?
+            .split_once(" | ")?;
+        let rights = needs.split(" and ").map(|right| {
+            let (operation, kind) = right.split_once(" on the ").unwrap_or_default();
+            (operation.trim_matches('`').to_owned(), kind.to_owned())
+        });
+        Some(RequiredRights {
+            action: action.to_owned(),
+            rights: rights.collect(),
+        })
+    });
+    let rows: Vec<_> = rows.collect();
+    assert!(!rows.is_empty(), "docs/security.md has no table of rights");
+    rows
+}
