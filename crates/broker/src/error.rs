@@ -6,12 +6,12 @@ use seglog::StoreError;
 use thiserror::Error;
 
 macro_rules! codes {
-    ($name:ident $(, $inner:pat => $by:ident)? { $($variant:pat => $code:literal, $fault:ident;)* }) => {
+    ($name:ident $(, $inner:pat => $by:ident)? { $($variant:pat => $code:ident, $fault:ident;)* }) => {
         impl $name {
             /// The stable code.
             #[must_use]
-            pub const fn code(&self) -> &'static str {
-                match self { $($inner => $by.code(),)? $($variant => $code,)* }
+            pub const fn code(&self) -> model::ErrorCode {
+                match self { $($inner => $by.code(),)? $($variant => model::ErrorCode::$code,)* }
             }
             /// Whose fault it is, which decides whether to retry.
             #[must_use]
@@ -144,23 +144,23 @@ pub enum TopicError {
     Denied(String),
 }
 codes!(TopicError {
-    Self::NoLogin(_) => "not_authenticated", Login;
-    Self::Denied(_) => "not_authorized", Denied;
-    Self::Unknown(_) => "unknown_topic", Missing;
-    Self::Exists(_) => "topic_exists", Conflict;
-    Self::Replaced(_) => "topic_replaced", Conflict;
-    Self::Reserved => "reserved_name", Caller;
-    Self::Partitions(_) => "invalid_partitions", Caller;
-    Self::Replication(_) => "invalid_replication_factor", Caller;
-    Self::Mode => "mode_not_available", Caller;
-    Self::Setting(_) => "invalid_setting", Caller;
-    Self::TooMany(_) => "too_many_partitions", Busy;
-    Self::TooManyTopics(_) => "too_many_topics", Busy;
-    Self::NoPlace => "no_place", Busy;
-    Self::Unavailable(_) => "cluster_unavailable", Busy;
-    Self::NotRegistered(_) => "not_registered", Busy;
-    Self::Full => "disk_full", Busy;
-    Self::Stopped(_) => "store_stopped", Node;
+    Self::NoLogin(_) => NotAuthenticated, Login;
+    Self::Denied(_) => NotAuthorized, Denied;
+    Self::Unknown(_) => UnknownTopic, Missing;
+    Self::Exists(_) => TopicExists, Conflict;
+    Self::Replaced(_) => TopicReplaced, Conflict;
+    Self::Reserved => ReservedName, Caller;
+    Self::Partitions(_) => InvalidPartitions, Caller;
+    Self::Replication(_) => InvalidReplicationFactor, Caller;
+    Self::Mode => ModeNotAvailable, Caller;
+    Self::Setting(_) => InvalidSetting, Caller;
+    Self::TooMany(_) => TooManyPartitions, Busy;
+    Self::TooManyTopics(_) => TooManyTopics, Busy;
+    Self::NoPlace => NoPlace, Busy;
+    Self::Unavailable(_) => ClusterUnavailable, Busy;
+    Self::NotRegistered(_) => NotRegistered, Busy;
+    Self::Full => DiskFull, Busy;
+    Self::Stopped(_) => StoreStopped, Node;
 });
 
 /// Why records were not published. Nothing of the request was acknowledged, unless it says so.
@@ -234,18 +234,18 @@ pub enum PublishError {
     Stopped(String),
 }
 codes!(PublishError, Self::Topic(inner) => inner {
-    Self::Partition { .. } => "unknown_partition", Missing;
-    Self::Empty => "empty_publish", Caller;
-    Self::TooLarge { .. } => "message_too_large", TooLarge;
-    Self::Invalid(_) => "invalid_batch", Caller;
-    Self::Undecodable(_) => "undecodable", Caller;
-    Self::Fenced => "producer_fenced", Conflict;
-    Self::OutOfOrder { .. } => "out_of_order_sequence", Conflict;
-    Self::Partial { .. } => "partly_published", Busy;
-    Self::LeaderUnavailable(_) | Self::Succeeded => "leader_unavailable", Busy;
-    Self::OutcomeUnknown(_) => "outcome_unknown", Busy;
-    Self::Full => "disk_full", Busy;
-    Self::Stopped(_) => "store_stopped", Node;
+    Self::Partition { .. } => UnknownPartition, Missing;
+    Self::Empty => EmptyPublish, Caller;
+    Self::TooLarge { .. } => MessageTooLarge, TooLarge;
+    Self::Invalid(_) => InvalidBatch, Caller;
+    Self::Undecodable(_) => Undecodable, Caller;
+    Self::Fenced => ProducerFenced, Conflict;
+    Self::OutOfOrder { .. } => OutOfOrderSequence, Conflict;
+    Self::Partial { .. } => PartlyPublished, Busy;
+    Self::LeaderUnavailable(_) | Self::Succeeded => LeaderUnavailable, Busy;
+    Self::OutcomeUnknown(_) => OutcomeUnknown, Busy;
+    Self::Full => DiskFull, Busy;
+    Self::Stopped(_) => StoreStopped, Node;
 });
 
 impl PublishError {
@@ -323,18 +323,18 @@ pub enum FetchError {
     Denied(String),
 }
 codes!(FetchError {
-    Self::NoLogin(_) => "not_authenticated", Login;
-    Self::Denied(_) => "not_authorized", Denied;
-    Self::UnknownTopic(_) => "unknown_topic", Missing;
-    Self::Partition { .. } => "unknown_partition", Missing;
-    Self::OutOfRange { .. } => "offset_out_of_range", Conflict;
-    Self::ForeignCursor => "foreign_cursor", Caller;
-    Self::Damaged { .. } => "damaged", Node;
-    Self::Undecodable { .. } => "undecodable", Caller;
-    Self::LeaderUnavailable(_) => "leader_unavailable", Busy;
-    Self::Unavailable(_) => "cluster_unavailable", Busy;
-    Self::NotRegistered(_) => "not_registered", Busy;
-    Self::Io(_) => "read_failed", Node;
+    Self::NoLogin(_) => NotAuthenticated, Login;
+    Self::Denied(_) => NotAuthorized, Denied;
+    Self::UnknownTopic(_) => UnknownTopic, Missing;
+    Self::Partition { .. } => UnknownPartition, Missing;
+    Self::OutOfRange { .. } => OffsetOutOfRange, Conflict;
+    Self::ForeignCursor => ForeignCursor, Caller;
+    Self::Damaged { .. } => Damaged, Node;
+    Self::Undecodable { .. } => Undecodable, Caller;
+    Self::LeaderUnavailable(_) => LeaderUnavailable, Busy;
+    Self::Unavailable(_) => ClusterUnavailable, Busy;
+    Self::NotRegistered(_) => NotRegistered, Busy;
+    Self::Io(_) => ReadFailed, Node;
 });
 
 /// Why a group's request failed.
@@ -374,15 +374,15 @@ pub enum GroupError {
     Fetch(#[from] FetchError),
 }
 codes!(GroupError, Self::Fetch(inner) => inner {
-    Self::InvalidName => "invalid_group_name", Caller;
-    Self::Unknown(_) => "unknown_group", Missing;
-    Self::NotMember(_) => "not_a_member", Conflict;
-    Self::Rebalanced => "rebalanced", Conflict;
-    Self::NotEmpty => "group_not_empty", Conflict;
-    Self::SessionTimeout => "invalid_session_timeout", Caller;
-    Self::Limit(_) => "limit_reached", Busy;
-    Self::CoordinatorUnavailable(_) => "coordinator_unavailable", Busy;
-    Self::NotDurable(_) => "commit_failed", Busy;
+    Self::InvalidName => InvalidGroupName, Caller;
+    Self::Unknown(_) => UnknownGroup, Missing;
+    Self::NotMember(_) => NotAMember, Conflict;
+    Self::Rebalanced => Rebalanced, Conflict;
+    Self::NotEmpty => GroupNotEmpty, Conflict;
+    Self::SessionTimeout => InvalidSessionTimeout, Caller;
+    Self::Limit(_) => LimitReached, Busy;
+    Self::CoordinatorUnavailable(_) => CoordinatorUnavailable, Busy;
+    Self::NotDurable(_) => CommitFailed, Busy;
 });
 
 /// A reason, and that to try again may help. One that another node gave may say so already.

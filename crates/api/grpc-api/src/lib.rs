@@ -3,11 +3,6 @@
 //! `generated/` is made from `proto/`, and committed so that a build needs no compiler for those files. After changing one,
 //! run `UPDATE_EXPECT=1 cargo test -p grpc-api`.
 
-#![expect(
-    missing_docs,
-    reason = "generated; a field whose name says all has no comment"
-)]
-
 include!("generated/hark.v1.rs");
 
 /// The standard health protocol.

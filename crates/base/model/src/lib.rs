@@ -14,6 +14,7 @@ compile_error!("Hark needs Linux or macOS; on Windows, use WSL 2");
 extern crate alloc;
 
 mod epoch;
+mod error_code;
 mod identity;
 pub mod limits;
 mod lineage;
@@ -26,6 +27,7 @@ mod time;
 mod topic;
 
 pub use epoch::{OFFSETS_PER_EPOCH, OriginEpoch};
+pub use error_code::ErrorCode;
 pub use identity::{BootId, ClusterId, IdentityError, StorageId, TopicId, TopicIdError};
 pub use lineage::Lineage;
 pub use node::{Argument, Binary, Incarnation, NodeId, NodeIdError, Site, SiteError, Slot};

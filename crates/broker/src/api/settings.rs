@@ -203,7 +203,7 @@ mod tests {
         for (number, (change, expected)) in cases.iter().enumerate() {
             let mut topic = topic();
             change(&mut topic);
-            let checked = check_new(&topic, 4).map_err(|error| error.code());
+            let checked = check_new(&topic, 4).map_err(|error| error.code().as_str());
             assert_eq!(checked, *expected, "case {number}");
         }
     }

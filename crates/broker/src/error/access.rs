@@ -52,19 +52,19 @@ pub enum AccessError {
     NotRegistered(String),
 }
 codes!(AccessError {
-    Self::NoLogin(_) => "not_authenticated", Login;
-    Self::Denied(_) => "not_authorized", Denied;
-    Self::TooManyLogins => "too_many_logins", TooOften;
-    Self::Invalid(_) => "invalid_request", Caller;
-    Self::UnknownUser(_) => "unknown_user", Missing;
-    Self::UserExists(_) => "user_exists", Conflict;
-    Self::LastUser => "last_user", Conflict;
-    Self::UnknownToken(_) => "unknown_token", Missing;
-    Self::TokenExists(_) => "token_exists", Conflict;
-    Self::UnknownRule => "unknown_rule", Missing;
-    Self::Limit(_) => "limit_reached", Busy;
-    Self::Unavailable(_) => "cluster_unavailable", Busy;
-    Self::NotRegistered(_) => "not_registered", Busy;
+    Self::NoLogin(_) => NotAuthenticated, Login;
+    Self::Denied(_) => NotAuthorized, Denied;
+    Self::TooManyLogins => TooManyLogins, TooOften;
+    Self::Invalid(_) => InvalidRequest, Caller;
+    Self::UnknownUser(_) => UnknownUser, Missing;
+    Self::UserExists(_) => UserExists, Conflict;
+    Self::LastUser => LastUser, Conflict;
+    Self::UnknownToken(_) => UnknownToken, Missing;
+    Self::TokenExists(_) => TokenExists, Conflict;
+    Self::UnknownRule => UnknownRule, Missing;
+    Self::Limit(_) => LimitReached, Busy;
+    Self::Unavailable(_) => ClusterUnavailable, Busy;
+    Self::NotRegistered(_) => NotRegistered, Busy;
 });
 
 impl From<ProposeError> for AccessError {

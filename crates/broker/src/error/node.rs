@@ -53,14 +53,14 @@ pub enum NodeError {
     Denied(String),
 }
 codes!(NodeError {
-    Self::NoLogin(_) => "not_authenticated", Login;
-    Self::Denied(_) => "not_authorized", Denied;
-    Self::Unknown(_) => "unknown_node", Missing;
-    Self::Name(_) => "invalid_node_id", Caller;
-    Self::Running(_) => "node_in_use", Conflict;
-    Self::HandsOn(_) | Self::Older(_) | Self::Silent(_) | Self::InUse(_) => "node_in_use", Conflict;
-    Self::Unavailable(_) => "cluster_unavailable", Busy;
-    Self::NotRegistered(_) => "not_registered", Busy;
+    Self::NoLogin(_) => NotAuthenticated, Login;
+    Self::Denied(_) => NotAuthorized, Denied;
+    Self::Unknown(_) => UnknownNode, Missing;
+    Self::Name(_) => InvalidNodeId, Caller;
+    Self::Running(_) => NodeInUse, Conflict;
+    Self::HandsOn(_) | Self::Older(_) | Self::Silent(_) | Self::InUse(_) => NodeInUse, Conflict;
+    Self::Unavailable(_) => ClusterUnavailable, Busy;
+    Self::NotRegistered(_) => NotRegistered, Busy;
 });
 
 impl From<ProposeError> for NodeError {

@@ -113,13 +113,13 @@ async fn poll_locally(
 async fn who_cannot_join_is_not_remembered() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     let unknown = poll_locally(&services, poll("unknown", "g")).await;
-    assert_eq!(unknown.unwrap_err().code(), "unknown_topic");
+    assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
     let foreign = GroupPoll {
         done: Some(Cursor::new(TopicId::from_bytes([1; 16]), [])),
         ..poll("t", "g")
     };
     let foreign = poll_locally(&services, foreign).await;
-    assert_eq!(foreign.unwrap_err().code(), "foreign_cursor");
+    assert_eq!(foreign.unwrap_err().code().as_str(), "foreign_cursor");
     let hasty = GroupSubscribe {
         group: "g".to_owned(),
         consumer: "one".to_owned(),
@@ -128,7 +128,10 @@ async fn who_cannot_join_is_not_remembered() {
     };
     let groups = coordinator(&services, "g").await;
     let hasty = services.groups.group_subscribe(&groups, hasty).await;
-    assert_eq!(hasty.unwrap_err().code(), "invalid_session_timeout");
+    assert_eq!(
+        hasty.unwrap_err().code().as_str(),
+        "invalid_session_timeout"
+    );
     assert_eq!(groups.slots.count(), 0);
     poll_locally(&services, poll("t", "g")).await.unwrap();
     assert_eq!(groups.slots.count(), 1);

@@ -322,13 +322,18 @@ mod tests {
         let refused_with = |why: &str| {
             let name = "t".parse::<TopicName>().unwrap();
             let refusal = Refusal::Limit(why.to_owned());
-            refused(ProposeError::Refused(refusal), &name).code()
+            refused(ProposeError::Refused(refusal), &name)
+                .code()
+                .as_str()
         };
         let topics = "a cluster has at most 100000 topics; delete some that are no longer needed";
         assert_eq!(refused_with(topics), "too_many_topics");
         let partitions = "each holds at most 200000; add a node, or delete topics";
         assert_eq!(refused_with(partitions), "too_many_partitions");
         let store = seglog::StoreError::TooMany("a node stores at most 9 partitions".to_owned());
-        assert_eq!(TopicError::from(store).code(), "too_many_partitions");
+        assert_eq!(
+            TopicError::from(store).code().as_str(),
+            "too_many_partitions"
+        );
     }
 }

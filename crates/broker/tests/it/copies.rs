@@ -320,5 +320,5 @@ async fn more_copies_than_nodes_are_refused() {
         ..NewTopic::named(topic("u"))
     };
     let refused = copies.nodes[0].broker.create_topic(new).await.unwrap_err();
-    assert_eq!(refused.code(), "invalid_replication_factor");
+    assert_eq!(refused.code().as_str(), "invalid_replication_factor");
 }

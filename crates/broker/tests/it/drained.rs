@@ -99,7 +99,7 @@ async fn check(client: Client) {
     more().await;
     let started = Instant::now();
     while let Err(error) = change(REMOVE).await {
-        assert_eq!(error.code(), "node_in_use");
+        assert_eq!(error.code().as_str(), "node_in_use");
         assert!(started.elapsed() < PATIENCE, "{error}");
     }
     // It learns that it was removed a moment later. Until then nobody talks to it.
@@ -107,7 +107,7 @@ async fn check(client: Client) {
     let refused = publisher.await.unwrap();
     // Of the last message nobody may know.
     let codes = ["leader_unavailable", "outcome_unknown"];
-    assert!(codes.contains(&refused.code()), "{refused}");
+    assert!(codes.contains(&refused.code().as_str()), "{refused}");
     let (taken, mut reader) = (taken.lock().clone(), Reader::default());
     let started = Instant::now();
     loop {

@@ -131,7 +131,7 @@ async fn errors_are_told_at_once(engine: Engine) {
     };
     let rows = node.broker.fetch(patient.clone()).await.unwrap();
     assert_eq!(
-        rows[1].batches.as_ref().unwrap_err().code(),
+        rows[1].batches.as_ref().unwrap_err().code().as_str(),
         "unknown_partition"
     );
     let past = ReadRequest {
@@ -140,7 +140,7 @@ async fn errors_are_told_at_once(engine: Engine) {
     };
     let rows = node.broker.fetch(past).await.unwrap();
     assert_eq!(
-        rows[0].batches.as_ref().unwrap_err().code(),
+        rows[0].batches.as_ref().unwrap_err().code().as_str(),
         "offset_out_of_range"
     );
     assert_eq!(rows[0].end, offset(1), "bounds are told with the error");

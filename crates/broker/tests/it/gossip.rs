@@ -118,7 +118,7 @@ async fn a_log_that_could_not_begin_on_a_full_disk_reaches_all_once_there_is_roo
             .publish(publish, Acks::Usual)
             .await
             .unwrap_err();
-        assert_eq!(refused.code(), "disk_full");
+        assert_eq!(refused.code().as_str(), "disk_full");
     }
     nodes[1].store.fail_with(None);
     let texts = ["first".to_owned(), "second".to_owned()];
@@ -211,7 +211,7 @@ async fn a_publisher_chooses_on_how_many_disks_its_records_are() {
         assert_eq!(reader.count, 8);
     }
     let refused = say(Acks::Copies(5)).await.unwrap_err();
-    assert_eq!(refused.code(), "invalid_setting", "{refused}");
+    assert_eq!(refused.code().as_str(), "invalid_setting", "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

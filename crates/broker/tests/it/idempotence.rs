@@ -107,7 +107,8 @@ async fn a_retry_is_recognised_after_a_restart(engine: Engine) {
         append(&node, &name, batch(grant, 0, 9, &["a"]))
             .await
             .unwrap_err()
-            .code(),
+            .code()
+            .as_str(),
         "out_of_order_sequence"
     );
 }
@@ -153,7 +154,7 @@ async fn a_batch_for_one_topic_never_goes_into_another(engine: Engine) {
         append
             .await
             .map(Option::unwrap)
-            .map_err(|error| error.code())
+            .map_err(|error| error.code().as_str())
     };
     assert!(!append().await.unwrap().duplicate);
     assert!(append().await.unwrap().duplicate);

@@ -157,6 +157,6 @@ async fn what_cannot_be_subscribed_to_is_refused() {
             .subscribe_node(from_ref(&name), node, true)
             .await
             .unwrap_err();
-        assert_eq!(refused.code(), code, "{refused}");
+        assert_eq!(refused.code().as_str(), code, "{refused}");
     }
 }

@@ -131,7 +131,8 @@ async fn starts(engine: Engine) {
         node.peek(&internal, Start::Latest)
             .await
             .unwrap_err()
-            .code(),
+            .code()
+            .as_str(),
         "unknown_topic"
     );
     let partition = Poll {
@@ -139,7 +140,12 @@ async fn starts(engine: Engine) {
         ..poll(&name, Start::Latest)
     };
     assert_eq!(
-        node.broker.poll(partition).await.unwrap_err().code(),
+        node.broker
+            .poll(partition)
+            .await
+            .unwrap_err()
+            .code()
+            .as_str(),
         "unknown_partition"
     );
 }

@@ -138,6 +138,7 @@ async fn what_is_refused(engine: Engine) {
                 .await
                 .unwrap_err()
                 .code()
+                .as_str()
         }
     };
     assert_eq!(code("t", 0, vec![]).await, "empty_publish");
@@ -163,7 +164,7 @@ async fn what_is_refused(engine: Engine) {
             .broker
             .append_acked(&name, PartitionIndex(0), batch)
             .await;
-        assert_eq!(refused.unwrap_err().code(), "invalid_batch");
+        assert_eq!(refused.unwrap_err().code().as_str(), "invalid_batch");
     }
 }
 

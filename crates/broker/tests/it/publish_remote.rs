@@ -89,7 +89,7 @@ async fn receipts_say_where_the_records_are() {
     assert_eq!(pair.written().await, ["a", "b", "c"]);
     let too_large = "x".repeat(2 << 20);
     let refused = pair.say(&[&too_large]).await.unwrap_err();
-    assert_eq!(refused.code(), "message_too_large");
+    assert_eq!(refused.code().as_str(), "message_too_large");
 }
 
 #[tokio::test]
@@ -129,7 +129,7 @@ async fn a_leader_that_is_gone_is_an_error_that_can_be_tried_again() {
     let pair = Pair::new().await;
     pair.hub.cut(NodeId(1), true);
     let refused = pair.say(&["a"]).await.unwrap_err();
-    assert_eq!(refused.code(), "leader_unavailable");
+    assert_eq!(refused.code().as_str(), "leader_unavailable");
     assert_eq!(refused.fault(), broker::Fault::Busy);
     assert_eq!(pair.local().monitor().counters().publishes_failed, 1);
     pair.hub.cut(NodeId(1), false);
@@ -148,7 +148,7 @@ async fn a_mute_leader_is_told_in_time() {
         sleep(Duration::from_millis(after_ms)).await;
         let begun = Instant::now();
         let told = timeout(Duration::from_secs(60), pair.say(&[text])).await;
-        (told.unwrap().unwrap_err().code(), begun.elapsed())
+        (told.unwrap().unwrap_err().code().as_str(), begun.elapsed())
     };
     let large = "x".repeat(900_000);
     let told = tokio::join!(
@@ -183,7 +183,7 @@ async fn a_leader_that_is_known_to_be_down_is_not_asked() {
     pair.hub.agree(&fence(true)).unwrap();
     let calls = pair.hub.calls();
     let refused = pair.say(&["a"]).await.unwrap_err();
-    assert_eq!(refused.code(), "leader_unavailable");
+    assert_eq!(refused.code().as_str(), "leader_unavailable");
     assert!(refused.to_string().contains("node 1 is down"), "{refused}");
     assert_eq!(pair.hub.calls(), calls);
     pair.hub.agree(&fence(false)).unwrap();
@@ -196,7 +196,7 @@ async fn a_lost_answer_is_not_taken_for_a_refusal() {
     let pair = Pair::new().await;
     pair.hub.lose_answers(NodeId(1), 1);
     let unknown = pair.say(&["a"]).await.unwrap_err();
-    assert_eq!(unknown.code(), "outcome_unknown");
+    assert_eq!(unknown.code().as_str(), "outcome_unknown");
     assert_eq!(pair.written().await, ["a"], "it was not tried again");
 }
 
@@ -210,7 +210,7 @@ async fn a_lost_answer_is_asked_for_again() {
     assert!(receipt.offset.get() == 0 && !receipt.duplicate);
     pair.hub.lose_answers(NodeId(1), 2);
     let unknown = pair.say(&["b"]).await.unwrap_err();
-    assert_eq!(unknown.code(), "outcome_unknown");
+    assert_eq!(unknown.code().as_str(), "outcome_unknown");
     pair.say(&["c"]).await.unwrap();
     assert_eq!(pair.written().await, ["a", "b", "c"]);
 }
@@ -231,12 +231,12 @@ async fn an_idempotent_batch_is_sent_again_and_written_once() {
     append(1, "b").await.unwrap();
     pair.hub.lose_answers(NodeId(1), 2);
     let unknown = append(2, "c").await.unwrap_err();
-    assert_eq!(unknown.code(), "outcome_unknown");
+    assert_eq!(unknown.code().as_str(), "outcome_unknown");
     let receipt = append(2, "c").await.unwrap();
     assert!(receipt.duplicate, "the caller's own retry");
     assert_eq!(pair.written().await, ["a", "b", "c"]);
     let gap = append(9, "x").await.unwrap_err();
-    assert_eq!(gap.code(), "out_of_order_sequence");
+    assert_eq!(gap.code().as_str(), "out_of_order_sequence");
 }
 
 /// More than the leader remembers of a producer may be on its way at once.
@@ -268,7 +268,11 @@ async fn many_batches_whose_answer_is_lost_are_never_said_to_be_refused() {
         match append.await {
             Ok(receipt) => assert_eq!(receipt.offset.get(), u64::from(number.unsigned_abs())),
             Err(error) => {
-                assert_eq!(error.code(), "outcome_unknown", "{number}: {error}");
+                assert_eq!(
+                    error.code().as_str(),
+                    "outcome_unknown",
+                    "{number}: {error}"
+                );
                 unknown += 1;
             }
         }
@@ -347,5 +351,5 @@ async fn a_topic_that_was_deleted_elsewhere_takes_nothing() {
     pair.hub.make_late(NodeId(0), true);
     pair.there().broker.delete_topic(&pair.name).await.unwrap();
     let refused = pair.say(&["a"]).await.unwrap_err();
-    assert_eq!(refused.code(), "unknown_topic");
+    assert_eq!(refused.code().as_str(), "unknown_topic");
 }

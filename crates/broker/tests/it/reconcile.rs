@@ -110,7 +110,11 @@ async fn a_topic_made_elsewhere_is_found_at_once() {
         .await
         .unwrap();
     let local = nodes[1].broker.topic(&name).unwrap_err();
-    assert_eq!(local.code(), "unknown_topic", "it has not heard of it");
+    assert_eq!(
+        local.code().as_str(),
+        "unknown_topic",
+        "it has not heard of it"
+    );
     let found = nodes[1].broker.topic_detailed(&name).await.unwrap();
     assert!(
         found
@@ -119,7 +123,7 @@ async fn a_topic_made_elsewhere_is_found_at_once() {
             .all(|partition| partition.held.is_some())
     );
     let unknown = nodes[1].broker.topic_detailed(&topic("u")).await;
-    assert_eq!(unknown.unwrap_err().code(), "unknown_topic");
+    assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
 }
 
 #[tokio::test]
@@ -134,11 +138,11 @@ async fn a_node_that_is_cut_off_does_not_say_that_a_topic_does_not_exist() {
     hub.cut(NodeId(1), true);
     let broker = &nodes[1].broker;
     let unsure = broker.topic_detailed(&topic("u")).await.unwrap_err();
-    assert_eq!(unsure.code(), "cluster_unavailable");
+    assert_eq!(unsure.code().as_str(), "cluster_unavailable");
     let unsure = broker.resolve(&topic("u"), &Start::Earliest).await;
-    assert_eq!(unsure.unwrap_err().code(), "cluster_unavailable");
+    assert_eq!(unsure.unwrap_err().code().as_str(), "cluster_unavailable");
     let refused = broker.create_topic(new_topic("u", 1)).await.unwrap_err();
-    assert_eq!(refused.code(), "cluster_unavailable");
+    assert_eq!(refused.code().as_str(), "cluster_unavailable");
     let described = broker.topic_detailed(&topic("t")).await.unwrap();
     for partition in described.partitions {
         let is_mine = partition.leader == Some(NodeId(1));
@@ -222,11 +226,11 @@ async fn a_node_without_room_makes_its_part_once_it_has_some() {
     let theirs = made.partitions.iter().find(|p| p.leader == Some(NodeId(1)));
     let theirs = theirs.unwrap().index;
     let publish = || say(&nodes[1].broker, "t", theirs, "x");
-    assert_eq!(publish().await.unwrap_err().code(), "disk_full");
+    assert_eq!(publish().await.unwrap_err().code().as_str(), "disk_full");
     // A caller that asks it through another node hears at once what is wrong with it.
     let begun = Instant::now();
     let refused = say(&nodes[0].broker, "t", theirs, "x").await.unwrap_err();
-    assert_eq!(refused.code(), "leader_unavailable");
+    assert_eq!(refused.code().as_str(), "leader_unavailable");
     assert!(refused.to_string().contains("disk is full"), "{refused}");
     assert!(begun.elapsed() < Duration::from_secs(1));
     nodes[1].store.fill(false);

@@ -183,12 +183,12 @@ async fn a_disk_is_given_up_as_of_its_last_start() {
     };
     let broker = &nodes[0].broker;
     let running = broker.change_node(NodeId(1), forget).await.unwrap_err();
-    assert_eq!(running.code(), "node_in_use");
+    assert_eq!(running.code().as_str(), "node_in_use");
     // The caller has not heard of the fence yet.
     hub.make_late(NodeId(0), true);
     hub.agree(&fence).unwrap();
     broker.change_node(NodeId(1), forget).await.unwrap();
     assert!(hub.catalog().node(NodeId(1)).unwrap().awaits_disk);
     let unknown = broker.change_node(NodeId(7), forget).await.unwrap_err();
-    assert_eq!(unknown.code(), "unknown_node");
+    assert_eq!(unknown.code().as_str(), "unknown_node");
 }

@@ -25,7 +25,7 @@ async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
     let made = made.unwrap();
     assert!(made.is_signed);
     let refused = nodes[0].broker.set_compaction(&made.name, true).await;
-    assert_eq!(refused.unwrap_err().code(), "invalid_setting");
+    assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
     let mut expected = vec![Vec::new(); nodes.len()];
     for (id, node) in nodes.iter().enumerate() {
         expected[id] = said(id, 0..5);
@@ -85,7 +85,7 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
     };
     // The batch fits and its signature does not.
     let refused = publish(BATCH_BYTES_MAX - 100).await;
-    assert_eq!(refused.unwrap_err().code(), "message_too_large");
+    assert_eq!(refused.unwrap_err().code().as_str(), "message_too_large");
     publish(BATCH_BYTES_MAX - 200).await.unwrap();
     let index = nodes[0].broker.topic(&made.name).unwrap().partitions[0].index;
     let log = PartitionId {
@@ -106,6 +106,6 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
 async fn only_gossiped_topics_are_signed() {
     let (hub, nodes) = Hub::of(3).await;
     let refused = nodes[0].broker.create_topic(new(Mode::Leader)).await;
-    assert_eq!(refused.unwrap_err().code(), "invalid_setting");
+    assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
     assert!(!hub.catalog().has_signed());
 }

@@ -128,7 +128,10 @@ async fn a_subscription_waits_for_an_unreachable_node() {
     let ended = nodes[0]
         .broker
         .subscribe_node(&topics, Some(NodeId(2)), false);
-    assert_eq!(ended.await.unwrap_err().code(), "cluster_unavailable");
+    assert_eq!(
+        ended.await.unwrap_err().code().as_str(),
+        "cluster_unavailable"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

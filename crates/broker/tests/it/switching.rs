@@ -286,7 +286,7 @@ async fn reading_begins_where_it_is_asked_to() {
     assert_eq!(broker.topics().len(), 1);
     // It has that mode already, and the number of partitions is not passed over.
     let refused = broker.switch_mode(&name, Mode::Gossip, Some(4)).await;
-    assert_eq!(refused.unwrap_err().code(), "invalid_setting");
+    assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
     // Deleted with everything.
     broker.delete_topic(&name).await.unwrap();
     assert_eq!(broker.topics().len(), 0);

@@ -81,7 +81,11 @@ async fn settings_can_be_changed(engine: Engine) {
     assert_eq!(changed.settings.retention, Some(Duration::from_secs(60)));
     let large = "x".repeat(200);
     assert_eq!(
-        node.say_in(&name, 0, &[&large]).await.unwrap_err().code(),
+        node.say_in(&name, 0, &[&large])
+            .await
+            .unwrap_err()
+            .code()
+            .as_str(),
         "message_too_large"
     );
     let node = node.reopen(engine).await;
@@ -97,12 +101,12 @@ async fn settings_can_be_changed(engine: Engine) {
         ..TopicChanges::default()
     };
     let refused = node.broker.configure_topic(&name, wrong).await.unwrap_err();
-    assert_eq!(refused.code(), "invalid_setting");
+    assert_eq!(refused.code().as_str(), "invalid_setting");
     let unknown = node
         .broker
         .configure_topic(&topic("u"), TopicChanges::default())
         .await;
-    assert_eq!(unknown.unwrap_err().code(), "unknown_topic");
+    assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
 }
 
 async fn a_deleted_topic_is_gone(engine: Engine) {
@@ -111,11 +115,16 @@ async fn a_deleted_topic_is_gone(engine: Engine) {
     node.say(&name, &["old"]).await;
     node.broker.delete_topic(&name).await.unwrap();
     assert_eq!(
-        node.broker.topic(&name).unwrap_err().code(),
+        node.broker.topic(&name).unwrap_err().code().as_str(),
         "unknown_topic"
     );
     assert_eq!(
-        node.broker.delete_topic(&name).await.unwrap_err().code(),
+        node.broker
+            .delete_topic(&name)
+            .await
+            .unwrap_err()
+            .code()
+            .as_str(),
         "unknown_topic"
     );
     let node = node.reopen(engine).await;
@@ -201,7 +210,7 @@ async fn topics_that_set_nothing_follow_the_node(engine: Engine) {
     }
     let large = "x".repeat(11_000);
     let refused = node.say_in(&follower, 0, &[&large]).await.unwrap_err();
-    assert_eq!(refused.code(), "message_too_large");
+    assert_eq!(refused.code().as_str(), "message_too_large");
 
     // The store was told of them, and once more is told nothing.
     let node = node.reopen_with(engine, with_defaults).await;
@@ -331,7 +340,7 @@ async fn a_node_full_of_partitions_says_so_and_goes_on() {
         ..NewTopic::named(topic("many"))
     };
     let refused = node.broker.create_topic(many).await.unwrap_err();
-    assert_eq!(refused.code(), "too_many_partitions", "{refused}");
+    assert_eq!(refused.code().as_str(), "too_many_partitions", "{refused}");
     assert!(refused.to_string().contains("at most 100 partitions"));
     node.say(&name, &["m"]).await;
     assert_eq!(

@@ -8,7 +8,6 @@ use serde::Deserialize;
 /// The word for a mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(missing_docs, reason = "clap would print them in the help")]
 pub enum ModeArg {
     Leader,
     Gossip,

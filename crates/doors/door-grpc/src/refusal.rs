@@ -138,7 +138,7 @@ macro_rules! from_broker {
     ($($error:ty),*) => {$(
         impl From<$error> for Refusal {
             fn from(error: $error) -> Self {
-                Self::of_broker(error.fault(), error.code(), &error.to_string())
+                Self::of_broker(error.fault(), error.code().as_str(), &error.to_string())
             }
         }
     )*};

@@ -49,10 +49,6 @@ macro_rules! door_codes {
                 match self { $(Self::$name => ($code, StatusCode::$status),)* }
             }
         }
-
-        /// Every code of the door itself.
-        #[cfg(test)]
-        pub(crate) const DOOR_CODES: &[&str] = &[$($code,)*];
     };
 }
 
@@ -246,7 +242,7 @@ impl IntoResponse for Refusal {
 
 impl From<TopicError> for Refusal {
     fn from(error: TopicError) -> Self {
-        Self::of_broker(error.fault(), error.code(), error.to_string())
+        Self::of_broker(error.fault(), error.code().as_str(), error.to_string())
     }
 }
 
@@ -275,25 +271,25 @@ impl From<Denied> for Refusal {
 
 impl From<AccessError> for Refusal {
     fn from(error: AccessError) -> Self {
-        Self::of_broker(error.fault(), error.code(), error.to_string())
+        Self::of_broker(error.fault(), error.code().as_str(), error.to_string())
     }
 }
 
 impl From<NodeError> for Refusal {
     fn from(error: NodeError) -> Self {
-        Self::of_broker(error.fault(), error.code(), error.to_string())
+        Self::of_broker(error.fault(), error.code().as_str(), error.to_string())
     }
 }
 
 impl From<PublishError> for Refusal {
     fn from(error: PublishError) -> Self {
-        Self::of_broker(error.fault(), error.code(), error.to_string())
+        Self::of_broker(error.fault(), error.code().as_str(), error.to_string())
     }
 }
 
 impl From<FetchError> for Refusal {
     fn from(error: FetchError) -> Self {
-        let mut refusal = Self::of_broker(error.fault(), error.code(), error.to_string());
+        let mut refusal = Self::of_broker(error.fault(), error.code().as_str(), error.to_string());
         let body = &mut refusal.0.body;
         match error {
             FetchError::OutOfRange {
@@ -324,7 +320,7 @@ impl From<GroupError> for Refusal {
     fn from(error: GroupError) -> Self {
         match error {
             GroupError::Fetch(inner) => inner.into(),
-            error => Self::of_broker(error.fault(), error.code(), error.to_string()),
+            error => Self::of_broker(error.fault(), error.code().as_str(), error.to_string()),
         }
     }
 }
@@ -381,13 +377,10 @@ mod tests {
     #[test]
     fn every_code_has_its_page() {
         let pages = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/errors");
-        let broker = errors_of_the_broker();
-        let of_broker = broker
-            .lines()
-            .filter_map(|line| line.split_once("=> \""))
-            .filter_map(|(_, rest)| rest.split_once("\", ").map(|(code, _)| code));
-        let codes: Vec<&str> = DOOR_CODES.iter().copied().chain(of_broker).collect();
-        assert!(codes.len() > 40, "the codes were not found: {codes:?}");
+        let codes: Vec<&str> = model::ErrorCode::ALL
+            .iter()
+            .map(|code| code.as_str())
+            .collect();
         for code in &codes {
             let text = std::fs::read_to_string(pages.join(format!("{code}.md")));
             let text = text.unwrap_or_else(|e| panic!("docs/errors/{code}.md: {e}"));
@@ -404,16 +397,5 @@ mod tests {
                 "{name} is no code's page"
             );
         }
-    }
-
-    /// Their sources: a file, or one and those of its folder.
-    fn errors_of_the_broker() -> String {
-        let src = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../broker/src");
-        let parts = std::fs::read_dir(src.join("error")).into_iter().flatten();
-        let parts = parts.map(|entry| entry.unwrap().path());
-        let files = std::iter::once(src.join("error.rs")).chain(parts);
-        files
-            .map(|file| std::fs::read_to_string(file).unwrap())
-            .collect()
     }
 }

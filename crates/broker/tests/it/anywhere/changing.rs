@@ -53,7 +53,7 @@ fn batches(part: &Part) -> (u32, Result<usize, &'static str>) {
     let batches = part.batches.as_ref();
     (
         part.index.0,
-        batches.map(Vec::len).map_err(FetchError::code),
+        batches.map(Vec::len).map_err(|error| error.code().as_str()),
     )
 }
 
@@ -65,7 +65,7 @@ async fn records_deleted_through_one_node_are_gone_for_all() {
         let ends = (0..3).map(|partition| at(&latest, partition));
         assert_eq!(ends.collect::<Vec<_>>(), [Some(5); 3]);
         let early = node.broker.resolve(&name, &Start::Offset(offset(1))).await;
-        assert_eq!(early.unwrap_err().code(), "offset_out_of_range");
+        assert_eq!(early.unwrap_err().code().as_str(), "offset_out_of_range");
 
         let zeros = (0..3).map(|partition| (PartitionIndex(partition), Offset::ZERO));
         let from_zero = Start::Cursor(Cursor::new(latest.topic(), zeros));
@@ -128,7 +128,7 @@ async fn batches_are_fetched_through_any_node() {
         .broker
         .delete_records(&name, index, offset(3))
         .await;
-    assert_eq!(refused.unwrap_err().code(), "leader_unavailable");
+    assert_eq!(refused.unwrap_err().code().as_str(), "leader_unavailable");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -180,7 +180,7 @@ async fn fetches_that_wait_follow_a_partition_to_its_new_leader() {
         let error = fetched[0].batches.as_ref().unwrap_err();
         // The new leader says that it begins behind that, or has not begun yet.
         let codes = ["offset_out_of_range", "leader_unavailable"];
-        assert!(codes.contains(&error.code()), "{error}");
+        assert!(codes.contains(&error.code().as_str()), "{error}");
     }
 }
 

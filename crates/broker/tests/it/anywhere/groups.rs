@@ -225,14 +225,23 @@ async fn a_dead_coordinator_is_named_and_others_go_on() {
         .broker
         .group_poll(group_poll(gone, &name, "one"), None)
         .await;
-    assert_eq!(refused.unwrap_err().code(), "coordinator_unavailable");
+    assert_eq!(
+        refused.unwrap_err().code().as_str(),
+        "coordinator_unavailable"
+    );
     let refused = nodes[0].broker.group(gone).await;
-    assert_eq!(refused.unwrap_err().code(), "coordinator_unavailable");
+    assert_eq!(
+        refused.unwrap_err().code().as_str(),
+        "coordinator_unavailable"
+    );
     let refused = nodes[0]
         .broker
         .reset_group(gone, &name, &Start::Latest)
         .await;
-    assert_eq!(refused.unwrap_err().code(), "coordinator_unavailable");
+    assert_eq!(
+        refused.unwrap_err().code().as_str(),
+        "coordinator_unavailable"
+    );
     let listed = nodes[0].broker.groups().await.groups;
     let listed: Vec<_> = listed.into_iter().map(|group| group.name).collect();
     assert_eq!(listed, groups[..2]);
@@ -276,7 +285,7 @@ async fn refusals(
         broker.group_poll(hasty, None).await.err(),
         broker.group(&"x".repeat(100_000)).await.err(),
     ];
-    let told = |refusal: GroupError| (refusal.code(), refusal.to_string());
+    let told = |refusal: GroupError| (refusal.code().as_str(), refusal.to_string());
     refusals.into_iter().flatten().map(told).collect()
 }
 
@@ -322,7 +331,7 @@ async fn groups_are_changed_and_refused_through_any_node() {
         assert!(reset.commits.iter().all(|commit| commit.offset.get() == 1));
         let to_nine = Start::Offset(offset(9));
         let beyond = third.reset_group(&group, &name, &to_nine).await;
-        assert_eq!(beyond.unwrap_err().code(), "offset_out_of_range");
+        assert_eq!(beyond.unwrap_err().code().as_str(), "offset_out_of_range");
         first.delete_group(&group).await.unwrap();
         let gone = second.group(&group).await.unwrap_err();
         assert_eq!(gone, GroupError::Unknown(group));

@@ -17,7 +17,7 @@ use crate::node::{texts, topic};
 macro_rules! told {
     ($answer:expr) => {{
         let error = $answer.unwrap_err();
-        (error.code(), error.to_string())
+        (error.code().as_str(), error.to_string())
     }};
 }
 
@@ -48,7 +48,7 @@ async fn to_look_for_a_group_makes_nothing() {
                 .await
                 .unwrap_err(),
         ];
-        let codes = refusals.map(|refusal| refusal.code());
+        let codes = refusals.map(|refusal| refusal.code().as_str());
         let unknown = ["unknown_group"; 3];
         assert_eq!(codes[..3], unknown);
         assert_eq!(

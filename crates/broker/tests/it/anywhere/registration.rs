@@ -44,25 +44,39 @@ async fn refusals(
             .publish(publish(name, partition), Acks::Usual)
             .await
             .unwrap_err()
-            .code(),
+            .code()
+            .as_str(),
         broker
             .delete_records(name, index, offset(1))
             .await
             .unwrap_err()
-            .code(),
-        broker.commit(commit).await.unwrap_err().code(),
-        broker.group_subscribe(subscribe).await.unwrap_err().code(),
+            .code()
+            .as_str(),
+        broker.commit(commit).await.unwrap_err().code().as_str(),
+        broker
+            .group_subscribe(subscribe)
+            .await
+            .unwrap_err()
+            .code()
+            .as_str(),
         broker
             .group_poll(group_poll(group, name, "one"), None)
             .await
             .unwrap_err()
-            .code(),
+            .code()
+            .as_str(),
         broker
             .reset_group(group, name, &Start::Latest)
             .await
             .unwrap_err()
-            .code(),
-        broker.delete_group(group).await.unwrap_err().code(),
+            .code()
+            .as_str(),
+        broker
+            .delete_group(group)
+            .await
+            .unwrap_err()
+            .code()
+            .as_str(),
     ]
 }
 
@@ -75,24 +89,28 @@ async fn local_refusals(broker: &Broker, name: &TopicName) -> Vec<&'static str> 
             .create_topic(new_topic("new", 1))
             .await
             .unwrap_err()
-            .code(),
+            .code()
+            .as_str(),
         broker
             .publish(publish(&topic("unknown"), 0), Acks::Usual)
             .await
             .unwrap_err()
-            .code(),
+            .code()
+            .as_str(),
         broker
             .configure_topic(name, changes)
             .await
             .unwrap_err()
-            .code(),
-        broker.delete_topic(name).await.unwrap_err().code(),
-        broker.new_producer().await.unwrap_err().code(),
+            .code()
+            .as_str(),
+        broker.delete_topic(name).await.unwrap_err().code().as_str(),
+        broker.new_producer().await.unwrap_err().code().as_str(),
         broker
             .change_node(NodeId(0), drain)
             .await
             .unwrap_err()
-            .code(),
+            .code()
+            .as_str(),
     ]
 }
 

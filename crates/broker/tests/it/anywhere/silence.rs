@@ -51,16 +51,16 @@ async fn a_dead_owner_holds_up_nobody_but_its_own_partitions() {
             ..only.clone()
         };
         let silent = timeout(LONG, nodes[0].broker.poll(poll)).await.unwrap();
-        assert_eq!(silent.unwrap_err().code(), "leader_unavailable");
+        assert_eq!(silent.unwrap_err().code().as_str(), "leader_unavailable");
     }
     assert!(begun.elapsed() < Duration::from_secs(10));
     let refused = nodes[0].broker.last(&name).await.unwrap_err();
-    assert_eq!(refused.code(), "leader_unavailable");
+    assert_eq!(refused.code().as_str(), "leader_unavailable");
     let refused = nodes[0]
         .broker
         .poll(peek(&name, Start::Time(time(0))))
         .await;
-    assert_eq!(refused.unwrap_err().code(), "leader_unavailable");
+    assert_eq!(refused.unwrap_err().code().as_str(), "leader_unavailable");
 
     // Back again, it is read on from where that was possible.
     hub.cut(NodeId(2), false);
@@ -165,7 +165,7 @@ async fn a_topic_made_a_moment_ago_elsewhere_is_served() {
     let elsewhere = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     // The leader has not heard of it: it says so in time instead of that there is nothing.
     let early = nodes[0].broker.last(&name).await.unwrap_err();
-    assert_eq!(early.code(), "leader_unavailable");
+    assert_eq!(early.code().as_str(), "leader_unavailable");
     // It learns of it while it is asked.
     let (said, ()) = tokio::join!(say(&nodes[0].broker, &name, elsewhere, "a"), async {
         tokio::time::sleep(Duration::from_millis(50)).await;

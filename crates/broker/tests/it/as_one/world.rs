@@ -61,7 +61,11 @@ impl World {
                 let appended = broker
                     .append_acked(&self.name, PartitionIndex(*partition), batch)
                     .await;
-                told(appended.map(receipt).map_err(|e| (e.code(), e.to_string())))
+                told(
+                    appended
+                        .map(receipt)
+                        .map_err(|e| (e.code().as_str(), e.to_string())),
+                )
             }
             Ask::Poll { .. } | Ask::Fetch { .. } | Ask::Resolve { .. } | Ask::Last => {
                 self.read(&broker, ask).await
@@ -72,7 +76,7 @@ impl World {
                     .delete_records(&self.name, index, offset(*before))
                     .await;
                 let left = left.map(|left| left.held.map(|held| (held.start, held.end)));
-                told(left.map_err(|e| (e.code(), e.to_string())))
+                told(left.map_err(|e| (e.code().as_str(), e.to_string())))
             }
             Ask::Describe => {
                 let described = broker.topic_detailed(&self.name).await.unwrap();
@@ -107,7 +111,7 @@ impl World {
         };
         let receipts = broker.publish(publish, Acks::Usual).await;
         let receipts = receipts.map(|all| all.into_iter().map(receipt).collect::<Vec<_>>());
-        told(receipts.map_err(|e| (e.code(), e.to_string())))
+        told(receipts.map_err(|e| (e.code().as_str(), e.to_string())))
     }
 
     async fn read(&mut self, broker: &Broker, ask: &Ask) -> String {
@@ -126,7 +130,11 @@ impl World {
                 if let Ok(polled) = &polled {
                     self.cursor = polled.cursor.clone();
                 }
-                told(polled.map(found).map_err(|e| (e.code(), e.to_string())))
+                told(
+                    polled
+                        .map(found)
+                        .map_err(|e| (e.code().as_str(), e.to_string())),
+                )
             }
             Ask::Fetch { positions } => {
                 let fetch = ReadRequest {
@@ -135,16 +143,16 @@ impl World {
                 };
                 let fetched = broker.fetch(fetch).await;
                 let fetched = fetched.map(|all| all.into_iter().map(part).collect::<Vec<_>>());
-                told(fetched.map_err(|e| (e.code(), e.to_string())))
+                told(fetched.map_err(|e| (e.code().as_str(), e.to_string())))
             }
             Ask::Resolve { from } => {
                 let resolved = broker.resolve(&self.name, &self.start(from)).await;
                 let resolved = resolved.map(|cursor| cursor.positions().to_vec());
-                told(resolved.map_err(|e| (e.code(), e.to_string())))
+                told(resolved.map_err(|e| (e.code().as_str(), e.to_string())))
             }
             _ => {
                 let last = broker.last(&self.name).await;
-                told(last.map_err(|e| (e.code(), e.to_string())))
+                told(last.map_err(|e| (e.code().as_str(), e.to_string())))
             }
         }
     }
@@ -175,7 +183,7 @@ impl World {
                 }
                 let polled =
                     polled.map(|GroupPolled { polled, assignment }| (found(polled), assignment));
-                told(polled.map_err(|e| (e.code(), e.to_string())))
+                told(polled.map_err(|e| (e.code().as_str(), e.to_string())))
             }
             Ask::Commit { group } => {
                 let commit = Commit {
@@ -187,7 +195,7 @@ impl World {
                     broker
                         .commit(commit)
                         .await
-                        .map_err(|e| (e.code(), e.to_string())),
+                        .map_err(|e| (e.code().as_str(), e.to_string())),
                 )
             }
             Ask::Reset { group, from } => {
@@ -195,19 +203,27 @@ impl World {
                 let reset = broker
                     .reset_group(&name_of(*group), &self.name, &from)
                     .await;
-                told(reset.map(described).map_err(|e| (e.code(), e.to_string())))
+                told(
+                    reset
+                        .map(described)
+                        .map_err(|e| (e.code().as_str(), e.to_string())),
+                )
             }
             Ask::Group { group } => {
                 let group = broker.group(&name_of(*group)).await;
-                told(group.map(described).map_err(|e| (e.code(), e.to_string())))
+                told(
+                    group
+                        .map(described)
+                        .map_err(|e| (e.code().as_str(), e.to_string())),
+                )
             }
             Ask::Leave { group } => {
                 let left = broker.group_unsubscribe(&name_of(*group), "one").await;
-                told(left.map_err(|e| (e.code(), e.to_string())))
+                told(left.map_err(|e| (e.code().as_str(), e.to_string())))
             }
             Ask::DeleteGroup { group } => {
                 let deleted = broker.delete_group(&name_of(*group)).await;
-                told(deleted.map_err(|e| (e.code(), e.to_string())))
+                told(deleted.map_err(|e| (e.code().as_str(), e.to_string())))
             }
             _ => {
                 let groups = broker.groups().await.groups.into_iter().map(described);

@@ -18,7 +18,10 @@ impl Copies {
     async fn change(&self, changes: CopyChanges) -> Result<(), &'static str> {
         let leader = &self.nodes[usize::from(self.leader().0)];
         let changed = leader.broker.configure_copies(&self.name, changes);
-        changed.await.map(drop).map_err(|error| error.code())
+        changed
+            .await
+            .map(drop)
+            .map_err(|error| error.code().as_str())
     }
 
     /// How many copies a node knows to be in sync.

@@ -30,7 +30,10 @@ async fn a_replaced_leader_refuses_nobody_for_what_it_lacks() {
 
     let (partition, three) = append(2);
     let refused = old.append_acked(&copies.name, partition, three).await;
-    assert_eq!(refused.unwrap_err().code(), "leader_unavailable");
+    assert_eq!(refused.unwrap_err().code().as_str(), "leader_unavailable");
     let refused = old.poll(poll(&copies.name, Start::Cursor(read.cursor)));
-    assert_eq!(refused.await.unwrap_err().code(), "leader_unavailable");
+    assert_eq!(
+        refused.await.unwrap_err().code().as_str(),
+        "leader_unavailable"
+    );
 }

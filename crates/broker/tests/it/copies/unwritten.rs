@@ -30,5 +30,5 @@ async fn a_write_that_comes_late_is_given_up() {
     copies.all_have_the_same().await;
     assert_eq!(copies.read(first).await, ["a", "b", "c", "d", "e"]);
     let refused = alone.await.unwrap().unwrap_err();
-    assert_eq!(refused.code(), "outcome_unknown");
+    assert_eq!(refused.code().as_str(), "outcome_unknown");
 }

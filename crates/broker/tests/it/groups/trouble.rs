@@ -47,12 +47,17 @@ async fn names_and_timeouts_out_of_bounds() {
             .group_poll(unknown, None)
             .await
             .unwrap_err()
-            .code(),
+            .code()
+            .as_str(),
         "unknown_topic"
     );
     let foreign = Cursor::new(model::TopicId::from_bytes([1; 16]), []);
     assert_eq!(
-        commit(&node, None, foreign).await.unwrap_err().code(),
+        commit(&node, None, foreign)
+            .await
+            .unwrap_err()
+            .code()
+            .as_str(),
         "foreign_cursor"
     );
     assert_eq!(node.broker.groups().await.groups, []);
@@ -92,7 +97,7 @@ async fn a_full_disk_refuses_commits_and_recovers() {
     let refused = commit(&node, Some("one"), polled.polled.cursor.clone())
         .await
         .unwrap_err();
-    assert_eq!(refused.code(), "commit_failed");
+    assert_eq!(refused.code().as_str(), "commit_failed");
     let again = poll(&node, group_poll(&name, "one")).await;
     assert_eq!(
         again.polled.records, polled.polled.records,

@@ -53,13 +53,13 @@ async fn deleted_records_are_told_once(engine: Engine) {
         .peek(&name, Start::Offset(offset(1)))
         .await
         .unwrap_err();
-    assert_eq!(below.code(), "offset_out_of_range");
+    assert_eq!(below.code().as_str(), "offset_out_of_range");
     let past = node
         .broker
         .delete_records(&name, index, offset(6))
         .await
         .unwrap_err();
-    assert_eq!(past.code(), "offset_out_of_range");
+    assert_eq!(past.code().as_str(), "offset_out_of_range");
 
     // Everything deleted: the gap alone ends a wait.
     node.broker
@@ -111,7 +111,7 @@ async fn records_that_cannot_be_decoded_are_passed_over() {
         .await
         .unwrap();
     assert_eq!(
-        node.broker.last(&name).await.unwrap_err().code(),
+        node.broker.last(&name).await.unwrap_err().code().as_str(),
         "undecodable"
     );
     node.say(&name, &["b"]).await;

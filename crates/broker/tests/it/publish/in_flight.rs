@@ -172,7 +172,7 @@ async fn after_the_close_nothing_is_taken() {
     let name = node.topic("t", 1).await;
     node.broker.close().await;
     let refused = node.say_in(&name, 0, &["x"]).await.unwrap_err();
-    assert_eq!(refused.code(), "store_stopped");
+    assert_eq!(refused.code().as_str(), "store_stopped");
     let polled = node.poll(&name, Start::Earliest).await.unwrap();
     assert!(polled.records.is_empty());
 }

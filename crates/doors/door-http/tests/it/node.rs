@@ -107,7 +107,7 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
     );
     let handler = door_http::handler(door.clone(), setup.options);
     let server = tokio::spawn(door.serve(listener, handler, until));
-    let client = client::plain_http().timeout(PATIENCE).build().unwrap();
+    let client = hark_client::plain_http().timeout(PATIENCE).build().unwrap();
     Node {
         address,
         broker,

@@ -82,7 +82,7 @@ fn provoked() -> Vec<Refusal> {
 fn of_the_broker() -> Vec<Refusal> {
     macro_rules! rows {
         ($($error:expr => $remedy:expr,)*) => {
-            vec![$(($error.code().to_owned(), $error.to_string(), $remedy)),*]
+            vec![$(($error.code().to_string(), $error.to_string(), $remedy)),*]
         };
     }
     rows! {
