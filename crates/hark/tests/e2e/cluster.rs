@@ -20,8 +20,9 @@ mod waiting;
 use std::process::Output;
 use std::time::Duration;
 
-use e2e::{Node, command};
 use serde_json::Value;
+
+use crate::fixtures::{Node, command};
 
 /// For everything that is waited for: it is noticed at once when it is there, and a machine that
 /// builds something else meanwhile is slow.

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use e2e::Node;
 use test_support::allow_open_files;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::fixtures::Node;
 use crate::until;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -17,7 +17,7 @@ const SLOW_CLIENTS: u64 = 10_000;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_slow_clients() {
     allow_open_files(SLOW_CLIENTS + 1_000);
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let mut slow = Vec::new();
     for _ in 0..SLOW_CLIENTS {
         let mut stream = TcpStream::connect(node.http).await.unwrap();
@@ -42,7 +42,7 @@ async fn ten_thousand_slow_clients() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_leave_the_store_its_files() {
     const FILES: u32 = 96;
-    let (_dir, mut node) = e2e::single(&[], Some(&format!("ulimit -n {FILES}")))
+    let (_dir, mut node) = crate::fixtures::single(&[], Some(&format!("ulimit -n {FILES}")))
         .await
         .unwrap();
     // Goes on using its first connection.

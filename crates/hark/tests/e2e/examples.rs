@@ -5,9 +5,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use e2e::Node;
 use serde_json::{Value, json};
 
+use crate::fixtures::Node;
 use crate::login::DEADLINE;
 use crate::until;
 
@@ -77,7 +77,7 @@ impl Example {
     }
 
     async fn check(&self, python: &Path) {
-        let (dir, mut node) = e2e::single(&[], None).await.unwrap();
+        let (dir, mut node) = crate::fixtures::single(&[], None).await.unwrap();
         let topic = self.name(["news", "jobs"]);
         let group = format!("/admin/groups/{}", self.name(["mail", "workers"]));
         let new = json!({"name": topic, "partitions": 2});
@@ -145,7 +145,7 @@ fn processed(consumers: &[Consumer]) -> Vec<usize> {
 async fn the_consumers_of_the_manual_survive_a_rebalance_and_restarts() {
     let python = root().join("target/python/bin/python");
     if !python.exists() {
-        return eprintln!("skipped: there is no {}", python.display());
+        return test_support::skip(&python.display().to_string());
     }
     let examples = examples();
     assert!(examples.len() >= 2, "one for HTTP and one for gRPC");

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use e2e::{Cluster, Node};
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{FileSystem, fill_disk, on_small_disk};
 
+use crate::fixtures::{Cluster, Node};
 use crate::until;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -55,7 +55,7 @@ fn tell(file_system: FileSystem, store: &str, test: &str) {
 
 /// The node lives, starts again on the full disk however it ended, and takes records once a topic is deleted.
 async fn alone(root: &Path, file_system: FileSystem, store: &str) {
-    let mut node = e2e::node(&root.join("data")).unwrap();
+    let mut node = crate::fixtures::node(&root.join("data")).unwrap();
     node.options(["--store", store]);
     node.up().await.unwrap();
     for _ in 0..KEPT {
@@ -95,7 +95,7 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
 /// What a cluster agrees on reaches the node whose disk is full, too, and does not end it.
 async fn in_a_cluster(root: &Path) {
     let cluster = Cluster::form(2).await.unwrap();
-    let mut third = e2e::node(&root.join("third")).unwrap();
+    let mut third = crate::fixtures::node(&root.join("third")).unwrap();
     third.options(["--peers".to_owned(), cluster.peers()]);
     third.up().await.unwrap();
     fill_disk(&root.join("other"));

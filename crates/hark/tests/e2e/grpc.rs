@@ -8,7 +8,6 @@ mod python;
 
 use std::collections::BTreeMap;
 
-use e2e::Node;
 use futures_util::TryStreamExt as _;
 use grpc_api::publish_response::Outcome;
 use grpc_api::{
@@ -23,6 +22,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Streaming};
 
 pub(crate) use self::client::{Hark, code_of, message};
+use crate::fixtures::Node;
 use crate::login::{DEADLINE, Secured};
 use crate::until;
 
@@ -105,7 +105,7 @@ async fn commit(hark: &Hark, consumer: &str, cursor: String) -> Result<Done, ton
 
 #[tokio::test]
 async fn a_message_comes_back_as_it_was_through_grpc_and_http() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     let mut live = hark.subscribe(follow("t", "")).await;
     assert!(
@@ -171,7 +171,7 @@ async fn a_message_comes_back_as_it_was_through_grpc_and_http() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_keeps_its_order_and_a_bad_message_fails_alone() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     create(
         &node,
         json!({"name": "t", "partitions": 3, "config": {"max_message_bytes": 2000}}),
@@ -242,7 +242,7 @@ async fn a_stream_keeps_its_order_and_a_bad_message_fails_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_messages_pass_and_larger_ones_are_refused() {
-    let (_dir, node) = e2e::single(&["--max-message-bytes", "16MiB"], None)
+    let (_dir, node) = crate::fixtures::single(&["--max-message-bytes", "16MiB"], None)
         .await
         .unwrap();
     let (hark, large) = (
@@ -282,7 +282,7 @@ async fn large_messages_pass_and_larger_ones_are_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
     const COUNT: usize = 20_000;
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     create(&node, json!({"name": "t"})).await;
     // All on one connection, whose window is larger than those of the slow streams together.
     let endpoint = Endpoint::from_shared(node.url())
@@ -337,7 +337,7 @@ async fn a_slow_reader_delays_nobody_stays_in_its_group_and_misses_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_shares_partitions_and_continues_at_its_commits() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     create(&node, json!({"name": "t", "partitions": 2})).await;
     let hark = Hark::of(&node);
     let mut streams = [
@@ -382,7 +382,7 @@ async fn a_group_shares_partitions_and_continues_at_its_commits() {
 
 #[tokio::test]
 async fn members_read_without_committing_over_both_protocols() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     hark.publish(message("t", "0")).await.unwrap();
     let looking = SubscribeRequest {

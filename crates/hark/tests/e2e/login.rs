@@ -10,17 +10,17 @@ mod tls;
 
 use std::time::Duration;
 
-use e2e::{Cluster, Process};
 use serde_json::Value;
 
 use self::secured::run;
 pub(crate) use self::secured::{PASSWORD, Run, Secured};
+use crate::fixtures::{Cluster, Process};
 use crate::until;
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The status of a publish over plain HTTP.
-async fn publish(node: &e2e::Node, login: Option<(&str, &str)>) -> u16 {
+async fn publish(node: &crate::fixtures::Node, login: Option<(&str, &str)>) -> u16 {
     let request = hark_client::plain_http()
         .build()
         .unwrap()
@@ -99,7 +99,7 @@ async fn a_node_can_be_closed_from_its_first_start() {
 #[tokio::test]
 async fn an_open_node_that_others_can_reach_says_so() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = e2e::node(&dir.path().join("node")).unwrap();
+    let mut node = crate::fixtures::node(&dir.path().join("node")).unwrap();
     node.http.set_ip([0, 0, 0, 0].into());
     node.up().await.unwrap();
     let (status, warning) = (node.status().await.unwrap(), "there is no login");
@@ -166,7 +166,7 @@ async fn guessing_is_slowed_down_for_the_guesser_only() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
     let mut cluster = Cluster::form(3).await.unwrap();
-    let urls = Vec::from_iter(cluster.nodes.iter().map(e2e::Node::url));
+    let urls = Vec::from_iter(cluster.nodes.iter().map(crate::fixtures::Node::url));
     run(&urls[0], "topic create t --replication-factor 3").ok();
     run(&urls[0], "acl allow app read,write t --group g").ok();
     run(&urls[0], "user add app --password-file -")
@@ -190,7 +190,7 @@ async fn a_user_with_few_rights_logs_in_everywhere_and_survives_its_node() {
 }
 
 /// Returns the status of an anonymous read, or 0 without an answer.
-async fn anonymous_status(node: &e2e::Node) -> u16 {
+async fn anonymous_status(node: &crate::fixtures::Node) -> u16 {
     let http = hark_client::plain_http().build().unwrap();
     let request = http.get(node.url() + "/admin/topics");
     let answer = request.timeout(Duration::from_secs(2)).send().await;

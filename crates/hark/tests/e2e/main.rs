@@ -9,7 +9,9 @@
 
 mod cluster;
 mod connections;
+mod deploy;
 mod examples;
+mod fixtures;
 mod full_disk;
 mod grpc;
 mod login;

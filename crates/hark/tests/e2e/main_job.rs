@@ -9,9 +9,9 @@ use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use e2e::{Line, Node, Seen, by_group, by_sse, command, dependency_sources};
 use serde_json::Value;
 
+use crate::fixtures::{Line, Node, Seen, by_group, by_sse, command, dependency_sources};
 use crate::until;
 
 const TOPIC: &str = "sources";
@@ -32,7 +32,7 @@ async fn a_real_text_survives_a_kill_in_sqlite() {
 
 async fn main_job(options: &[&str]) {
     let lines = dependency_sources(50_000).unwrap();
-    let (_dir, mut node) = e2e::single(options, None).await.unwrap();
+    let (_dir, mut node) = crate::fixtures::single(options, None).await.unwrap();
     create_topic(&node);
 
     let (group, events) = (Seen::default(), Seen::default());

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use e2e::{MemoryGroup, Node};
 use model::{Record, Timestamp};
 use tempfile::TempDir;
 use test_support::allow_open_files;
@@ -10,6 +9,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use wire::{BatchBuilder, Compression};
+
+use crate::fixtures::{MemoryGroup, Node};
 
 /// Of the node, in bytes.
 const LIMIT: u64 = 512 << 20;
@@ -115,7 +116,7 @@ async fn small_node() -> (Option<MemoryGroup>, TempDir, Node) {
         || format!("ulimit -v {}", 2 * LIMIT / 1024),
         MemoryGroup::join,
     );
-    let (dir, node) = e2e::single(&[], Some(&limit)).await.unwrap();
+    let (dir, node) = crate::fixtures::single(&[], Some(&limit)).await.unwrap();
     (group, dir, node)
 }
 

@@ -1,16 +1,14 @@
 //! The configurations for nginx and HAProxy in the manual, with the real programs in front of a node that restarts.
 //!
-//! Without its program a test says that it was skipped; with `HARK_TEST_ALL=1` it fails.
+//! A test is skipped if its proxy is not installed.
 
 mod clients;
 
-use std::io::Write as _;
 use std::net::SocketAddr;
 use std::process::Command;
 
-use e2e::{Process, free_port};
-
 use self::clients::{Front, Transport};
+use crate::fixtures::{Process, free_port};
 use crate::login::{DEADLINE, PASSWORD, Run, Secured};
 use crate::until;
 
@@ -137,10 +135,7 @@ impl Proxy {
     fn is_installed(self) -> bool {
         let is_installed = self.command().arg("-v").output().is_ok();
         if !is_installed {
-            assert!(std::env::var_os("HARK_TEST_ALL").is_none(), "no {self:?}");
-            // Past the capture of a test's output.
-            let line = format!("skipped: this test needs {}\n", self.name());
-            std::io::stderr().write_all(line.as_bytes()).unwrap();
+            test_support::skip(self.name());
         }
         is_installed
     }

@@ -3,6 +3,7 @@
 //! Tests here never sleep for luck: [`eventually`] waits for a condition with a deadline.
 
 mod rights;
+mod skip;
 mod small_disk;
 
 use std::time::{Duration, Instant};
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub use rights::{RequiredRights, required_rights};
+pub use skip::{skip, skip_without_docker};
 pub use small_disk::{FileSystem, fill_disk, on_small_disk};
 
 /// Waits until `condition` holds, and fails the test when it does not within `deadline`.

@@ -103,11 +103,7 @@ pub fn on_small_disk(file_system: FileSystem, test: &str, story: impl FnOnce(&Pa
         }
         Err(error) => error.to_string(),
     };
-    // Past the test harness, which keeps to itself what a passing test prints.
-    let _ = writeln!(
-        io::stderr(),
-        "SKIPPED {test}: no {name} can be mounted: {skipped}"
-    );
+    crate::skip(&format!("to mount {name}: {skipped}"));
 }
 
 /// Writes a file until no block is left on its disk. There may have been none for its name.

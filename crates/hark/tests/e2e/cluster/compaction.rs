@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use e2e::{Cluster, Line, Node, dependency_sources};
 use serde_json::Value;
 
 use super::{DEADLINE, hark_done};
+use crate::fixtures::{Cluster, Line, Node, dependency_sources};
 use crate::main_job::{finished, publish};
 use crate::until;
 

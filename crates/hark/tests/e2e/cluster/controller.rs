@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use e2e::{Cluster, Signal};
-
 use super::{DEADLINE, has_topic, make_topic};
+use crate::fixtures::{Cluster, Signal};
 use crate::until;
 
 /// A new controller is to be there after 3 s; a machine that does something else has longer.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use e2e::{Cluster, Node, Seen, by_sse, dependency_sources};
 use serde_json::json;
 
 use super::{DEADLINE, hark_done};
+use crate::fixtures::{Cluster, Node, Seen, by_sse, dependency_sources};
 use crate::main_job::{expected, finished, per_key, publish};
 use crate::until;
 

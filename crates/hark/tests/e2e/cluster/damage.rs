@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use e2e::Cluster;
-
 use super::{DEADLINE, hark_done, leaders};
+use crate::fixtures::Cluster;
 use crate::until;
 
 const TOPIC: &str = "notes";
@@ -20,7 +19,7 @@ async fn damaged_records_are_put_back_from_another_copy() {
     let lines: Vec<String> = (0..LINES).map(|line| format!("note {line}")).collect();
     let input = cluster.path("notes");
     fs::write(&input, lines.join("\n")).unwrap();
-    let mut publish = e2e::command();
+    let mut publish = crate::fixtures::command();
     publish.args(["--server", &servers, "pub", TOPIC]);
     publish.stdin(fs::File::open(&input).unwrap());
     assert!(publish.status().unwrap().success());

@@ -3,10 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use e2e::{Cluster, Node, Process, command, free_port};
 use serde_json::{Map, Value, json};
 
 use super::{DEADLINE, make_topic};
+use crate::fixtures::{Cluster, Node, Process, command, free_port};
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,11 +94,11 @@ async fn with_certificates() {
     cluster.up().await.unwrap();
     make_topic(cluster.node(0), "sealed", 3).await;
 
-    let mut without = e2e::node(&cluster.path("without")).unwrap();
+    let mut without = crate::fixtures::node(&cluster.path("without")).unwrap();
     without.options(["--id", "3", "--peers", &peers]);
     without.start().unwrap();
     // With the certificate of another node it cannot have the id that it wants.
-    let mut false_one = e2e::node(&cluster.path("false")).unwrap();
+    let mut false_one = crate::fixtures::node(&cluster.path("false")).unwrap();
     let another = secrets.join("node-3");
     false_one.options(["--id", "5", "--peers", &peers]);
     false_one.options(["--cluster-dir", another.to_str().unwrap()]);

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use e2e::{Net, Node};
 use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::partition::{MINORITY, NODES, cluster, each_cut, net};
 use super::{DEADLINE, hark_done};
+use crate::fixtures::{Net, Node};
 
 const TOPIC: &str = "news";
 /// How long the halves are apart.

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use e2e::Cluster;
 use reqwest::Method;
 
 use super::{DEADLINE, hark_done, hark_on, make_single_topic, make_topic};
+use crate::fixtures::Cluster;
 use crate::until;
 
 /// The exit code of whatever is refused.
@@ -120,7 +120,7 @@ async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
 
 async fn a_node_of_another_cluster(cluster: &Cluster, peers: &str) {
     let data = cluster.path("stranger");
-    let mut stranger = e2e::node(&data).unwrap();
+    let mut stranger = crate::fixtures::node(&data).unwrap();
     stranger.options(["--id", "7"]);
     stranger.up().await.unwrap();
     stranger.stop().await.unwrap();
@@ -136,7 +136,7 @@ async fn refused(cluster: &Cluster, name: &str, options: &[&str]) -> String {
 }
 
 async fn refused_at(data: &Path, options: &[&str]) -> String {
-    let mut member = e2e::node(data).unwrap();
+    let mut member = crate::fixtures::node(data).unwrap();
     member.options(options.iter().copied());
     let before = member.printed();
     let (code, said) = member.refused().await.unwrap();

@@ -2,11 +2,11 @@
 //! after the other is killed and comes back, and subscribers follow through different nodes. In the end
 //! every line is there exactly once, in order per key, for each of them.
 
-use e2e::{Cluster, Seen, by_group, by_sse, dependency_sources};
 use serde_json::Value;
 use tokio::task::JoinHandle;
 
 use super::{DEADLINE, hark_done, leaders};
+use crate::fixtures::{Cluster, Seen, by_group, by_sse, dependency_sources};
 use crate::main_job::{expected, finished, per_key, publish};
 use crate::until;
 
@@ -69,7 +69,11 @@ fn subscribe(
     group: &Seen,
     events: &Seen,
 ) -> Vec<JoinHandle<anyhow::Result<()>>> {
-    let urls: Vec<String> = cluster.nodes.iter().map(e2e::Node::url).collect();
+    let urls: Vec<String> = cluster
+        .nodes
+        .iter()
+        .map(crate::fixtures::Node::url)
+        .collect();
     let first = by_group(urls[0].clone(), TOPIC, "readers", "first", group.clone());
     let second = by_group(urls[2].clone(), TOPIC, "readers", "second", group.clone());
     let third = by_sse(urls[1].clone(), TOPIC, events.clone());

@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use e2e::Cluster;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
+
+use crate::fixtures::Cluster;
 
 const NODES: usize = 3;
 /// A gossiped topic that one node keeps.

@@ -1,13 +1,12 @@
 //! A network that falls apart: five nodes in network namespaces, two of them cut off from the rest.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::time::Instant;
 
-use e2e::{Cluster, Net, command};
 use serde_json::json;
 
 use super::{DEADLINE, has_topic, make_topic};
+use crate::fixtures::{Cluster, Net, command};
 use crate::until;
 
 pub(super) const NODES: u8 = 5;
@@ -96,11 +95,7 @@ async fn one_link_is_cut(net: &Net, cluster: &mut Cluster) {
 
 /// None on a machine that does not allow it.
 pub(super) fn net() -> Option<Net> {
-    let skip = |why| {
-        // Past what the test runner holds back.
-        let skipped = format!("SKIPPED: this machine makes no network namespaces: {why:#}\n");
-        std::io::stderr().write_all(skipped.as_bytes()).unwrap();
-    };
+    let skip = |why| test_support::skip(&format!("network namespaces: {why:#}"));
     Net::new(NODES).map_err(skip).ok()
 }
 

@@ -1,8 +1,7 @@
 //! Two gossiping brokers, of which one votes. The other one accepts new topics while the voter is down.
 
-use e2e::Cluster;
-
 use super::{DEADLINE, hark_done, hark_on};
+use crate::fixtures::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_topics_of_both_brokers_merge() {

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use e2e::{Cluster, Node, command};
 use serde_json::{Value, json};
 
 use super::{DEADLINE, hark_done, has_topic, leaders, make_single_topic, make_topic};
+use crate::fixtures::{Cluster, Node, command};
 use crate::until;
 
 /// The exit code of whatever is refused.
@@ -107,7 +107,7 @@ async fn another_survivor_rejoins_with_its_records_and_not_before_it_is_told_to(
     hark_done(&cluster.node(1).url(), &replace);
     let (code, told) = recover(&old, &["--yes", "--rejoin", recovered]);
     assert_eq!(code, 0, "{told}");
-    let mut late = e2e::node(&old).unwrap();
+    let mut late = crate::fixtures::node(&old).unwrap();
     late.options(["--peers", &cluster.node(1).peer.to_string()]);
     let (code, said) = late.refused().await.unwrap();
     assert!(

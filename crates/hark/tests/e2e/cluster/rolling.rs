@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use e2e::Cluster;
 use reqwest::Method;
 use serde_json::json;
 
 use super::make_topic;
+use crate::fixtures::Cluster;
 
 /// No admin call is to fail for longer than 3 s; a machine that does something else has longer.
 const LONGEST: Duration = Duration::from_secs(10);
@@ -20,7 +20,11 @@ async fn a_rolling_restart_holds_up_nobody() {
     let mut cluster = Cluster::form(5).await.unwrap();
     make_topic(cluster.node(0), "changed", 5).await;
     let done = Arc::new(AtomicBool::new(false));
-    let urls = cluster.nodes.iter().map(e2e::Node::url).collect();
+    let urls = cluster
+        .nodes
+        .iter()
+        .map(crate::fixtures::Node::url)
+        .collect();
     let calls = tokio::spawn(call_all_the_time(urls, Arc::clone(&done)));
     for id in 0..5 {
         cluster.node(id).stop().await.unwrap();

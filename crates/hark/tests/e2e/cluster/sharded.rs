@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use e2e::{Cluster, Node, Seen, by_group, by_sse};
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -10,6 +9,7 @@ use tokio_tungstenite::client_async;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::{DEADLINE, hark_done, hark_on, leaders};
+use crate::fixtures::{Cluster, Node, Seen, by_group, by_sse};
 use crate::until;
 
 const TOPIC: &str = "orders";

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use e2e::{Cluster, Seen, by_group, by_sse, dependency_sources};
-
 use super::{DEADLINE, hark_done};
+use crate::fixtures::{Cluster, Seen, by_group, by_sse, dependency_sources};
 use crate::main_job::{finished, publish};
 use crate::until;
 
@@ -21,7 +20,11 @@ async fn a_topic_changes_its_mode_while_it_is_written_and_read() {
     hark_done(&servers, &["topic", "create", TOPIC, "--partitions", "6"]);
 
     let (group, events) = (Seen::default(), Seen::default());
-    let urls: Vec<String> = cluster.nodes.iter().map(e2e::Node::url).collect();
+    let urls: Vec<String> = cluster
+        .nodes
+        .iter()
+        .map(crate::fixtures::Node::url)
+        .collect();
     let grouped = by_group(urls[2].clone(), TOPIC, "readers", "one", group.clone());
     let told = by_sse(urls[1].clone(), TOPIC, events.clone());
     let subscribers = [tokio::spawn(grouped), tokio::spawn(told)];

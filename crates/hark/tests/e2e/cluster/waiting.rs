@@ -1,10 +1,10 @@
 //! A node that is started again while its cluster has no majority.
 
-use e2e::{Cluster, Node};
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 
 use super::{DEADLINE, hark_done, leaders, make_single_topic};
+use crate::fixtures::{Cluster, Node};
 use crate::until;
 
 /// The node that comes back first.

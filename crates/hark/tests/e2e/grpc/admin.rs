@@ -12,7 +12,9 @@ fn named(topic: &str) -> TopicRequest {
 
 #[tokio::test]
 async fn answers_have_names_placement_and_totals() {
-    let (_dir, node) = e2e::single(&["--node-name", "A"], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&["--node-name", "A"], None)
+        .await
+        .unwrap();
     let hark = Hark::of(&node);
     hark.publish(message("t", "first")).await.unwrap();
     let changes = ConfigureTopicRequest {
@@ -42,7 +44,7 @@ async fn answers_have_names_placement_and_totals() {
 
 #[tokio::test]
 async fn topics_are_created_changed_and_deleted() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     let new = CreateTopicRequest {
         name: "t".to_owned(),
@@ -112,7 +114,7 @@ async fn topics_are_created_changed_and_deleted() {
 
 #[tokio::test]
 async fn groups_are_described_reset_and_deleted() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let (hark, group) = (Hark::of(&node), || "g".to_owned());
     hark.publish(message("t", "m")).await.unwrap();
     let (_, cursor) = records(&mut hark.subscribe(follow("t", "earliest")).await, 1).await;
@@ -147,7 +149,7 @@ async fn groups_are_described_reset_and_deleted() {
 
 #[tokio::test]
 async fn bad_subscriptions_get_the_codes_of_http() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     hark.publish(message("t", "m")).await.unwrap();
     let subscriptions = [
@@ -205,7 +207,7 @@ async fn bad_subscriptions_get_the_codes_of_http() {
 
 #[tokio::test]
 async fn bad_publishes_do_too_and_write_nothing() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     let publishes = [
         (

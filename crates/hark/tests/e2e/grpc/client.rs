@@ -25,7 +25,7 @@ impl Hark {
         }
     }
 
-    pub(crate) fn of(node: &e2e::Node) -> Self {
+    pub(crate) fn of(node: &crate::fixtures::Node) -> Self {
         Self::new(&Endpoint::from_shared(node.url()).unwrap(), None)
     }
 

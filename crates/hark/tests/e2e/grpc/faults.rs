@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use e2e::{Cluster, Signal};
 use grpc_api::SubscribeRequest;
 use grpc_api::publish_response::Outcome;
 use serde_json::json;
 use tonic::Code;
 
 use super::{DEADLINE, Hark, code_of, create, follow, message, next, number};
+use crate::fixtures::{Cluster, Signal};
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -78,7 +78,7 @@ async fn a_node_is_killed_and_nothing_acknowledged_is_lost_or_read_twice() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stops_answers_all_that_it_has_published() {
-    let (_dir, mut node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, mut node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     let mut reader = hark.subscribe(follow("quiet", "")).await;
     next(&mut reader).await;

@@ -24,7 +24,7 @@ const SUBSCRIBE: &str = "POST /hark.v1.Hark/Subscribe";
 struct RawClient(SendRequest<Bytes>);
 
 impl RawClient {
-    async fn of(node: &e2e::Node) -> Self {
+    async fn of(node: &crate::fixtures::Node) -> Self {
         let socket = TcpStream::connect(node.http).await.unwrap();
         let (client, connection) = h2::client::handshake(socket).await.unwrap();
         tokio::spawn(connection);
@@ -77,7 +77,7 @@ async fn data(response: &mut Response<RecvStream>) -> Bytes {
 #[tokio::test]
 async fn malformed_calls_get_the_status_of_the_specification() {
     use Code::{Internal, ResourceExhausted, Unimplemented};
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let client = RawClient::of(&node).await;
     let request = message("t", "m").encode_to_vec();
     let valid = framed(0, &request);
@@ -149,7 +149,7 @@ async fn malformed_calls_get_the_status_of_the_specification() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_subscriptions_leave_room_for_a_publish() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     hark.publish(message("t", "first")).await.unwrap();
     let subscribed = join_all((0..1000).map(|_| hark.try_subscribe(follow("t", "1"))));
@@ -170,7 +170,7 @@ async fn a_thousand_subscriptions_leave_room_for_a_publish() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streaming_calls_beyond_the_limit_wait_while_others_end() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     hark.publish(message("t", "m")).await.unwrap();
     let read_one = async || records(&mut hark.subscribe(follow("t", "earliest")).await, 1).await;
@@ -182,7 +182,7 @@ async fn streaming_calls_beyond_the_limit_wait_while_others_end() {
 /// received and decoded, but none is written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_large_messages_on_one_channel_all_find_memory() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let hark = Hark::of(&node);
     let large = message("no topic", vec![0; 900_000]);
     let published = join_all((0..500).map(|_| hark.publish(large.clone())));
@@ -194,7 +194,7 @@ async fn many_large_messages_on_one_channel_all_find_memory() {
 /// It waits for one heartbeat interval.
 #[tokio::test]
 async fn idle_streams_send_heartbeats_that_older_programs_can_handle() {
-    let (_dir, node) = e2e::single(&[], None).await.unwrap();
+    let (_dir, node) = crate::fixtures::single(&[], None).await.unwrap();
     let (hark, client) = (Hark::of(&node), RawClient::of(&node).await);
     hark.publish(message("t", "m")).await.unwrap();
     let (mut plain, mut sender) = client.call(PUBLISH_STREAM, b"", false).await;

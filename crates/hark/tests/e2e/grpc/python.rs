@@ -10,7 +10,7 @@ async fn grpcio_works_with_the_proto_files() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let python = root.join("target/python/bin/python");
     if !python.exists() {
-        return eprintln!("skipped: there is no {}", python.display());
+        return test_support::skip(&python.display().to_string());
     }
     let it = Secured::start(&["--tls-only", "--max-message-bytes", "16MiB"]).await;
     it.add_user("alice", "all py.* --group py");

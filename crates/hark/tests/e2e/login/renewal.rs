@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use e2e::Process;
 use peer::pki::{Authority, ClientSide, Holder};
 
 use super::secured::{PASSWORD, Run, run};
 use super::{DEADLINE, Secured};
+use crate::fixtures::Process;
 use crate::until;
 
 const SERVER: &str = "pki/server-node.example";
@@ -137,7 +137,10 @@ async fn a_reader_with_several_addresses_reports_a_refused_certificate() {
     let mut it = Secured::start(&[]).await;
     it.hark("pub t first").ok();
     let own = format!("https://localhost:{}", it.node.http.port());
-    let absent = format!("https://127.0.0.1:{}", e2e::free_port().unwrap());
+    let absent = format!(
+        "https://127.0.0.1:{}",
+        crate::fixtures::free_port().unwrap()
+    );
     let readers = [
         ("learns", own.clone()),
         ("names", format!("{own},{absent}")),

@@ -4,10 +4,10 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use e2e::Node;
 use tempfile::TempDir;
 
 use super::DEADLINE;
+use crate::fixtures::Node;
 use crate::until;
 
 pub(crate) const PASSWORD: &str = "correct horse";
@@ -27,7 +27,7 @@ impl Secured {
     /// A node without users. There are certificates for the clients alice and bob.
     pub(crate) async fn start(options: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let node = e2e::node(&dir.path().join("node")).unwrap();
+        let node = crate::fixtures::node(&dir.path().join("node")).unwrap();
         let mut it = Self { node, dir };
         it.hark("init --hosts node.example --users alice,bob --dir pki")
             .ok();
@@ -117,7 +117,7 @@ fn text_below(path: &Path) -> String {
 
 /// A command for this server.
 pub(crate) fn run(server: &str, words: &str) -> Run {
-    let mut command = e2e::command();
+    let mut command = crate::fixtures::command();
     command.env("HARK_SERVER", server).args(words.split(' '));
     let input = String::new();
     Run { command, input }

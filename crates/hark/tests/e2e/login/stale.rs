@@ -1,9 +1,8 @@
 //! A node that was away when a token was revoked.
 
-use e2e::Cluster;
-
 use super::DEADLINE;
 use super::secured::{PASSWORD, run};
+use crate::fixtures::Cluster;
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

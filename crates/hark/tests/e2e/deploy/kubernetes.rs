@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::shell::Shell;
+use crate::deploy::shell::Shell;
 
 const PYTHON: &str = "\"$ROOT\"/target/python/bin";
 const MANIFESTS: &str = "\"$ROOT\"/deploy/kubernetes/hark.yaml";
@@ -48,13 +48,13 @@ fn a_node_starts_with_their_settings_and_the_secrets_of_the_manual() {
             shell.set(name, format!("{here}{path}"));
         }
     }
-    let manual = include_str!("../../../../docs/deploy.md");
+    let manual = include_str!("../../../../../docs/deploy.md");
     let secrets = manual
         .split("```")
         .find(|it| it.contains("kubectl create secret"))
         .unwrap();
     shell.ok(&format!("{KUBECTL}\n{secrets}\nchmod 440 etc/hark/*/*"));
-    let http = format!("127.0.0.1:{}", e2e::free_port().unwrap());
+    let http = format!("127.0.0.1:{}", crate::fixtures::free_port().unwrap());
     let _node = shell.begin(&format!(
         "hark serve --http {http} --peer-address 127.0.0.1:0 >log 2>&1"
     ));

@@ -1,6 +1,6 @@
 //! The manual's example in Python and the program open what the other has sealed.
 
-use crate::shell::Shell;
+use crate::deploy::shell::Shell;
 
 #[test]
 fn python_and_hark_open_each_others_messages() {
@@ -11,7 +11,7 @@ fn python_and_hark_open_each_others_messages() {
     };
     shell.set(
         "HARK_HTTP",
-        format!("127.0.0.1:{}", e2e::free_port().unwrap()),
+        format!("127.0.0.1:{}", crate::fixtures::free_port().unwrap()),
     );
     shell.set("HARK_SERVER", shell.ok("echo $HARK_HTTP"));
     let _node = shell.begin("hark serve --peer-address 127.0.0.1:0 >log 2>&1");

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use e2e::{Cluster, Process, free_port};
 use serde_json::{Value, json};
 
-use crate::shell::{Shell, until};
+use crate::deploy::shell::{Shell, until};
+use crate::fixtures::{Cluster, Process, free_port};
 
-const RULES: &str = include_str!("../../../../deploy/prometheus/alerts.yml");
-const DASHBOARD: &str = include_str!("../../../../deploy/grafana/hark.json");
+const RULES: &str = include_str!("../../../../../deploy/prometheus/alerts.yml");
+const DASHBOARD: &str = include_str!("../../../../../deploy/grafana/hark.json");
 
 fn shell() -> Option<Shell> {
     Shell::with(
@@ -155,7 +155,7 @@ fn cluster(shell: &Shell) -> Cluster {
 /// With the shipped files, in which minutes have become seconds.
 fn prometheus(shell: &mut Shell, cluster: &Cluster) -> Process {
     let config =
-        include_str!("../../../../deploy/prometheus/prometheus.yml").replace("15s", "500ms");
+        include_str!("../../../../../deploy/prometheus/prometheus.yml").replace("15s", "500ms");
     let config = (8000..)
         .zip(&cluster.nodes)
         .fold(config, |config, (port, node)| {

@@ -1,6 +1,6 @@
 //! The licences of the libraries, in each package.
 
-use crate::shell::Shell;
+use crate::deploy::shell::Shell;
 
 #[test]
 fn every_package_has_the_licences_of_all_libraries() {

@@ -1,6 +1,6 @@
 //! The page of `hark analyze`, as Chromium understands it.
 
-use crate::shell::Shell;
+use crate::deploy::shell::Shell;
 
 const MARKUP: &str = "</td></title><img src=x onerror=alert(1)><script>document.title=1</script>";
 
@@ -11,7 +11,7 @@ fn the_page_has_its_plots_and_what_users_type_stays_text() {
     };
     shell.set(
         "HARK_HTTP",
-        format!("127.0.0.1:{}", e2e::free_port().unwrap()),
+        format!("127.0.0.1:{}", crate::fixtures::free_port().unwrap()),
     );
     shell.set("HARK_SERVER", shell.ok("echo $HARK_HTTP"));
     shell.set("MARKUP", MARKUP);

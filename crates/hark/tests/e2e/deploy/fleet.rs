@@ -1,9 +1,9 @@
 //! `hark fleet` with nodes as plain processes, against three `sshd` on loopback.
 
-use e2e::{Process, free_port};
 use serde_json::Value;
 
-use crate::shell::{HARK, Shell};
+use crate::deploy::shell::{HARK, Shell};
+use crate::fixtures::{Process, free_port};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 

@@ -1,10 +1,9 @@
 //! The manual's steps and `hark fleet` on a machine made of namespaces. Users, sudo, sshd, apt and dpkg are real, and
 //! their changes go to overlays; a script stands in for systemctl.
 
-use e2e::Process;
-
-use crate::packages::example;
-use crate::shell::{Answer, HARK, Shell};
+use crate::deploy::packages::example;
+use crate::deploy::shell::{Answer, HARK, Shell};
+use crate::fixtures::Process;
 
 const PROBE: &str = "test $UID = 0 -a -L /lib; command -v sshd sudo apt objcopy ip python3
 grep -q overlay /proc/filesystems; unshare --mount --net --pid --fork --mount-proc true";
@@ -16,7 +15,7 @@ for top in etc usr var; do
     mount -t overlay none -o lowerdir=/$top,upperdir=$PWD/layers/$top,workdir=$PWD/layers/$top.work /$top
 done
 mkdir -p /run/sshd /run/systemd/system
-install "$ROOT"/crates/hark/tests/deploy/systemctl /usr/bin/
+install "$ROOT"/crates/hark/tests/e2e/deploy/systemctl /usr/bin/
 ip link set lo up; ip address add 10.0.0.1/32 dev lo
 useradd --create-home --home-dir /var/operator --shell /bin/bash --password '*' hark-operator
 chmod 700 /var/operator

@@ -1,13 +1,13 @@
 //! Runs commands as the manual shows them.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use e2e::Process;
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::fixtures::Process;
 
 pub(crate) const HARK: &str = env!("CARGO_BIN_EXE_hark");
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -53,13 +53,7 @@ impl Shell {
         if answer.code == 0 {
             return Some(shell);
         }
-        assert!(
-            std::env::var_os("HARK_TEST_ALL").is_none(),
-            "{what}: {answer:?}"
-        );
-        // Past the capture of a test's output.
-        let line = format!("skipped: this test needs {what}\n");
-        std::io::stderr().write_all(line.as_bytes()).unwrap();
+        test_support::skip(&format!("{what} (`{probe}` failed: {})", answer.err.trim()));
         None
     }
 
@@ -158,7 +152,7 @@ impl Shell {
 
     /// Ends it; all that was acknowledged must be there. Gives the report of its log.
     pub(crate) fn end_verify(&self, mut verify: Process) -> Value {
-        verify.signal(e2e::Signal::INT).unwrap();
+        verify.signal(crate::fixtures::Signal::INT).unwrap();
         let code = verify.0.wait().unwrap().code();
         let said = self.read("verified");
         assert!(
@@ -206,5 +200,5 @@ fn the_scripts_pass_shellcheck() {
     let Some(shell) = Shell::with("shellcheck", "shellcheck --version") else {
         return;
     };
-    shell.ok("cd \"$ROOT\"; shellcheck .ci/run deploy/{package,image-root,licenses,debian/*} crates/cli/fleet/src/scripts/* crates/hark/tests/deploy/systemctl");
+    shell.ok("cd \"$ROOT\"; shellcheck .ci/run deploy/{package,image-root,licenses,debian/*} crates/cli/fleet/src/scripts/* crates/hark/tests/e2e/deploy/systemctl");
 }

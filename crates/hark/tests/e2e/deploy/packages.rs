@@ -1,7 +1,7 @@
 //! `deploy/package`, and the manual's steps with its files, on containers that run systemd and sshd and have no Hark.
 
-use crate::docker;
-use crate::shell::{HARK, Shell};
+use crate::deploy::docker;
+use crate::deploy::shell::{HARK, Shell};
 
 /// systemd mounts control groups of its own, in the container's namespace.
 const BOOT: &str = r#"
@@ -56,7 +56,7 @@ fn on(shell: &Shell, machine: &str, script: &str) -> String {
 
 /// The commands in the first example after these words of the manual.
 pub(crate) fn example(after: &str) -> &'static str {
-    let manual = include_str!("../../../../docs/deploy.md");
+    let manual = include_str!("../../../../../docs/deploy.md");
     manual
         .split_once(after)
         .unwrap()

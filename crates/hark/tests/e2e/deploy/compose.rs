@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::docker;
-use crate::shell::{HARK, Shell};
+use crate::deploy::docker;
+use crate::deploy::shell::{HARK, Shell};
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -48,7 +48,7 @@ fn up() -> Option<Shell> {
     shell.set("COMPOSE_PROJECT_NAME", &name);
     shell.set("COMPOSE_FILE", shell.ok("echo \"$ROOT\"/compose.yaml"));
     for node in NODES {
-        let port = e2e::free_port().unwrap();
+        let port = crate::fixtures::free_port().unwrap();
         shell.set(&format!("HARK_PORT_{}", node.to_uppercase()), port);
     }
     shell.set("HARK_SERVER", shell.ok("echo localhost:$HARK_PORT_A"));

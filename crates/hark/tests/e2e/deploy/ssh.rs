@@ -1,8 +1,7 @@
 //! `hark fleet` with login shells, jump hosts and the limits of sshd, against servers on loopback.
 
-use e2e::{Process, free_port};
-
-use crate::shell::Shell;
+use crate::deploy::shell::Shell;
+use crate::fixtures::{Process, free_port};
 
 /// A shell whose `ssh` reads the file `config`, and the servers that it has started.
 struct Network {

@@ -1,0 +1,17 @@
+//! What the end-to-end tests of `hark` add to the [`harness`]: temporary directories, reserved ports, limits, a
+//! network that can be cut, and subscribers.
+
+mod cluster;
+mod memory;
+mod net;
+mod port;
+mod subscriber;
+mod text;
+
+pub(crate) use cluster::{Cluster, command, node, single};
+pub(crate) use harness::{Node, Process, Signal};
+pub(crate) use memory::MemoryGroup;
+pub(crate) use net::Net;
+pub(crate) use port::free_port;
+pub(crate) use subscriber::{Seen, by_group, by_sse};
+pub(crate) use text::{Line, dependency_sources};
