@@ -1,4 +1,4 @@
-//! What must hold of the text of the code before a change lands.
+//! Static checks: formatting, tidy and clippy.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::{cargo, say, tidy};
 
-// These two stand outside the workspace, and use its crates.
+// These two crates are outside the workspace, but depend on it.
 const COMPARISON: &str = "--manifest-path=bench/Cargo.toml";
 const FUZZ: &str = "--manifest-path=fuzz/Cargo.toml";
 
@@ -18,12 +18,11 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     say("ci: tidy");
     tidy::run(root)?;
     say("ci: lints");
-    // All targets include the examples.
     lint(root, &["--workspace", "--locked"])?;
     say("ci: bench and fuzz");
     let target = std::env::var("CARGO_TARGET_DIR");
     let shared = format!("--target-dir={}", target.as_deref().unwrap_or("target"));
-    // Not `--locked`: their lock files name the release of the workspace, which may be a new one.
+    // Not `--locked`: their lock files contain the workspace's version, which may just have changed.
     lint(root, &[COMPARISON, &shared])?;
     cargo(
         root,

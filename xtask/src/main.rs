@@ -1,4 +1,4 @@
-//! Chores behind one entry point: `cargo xtask CHORE`.
+//! Development tasks: `cargo xtask TASK`.
 
 mod ci;
 mod mutants;
@@ -10,44 +10,55 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result, bail};
 
 const HELP: &str = "\
-cargo xtask CHORE
+cargo xtask TASK
 
-  ci              formatting, tidy and lints, also of bench/
-  tidy            the law of the layers, links between docs, forgotten files
-  mutants [NAME…] plants mistakes in a copy of the code; the simulator must find each
-  sim ARGS…       the simulator, of storage and of a cluster; a failure says how to replay it
+  test [ARGS…]    run all tests, with cargo-nextest if it is installed
+  ci              check formatting, tidy and lints, also of bench/ and fuzz/
+  tidy            check the layers, links between docs, file sizes and forgotten files
+  mutants [NAME…] plant bugs in a copy of the code; the simulator must find each
+  sim ARGS…       run the simulator; a failure prints the command that replays it
 ";
 
 fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
-    let chore = args.next().unwrap_or_default();
+    let task = args.next().unwrap_or_default();
     let rest: Vec<String> = args.collect();
-    match run(&chore, &rest) {
+    match run(&task, &rest) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(&format!("xtask {chore}: {error:#}"));
+            say(&format!("xtask {task}: {error:#}"));
             ExitCode::FAILURE
         }
     }
 }
 
-fn run(chore: &str, rest: &[String]) -> Result<()> {
-    match chore {
+fn run(task: &str, rest: &[String]) -> Result<()> {
+    match task {
+        "test" => test(&root(), rest),
         "ci" => ci::run(&root()),
         "mutants" => mutants::run(&root(), rest),
         "tidy" => tidy::run(&root()),
         "sim" => cargo(&root(), &["run", "--quiet", "--package", "sim", "--"], rest),
-        _ => bail!("no such chore\n\n{HELP}"),
+        _ => bail!("no such task\n\n{HELP}"),
     }
 }
 
-/// The workspace's root directory.
+/// Runs all tests. Nextest is faster because it overlaps tests that wait, but it does not run doc tests.
+fn test(root: &Path, args: &[String]) -> Result<()> {
+    let nextest = cargo_command().args(["nextest", "--version"]).output()?;
+    if !nextest.status.success() {
+        return cargo(root, &["test", "--workspace"], args);
+    }
+    cargo(root, &["nextest", "run", "--workspace"], args)?;
+    cargo(root, &["test", "--workspace", "--doc"], args)
+}
+
 fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here).to_owned()
 }
 
-/// Runs cargo in `root` and fails when it does.
+/// Runs cargo in `root`, and returns an error if it fails.
 fn cargo(root: &Path, args: &[&str], more: &[String]) -> Result<()> {
     let status = cargo_command()
         .args(args)
@@ -61,7 +72,8 @@ fn cargo(root: &Path, args: &[&str], more: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Cargo without what `cargo xtask` says about this package: build scripts that look at it would run again.
+/// Returns a cargo command without the package variables that `cargo xtask` inherits. Build scripts that read them
+/// would run again.
 fn cargo_command() -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in std::env::vars_os() {
@@ -75,11 +87,8 @@ fn cargo_command() -> Command {
     cargo
 }
 
-/// One line for the person at the terminal.
-#[expect(
-    clippy::print_stderr,
-    reason = "a chore talks to the terminal that started it"
-)]
+/// Prints a line to stderr.
+#[expect(clippy::print_stderr, reason = "this is a command-line tool")]
 fn say(line: &str) {
     eprintln!("{line}");
 }

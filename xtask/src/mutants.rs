@@ -1,7 +1,5 @@
-//! The mutation gate: plants real mistakes in a copy of the code that promises rest on, and fails unless the
-//! simulator finds every one of them. The shipped code carries no hook for it.
-//!
-//! The copy is built once, with a switch for each mistake.
+//! Mutation testing of the simulator: plants realistic bugs in a copy of the code, and fails unless the simulator
+//! finds each of them. The copy is built once, with a switch for each mutant; the shipped code has no hooks.
 
 mod access;
 mod cluster;
@@ -10,7 +8,8 @@ mod gossip;
 mod new_topics;
 mod plant;
 mod replicas;
-mod table;
+mod seeds;
+mod storage;
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -23,68 +22,43 @@ use anyhow::{Result, bail, ensure};
 
 use crate::say;
 
-/// One planted mistake.
+/// The simulator's scenarios, and the mutants that each must find.
+const SCENARIOS: [(&str, &[Mutant]); 6] = [
+    ("quick", storage::MUTANTS),
+    ("quick-cluster", cluster::MUTANTS),
+    ("replicas", replicas::MUTANTS),
+    ("gossip", gossip::MUTANTS),
+    ("new-topics", new_topics::MUTANTS),
+    ("access", access::MUTANTS),
+];
+/// A mutant that hangs the simulator counts as not caught.
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
+/// The most seeds to try for one mutant. A run ends at the first violation.
+const SEEDS_MAX: u64 = 400;
+
+/// A planted bug.
 struct Mutant {
     name: &'static str,
-    /// Below `crates/`.
+    /// Relative to `crates/`.
     file: &'static str,
-    /// Must occur exactly once in the file, inside a function; how it is broken into lines does not matter.
+    /// Must occur exactly once in the file, inside a function. White space is ignored.
     find: &'static str,
     replace: &'static str,
-    /// Ids of the invariants that may catch it.
+    /// The ids of the invariants that may catch it.
     caught_by: &'static [&'static str],
-    /// Who has made the mistake, or why one would.
+    /// The reason why the bug is plausible, or its effect.
     why: &'static str,
-}
-
-/// What the simulator runs to find a mistake.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sample {
-    /// The log on a disk.
-    Storage,
-    /// Nodes without their brokers.
-    Cluster,
-    /// Whole brokers with replicated partitions.
-    Replicas {
-        /// How many seeds.
-        seeds: u64,
-    },
-    /// Whole brokers with a gossiped topic.
-    Gossip {
-        /// The first seed.
-        first: u64,
-        /// How many seeds.
-        seeds: u64,
-    },
-    /// Whole brokers that create topics without a majority.
-    NewTopics {
-        /// How many seeds.
-        seeds: u64,
-    },
-    /// Whole brokers whose users lose their rights.
-    Access {
-        /// How many seeds.
-        seeds: u64,
-    },
 }
 
 /// A run of the simulator.
 #[derive(Clone, Copy)]
 struct Check {
-    sample: Sample,
-    /// Its number and what it is. What finds the mistakes must find nothing without them.
-    mistake: Option<(u32, &'static Mutant)>,
+    scenario: &'static str,
+    /// The mutant and the number of its switch. Without a mutant, the run must find nothing.
+    mutant: Option<(u32, &'static Mutant)>,
 }
 
-/// The crates whose mistakes the storage sample finds.
-const STORAGE: [&str; 2] = ["base/wire/", "storage/seglog/"];
-/// A mutant may hang instead of failing; that counts as not caught.
-const RUN_LIMIT: Duration = Duration::from_secs(400);
-/// How many runs of whole brokers have to find a mistake. Most are found by one of the first few, and the run ends
-/// there; some need a rare mix of faults.
-const SEEDS: u64 = 200;
-
-/// All mutants, or those whose names are given.
+/// Checks the named mutants, or all of them if `names` is empty.
 pub(crate) fn run(root: &Path, names: &[String]) -> Result<()> {
     let chosen: Vec<Check> = all()
         .filter(|check| names.is_empty() || check.is_named(names))
@@ -95,57 +69,33 @@ pub(crate) fn run(root: &Path, names: &[String]) -> Result<()> {
         names.join(" or ")
     );
     let started = Instant::now();
-    let binary = copy::build(root, all().filter_map(|check| check.mistake))?;
-    say(&format!("built in {:?}", started.elapsed()));
-    let samples = [
-        Sample::Storage,
-        Sample::Cluster,
-        Sample::Replicas { seeds: 1 },
-        Sample::Gossip { first: 1, seeds: 1 },
-        Sample::NewTopics { seeds: 1 },
-        Sample::Access { seeds: 1 },
-    ];
-    let without = samples.map(|sample| Check {
-        sample,
-        mistake: None,
+    let binary = copy::build(root, all().filter_map(|check| check.mutant))?;
+    say(&format!("built in {:.0?}", started.elapsed()));
+    let controls = SCENARIOS.map(|(scenario, _)| Check {
+        scenario,
+        mutant: None,
     });
     let count = chosen.len();
-    let survivors = check_all(&binary, without.into_iter().chain(chosen).collect());
+    let survivors = check_all(&binary, controls.into_iter().chain(chosen).collect());
     ensure!(survivors.is_empty(), "{}", survivors.join("\n"));
     say(&format!(
-        "{count} mutants, all caught, in {:?}",
+        "{count} mutants, all caught, in {:.0?}",
         started.elapsed()
     ));
     Ok(())
 }
 
 fn all() -> impl Iterator<Item = Check> {
-    let below = table::MUTANTS.iter().chain(cluster::MUTANTS);
-    let below = below.map(|mutant| (mutant.sample(), mutant));
-    let replicas = replicas::MUTANTS.iter();
-    let replicas = replicas.map(|mutant| (Sample::Replicas { seeds: SEEDS }, mutant));
-    let gossip = gossip::MUTANTS.iter();
-    let gossip = gossip.map(|mutant| {
-        let (first, seeds) = (gossip::first_seed(mutant), SEEDS);
-        (Sample::Gossip { first, seeds }, mutant)
-    });
-    let new_topics = new_topics::MUTANTS.iter();
-    let new_topics = new_topics.map(|mutant| (Sample::NewTopics { seeds: SEEDS }, mutant));
-    let access = access::MUTANTS.iter();
-    let access = access.map(|mutant| (Sample::Access { seeds: SEEDS }, mutant));
-    below
-        .chain(replicas)
-        .chain(gossip)
-        .chain(new_topics)
-        .chain(access)
-        .zip(1..)
-        .map(|((sample, mutant), number)| Check {
-            sample,
-            mistake: Some((number, mutant)),
-        })
+    let mutants = SCENARIOS
+        .into_iter()
+        .flat_map(|(scenario, mutants)| mutants.iter().map(move |mutant| (scenario, mutant)));
+    mutants.zip(1..).map(|((scenario, mutant), number)| Check {
+        scenario,
+        mutant: Some((number, mutant)),
+    })
 }
 
-/// Runs all checks, as many at a time as there are cores, and returns what went wrong.
+/// Runs the checks on all cores, and returns their failures.
 fn check_all(binary: &Path, checks: VecDeque<Check>) -> Vec<String> {
     let checks = Mutex::new(checks);
     let next = || {
@@ -173,64 +123,58 @@ fn check_all(binary: &Path, checks: VecDeque<Check>) -> Vec<String> {
     })
 }
 
-impl Sample {
-    /// What the simulator is told.
-    fn arguments(self) -> String {
-        match self {
-            Self::Storage => "quick".to_owned(),
-            Self::Cluster => "quick-cluster".to_owned(),
-            Self::Replicas { seeds } => format!("replicas --seed 1 --seeds {seeds}"),
-            Self::Gossip { first, seeds } => format!("gossip --seed {first} --seeds {seeds}"),
-            Self::NewTopics { seeds } => format!("new-topics --seed 1 --seeds {seeds}"),
-            Self::Access { seeds } => format!("access --seed 1 --seeds {seeds}"),
-        }
-    }
-}
-
 impl Check {
     fn is_named(&self, names: &[String]) -> bool {
-        self.mistake
+        self.mutant
             .is_some_and(|(_, mutant)| names.iter().any(|name| name == mutant.name))
     }
 
     fn run(self, binary: &Path) -> Result<()> {
-        let number = self.mistake.map_or(0, |(number, _)| number);
-        let output = simulate(binary, self.sample, number);
-        let Some((_, mutant)) = self.mistake else {
-            let output = output?;
+        let Some((number, mutant)) = self.mutant else {
+            let output = simulate(binary, &self.arguments(1), 0)?;
             ensure!(
                 output.status.success(),
-                "without a mistake the simulator finds one:\n{}",
+                "the simulator finds a violation without a mutant:\n{}",
                 text(&output)
             );
-            say(&format!("nothing planted, {:?}: passes", self.sample));
+            say(&format!("{} passes without a mutant", self.scenario));
             return Ok(());
         };
-        mutant.judge(&output?)
+        let started = Instant::now();
+        let known = seeds::KNOWN.iter().find(|(name, _)| *name == mutant.name);
+        let known = known.map(|(_, arguments)| simulate(binary, arguments, number));
+        let output = match known.transpose()? {
+            Some(output) if mutant.judge(&output).is_ok() => output,
+            _ => simulate(binary, &self.arguments(SEEDS_MAX), number)?,
+        };
+        let invariant = mutant.judge(&output)?;
+        let output = text(&output);
+        let replay = output.lines().find_map(|line| line.split_once("sim -- "));
+        say(&format!(
+            "{}: caught by {invariant} in {:.1?} ({})",
+            mutant.name,
+            started.elapsed(),
+            replay.unwrap_or_default().1
+        ));
+        Ok(())
+    }
+
+    fn arguments(&self, seeds: u64) -> String {
+        format!("{} --seed 1 --seeds {seeds}", self.scenario)
     }
 }
 
 impl Mutant {
-    /// What finds a mistake below the brokers.
-    fn sample(&self) -> Sample {
-        let is_in = |name: &&str| self.file.starts_with(name);
-        if STORAGE.iter().any(is_in) {
-            Sample::Storage
-        } else {
-            Sample::Cluster
-        }
-    }
-
-    /// Whether the simulator's answer is the right one.
-    fn judge(&self, output: &Output) -> Result<()> {
-        let said = text(output);
-        let first = said
+    /// Returns the id of the violated invariant, if it is an expected one.
+    fn judge(&self, output: &Output) -> Result<String> {
+        let report = text(output);
+        let first = report
             .lines()
             .find(|line| line.contains("is broken"))
             .unwrap_or_default();
         ensure!(
             output.status.code() == Some(1) && !first.is_empty(),
-            "{}: NOT CAUGHT ({})\n{said}",
+            "{}: NOT CAUGHT ({})\n{report}",
             self.name,
             self.why
         );
@@ -241,24 +185,23 @@ impl Mutant {
             self.name,
             self.caught_by
         );
-        say(&format!("{}: caught by {id}", self.name));
-        Ok(())
+        Ok(id.to_owned())
     }
 }
 
-/// Runs a sample, for at most [`RUN_LIMIT`].
-fn simulate(binary: &Path, sample: Sample, mistake: u32) -> Result<Output> {
+/// Runs the simulator with mutant `number` switched on, or with none if it is 0.
+fn simulate(binary: &Path, arguments: &str, number: u32) -> Result<Output> {
     let mut child = Command::new(binary)
-        .args(sample.arguments().split(' '))
-        .env(plant::SWITCH, mistake.to_string())
+        .args(arguments.split(' '))
+        .env(plant::SWITCH, number.to_string())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;
     let started = Instant::now();
     while child.try_wait()?.is_none() {
-        if started.elapsed() > RUN_LIMIT {
+        if started.elapsed() > RUN_TIMEOUT {
             child.kill()?;
-            bail!("mistake {mistake} makes {sample:?} hang");
+            bail!("`sim {arguments}` hangs with mutant {number}");
         }
         thread::sleep(Duration::from_millis(20));
     }
@@ -278,9 +221,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_mistake_can_still_be_planted() {
+    fn every_mutant_can_still_be_planted() {
         let crates = crate::root().join("crates");
-        for (number, mutant) in all().filter_map(|check| check.mistake) {
+        for (number, mutant) in all().filter_map(|check| check.mutant) {
             let text = std::fs::read_to_string(crates.join(mutant.file)).unwrap();
             let planted = plant::plant(&text, &[(number, mutant)]);
             assert!(planted.is_ok(), "{}: {planted:?}", mutant.name);

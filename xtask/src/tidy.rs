@@ -1,5 +1,5 @@
-//! What a compiler does not check: the law of the layers, links between docs, forgotten files,
-//! sizes, words that must not stand in the sources, and debug output in log lines.
+//! Checks that the compiler cannot do: layers, links between docs, forgotten files, file sizes, and debug output in log
+//! lines.
 
 mod docs;
 mod layers;
@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::say;
 
-/// Runs every check and fails with all that was found.
+/// Runs all checks, and prints every problem.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let mut found = Vec::new();
     found.extend(layers::check(root)?);
@@ -26,12 +26,12 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         say(line);
     }
     if !found.is_empty() {
-        bail!("{} things are out of place", found.len());
+        bail!("{} problems found", found.len());
     }
     Ok(())
 }
 
-/// Every file under `dir` with this extension, sorted, build products left out.
+/// Lists the files with this extension under `dir`, sorted. Skips `target` and hidden directories.
 fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut open = vec![dir.to_owned()];
@@ -59,7 +59,7 @@ fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
 }
 
-/// The path as a person would name it from the root.
+/// Formats a path relative to `root`.
 fn shown(root: &Path, path: &Path) -> String {
     path.strip_prefix(root)
         .unwrap_or(path)
@@ -69,9 +69,8 @@ fn shown(root: &Path, path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    /// The whole house is tidy; so `cargo test` tells too.
     #[test]
-    fn the_house_is_tidy() {
+    fn the_workspace_is_tidy() {
         super::run(&crate::root()).unwrap();
     }
 }

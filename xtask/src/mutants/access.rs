@@ -1,4 +1,4 @@
-//! The mistakes planted in how changes are authorized.
+//! Mutants in the authorization of changes.
 
 use super::Mutant;
 
@@ -9,7 +9,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "!self.enable_guards(&catalog, &command).await",
         replace: "true",
         caught_by: &["A1"],
-        why: "the right was checked a moment ago, against the newest catalog",
+        why: "the right was checked against the newest catalog, but is revoked before the command commits",
     },
     Mutant {
         name: "a-guard-leaves-out-the-rules",
@@ -17,6 +17,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "Basis::AccountAndRules(user.to_owned())",
         replace: "Basis::Account(user.to_owned())",
         caught_by: &["A1"],
-        why: "rights end when a user is deleted or its token is revoked",
+        why: "only deleting a user or revoking a token is taken to end a right",
     },
 ];

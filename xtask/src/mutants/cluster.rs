@@ -1,4 +1,4 @@
-//! The mistakes planted in what nodes agree on and how they know of each other.
+//! Mutants in Raft, the catalog and membership.
 
 use super::Mutant;
 
@@ -18,7 +18,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "self.writer.submit(vec![Change::Put(Key::Vote, sealed(vote))], \
                   Box::new(|_| {})); Ok(())",
         caught_by: &["M5"],
-        why: "after a power cut the same voter elects a second leader",
+        why: "after a power cut, the same voter elects a second leader",
     },
     Mutant {
         name: "entries-answered-before-sync",
@@ -26,7 +26,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "self.writer.submit(changes, Box::new(done));",
         replace: "self.writer.submit(changes, Box::new(|_| {})); done(Ok(()));",
         caught_by: &["M5", "E3", "E5", "E6"],
-        why: "what a majority took lies in page caches, and the power fails everywhere at once",
+        why: "entries that a majority accepted are only in page caches when all nodes lose power",
     },
     Mutant {
         name: "start-not-written-down-before-it-registers",
@@ -34,7 +34,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "self.save(identity.clone()).await?;",
         replace: "",
         caught_by: &["M5"],
-        why: "a crash between asking and hearing makes a node a stranger to its own cluster",
+        why: "a crash between the request and its response locks a node out of its own cluster",
     },
     Mutant {
         name: "fresh-read-from-here",
@@ -43,7 +43,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "if self.inner.engine.get().is_some() { return Ok(self.view()); } \
                   let index = self.inner.read_index().await?;",
         caught_by: &["M4"],
-        why: "what this node has is new enough until somebody asks right after a change elsewhere",
+        why: "a local read misses a change that another node has just acknowledged",
     },
     Mutant {
         name: "read-index-without-a-quorum",
@@ -53,7 +53,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                   if let Some(applied) = here { return Response::ReadFrom(applied); } \
                   let read = running.raft.get_read_linearizer(ReadPolicy::ReadIndex);",
         caught_by: &["M4"],
-        why: "a leader that was cut off answers for a cluster that has another one by now",
+        why: "a partitioned leader serves reads after the cluster has elected another one",
     },
     Mutant {
         name: "proposal-takes-effect-twice",
@@ -62,7 +62,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "if let Some(answer) = self.recent.answer(&proposal.id, &self.catalog)\
                   .filter(|_| false) {",
         caught_by: &["M1"],
-        why: "the first answer was lost, so it was asked again",
+        why: "a request is retried after its response was lost",
     },
     Mutant {
         name: "election-forced-instead-of-handing-over",
@@ -70,7 +70,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let asked = running.raft.trigger().transfer_leader(to.0).await;",
         replace: "let _ = to; let asked = running.raft.trigger().elect(false).await;",
         caught_by: &["V2", "B2"],
-        why: "an election does not make the preferred node win; it only makes everybody wait",
+        why: "a forced election stalls the cluster, and does not make the preferred node win",
     },
     Mutant {
         name: "followers-vote-at-once",
@@ -78,7 +78,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "ChangeMembers::AddNodes(nodes.collect())",
         replace: "ChangeMembers::AddVoters(nodes.collect())",
         caught_by: &["B3", "V1"],
-        why: "a voter that has nothing yet, and one too many: of two that vote, nobody can do without it",
+        why: "an empty voter makes two voters, and then neither may fail",
     },
     Mutant {
         name: "handed-over-to-the-highest-id",
@@ -86,7 +86,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let is_preferred = heir.node() > me.node() && self.is_steady(heir);",
         replace: "let is_preferred = heir.node() > me.node();",
         caught_by: &["B1"],
-        why: "a node that comes and goes takes leadership along each time",
+        why: "a flapping node takes the leadership each time it returns",
     },
     Mutant {
         name: "deaf-leader-keeps-talking",
@@ -94,7 +94,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let deaf = unheard.checked_sub(self.timings.deaf);",
         replace: "let deaf = unheard.checked_sub(Duration::MAX);",
         caught_by: &["B2", "V1"],
-        why: "its signs of life reach all who could replace it: Cloudflare, 2020",
+        why: "heartbeats of a leader that cannot commit prevent an election: Cloudflare, 2020",
     },
     Mutant {
         name: "old-copy-let-in",
@@ -102,7 +102,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if !start.known_boots.contains(&node.boot) {",
         replace: "if false {",
         caught_by: &["M3"],
-        why: "a data directory from a backup votes again, with a log that others have gone beyond",
+        why: "a data directory restored from a backup votes again with a stale log",
     },
     Mutant {
         name: "removed-id-let-in",
@@ -110,7 +110,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if self.is_removed(id) { return Err(Refusal::Removed(id)); }",
         replace: "",
         caught_by: &["M3"],
-        why: "what was addressed to the one that is gone reaches another",
+        why: "a message for a removed node reaches its successor",
     },
     Mutant {
         name: "empty-disk-keeps-its-name",
@@ -118,7 +118,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "node.disk = node.disk.saturating_add(1);",
         replace: "",
         caught_by: &["M3", "E1", "E3", "B3", "V1"],
-        why: "a voter that forgot its votes gives them again: two majorities",
+        why: "a voter that forgot its votes votes again, which allows two majorities",
     },
     Mutant {
         name: "fence-hits-the-next-start",
@@ -126,7 +126,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if node.incarnation != seen || node.awaits_disk && !fenced {",
         replace: "if node.awaits_disk && !fenced { let _ = seen;",
         caught_by: &["M9"],
-        why: "a verdict on the process that died is carried out on the one that replaced it",
+        why: "a failure report about a dead process is applied to its replacement",
     },
     Mutant {
         name: "topic-identity-used-again",
@@ -134,7 +134,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if self.is_deleted(new.id) {",
         replace: "if false {",
         caught_by: &["M2", "M1"],
-        why: "a late copy of the request brings a deleted topic back, with its old records",
+        why: "a delayed duplicate of the request brings back a deleted topic with its records",
     },
     Mutant {
         name: "partition-changed-by-who-saw-an-older-state",
@@ -142,7 +142,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if state.epoch != expected_epoch {",
         replace: "if state.epoch < expected_epoch {",
         caught_by: &["M9"],
-        why: "two controllers, each right about what it saw",
+        why: "two controllers act, each on its own view",
     },
     Mutant {
         name: "placed-on-a-node-that-is-down",
@@ -150,7 +150,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let up = willing.filter(|node| !node.fenced && !node.awaits_disk);",
         replace: "let up = willing.filter(|node| !node.awaits_disk);",
         caught_by: &["M8"],
-        why: "a new topic that nobody can write to",
+        why: "a new topic has no leader that accepts writes",
     },
     Mutant {
         name: "last-start-is-not-heard",
@@ -158,7 +158,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "id.process() <= known.process",
         replace: "id.process() < known.process",
         caught_by: &["G1"],
-        why: "a node is down to all others although the catalog has its start",
+        why: "a node stays down for its peers although the catalog has registered its boot",
     },
     Mutant {
         name: "later-start-does-not-win",
@@ -166,6 +166,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "self > adversary",
         replace: "self < adversary",
         caught_by: &["M3", "G1"],
-        why: "a node that has started again stays down to all who knew it before",
+        why: "a restarted node stays down for the peers that knew its previous boot",
     },
 ];

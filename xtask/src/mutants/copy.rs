@@ -1,4 +1,4 @@
-//! The copy of the code that mistakes are planted in.
+//! Builds the copy of the workspace that contains the mutants.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -9,19 +9,19 @@ use anyhow::{Context, Result, ensure};
 use super::{Mutant, plant, text};
 use crate::cargo_command;
 
-/// The copy's simulator, named apart from the real one, with which it shares the target directory.
+/// The copy's simulator. It shares the target directory with the real one, so it needs another name.
 const BINARY: &str = "sim-mutant";
-/// Where the copied crates are, below the copy's root. Not `crates`: cargo knows a crate by its path
-/// in the workspace, and would take the copy, being newer, for the build of the real one.
+/// The folder of the copied crates. Cargo identifies a crate by its path in the workspace, so under `crates` it would
+/// mistake the copy's artifacts for those of the real crates.
 const FOLDER: &str = "planted";
-/// An empty test of the simulator. Beside a test cargo builds libraries with the features that the tests of all
-/// crates want, so it finds them built.
+/// An empty test target. Building a test makes cargo resolve features as for `cargo test --workspace`, so that it
+/// reuses the dependencies built for that.
 const TEST: &str = "none";
 
-/// Copies the code, plants all mistakes in it, and builds its simulator.
+/// Copies the code, plants all mutants, and builds the simulator. Returns the binary's path.
 pub(super) fn build(
     root: &Path,
-    mistakes: impl Iterator<Item = (u32, &'static Mutant)>,
+    mutants: impl Iterator<Item = (u32, &'static Mutant)>,
 ) -> Result<PathBuf> {
     // target/PROFILE/xtask
     let here = std::env::current_exe()?;
@@ -39,7 +39,7 @@ pub(super) fn build(
     change(&crates.join("base/model/src/lib.rs"), |text| {
         Ok(text.to_owned() + &plant::switch())
     })?;
-    plant_all(&crates, &mistakes.collect::<Vec<_>>())?;
+    plant_all(&crates, &mutants.collect::<Vec<_>>())?;
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     fs::write(copy.join("Cargo.toml"), moved(&manifest))?;
     symlink(root.join("patches"), copy.join("patches"))?;
@@ -48,12 +48,12 @@ pub(super) fn build(
     Ok(target.join("debug").join(BINARY))
 }
 
-fn plant_all(crates: &Path, mistakes: &[(u32, &Mutant)]) -> Result<()> {
-    let mut files: Vec<&str> = mistakes.iter().map(|(_, mutant)| mutant.file).collect();
+fn plant_all(crates: &Path, mutants: &[(u32, &Mutant)]) -> Result<()> {
+    let mut files: Vec<&str> = mutants.iter().map(|(_, mutant)| mutant.file).collect();
     files.sort_unstable();
     files.dedup();
     for file in files {
-        let of_file = mistakes.iter().filter(|(_, mutant)| mutant.file == file);
+        let of_file = mutants.iter().filter(|(_, mutant)| mutant.file == file);
         let of_file: Vec<_> = of_file.copied().collect();
         change(&crates.join(file), |text| plant::plant(text, &of_file))?;
     }
@@ -74,7 +74,7 @@ fn compile(copy: &Path, target: &Path) -> Result<()> {
         ])
         .env("CARGO_TARGET_DIR", target)
         .env("CARGO_INCREMENTAL", "0")
-        // There is more to run than to build, but for the largest crate.
+        // Optimising pays off in run time, except for the largest crate.
         .env("CARGO_PROFILE_DEV_OPT_LEVEL", "1")
         .args(["--config", "profile.dev.package.broker.opt-level=0"])
         .current_dir(copy)
@@ -82,7 +82,7 @@ fn compile(copy: &Path, target: &Path) -> Result<()> {
         .context("start cargo")?;
     ensure!(
         output.status.success(),
-        "the copy with the mistakes does not build:\n{}",
+        "the copy with the mutants does not build:\n{}",
         text(&output)
     );
     Ok(())
@@ -94,13 +94,13 @@ fn change(path: &Path, how: impl FnOnce(&str) -> Result<String>) -> Result<()> {
     Ok(fs::write(path, how(&pristine)?)?)
 }
 
-/// The simulator's manifest with its binary called [`BINARY`].
+/// Returns the simulator's manifest with its binary renamed to [`BINARY`].
 fn renamed(manifest: &str) -> String {
     let text = manifest.replacen("[package]", "[package]\nautobins = false", 1);
     text + &format!("\n[[bin]]\nname = \"{BINARY}\"\npath = \"src/main.rs\"\n")
 }
 
-/// The workspace's manifest for [`FOLDER`].
+/// Returns the workspace's manifest with its members in [`FOLDER`].
 fn moved(manifest: &str) -> String {
     manifest
         .replacen("\"xtask\",", "", 1)

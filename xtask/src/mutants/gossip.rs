@@ -1,18 +1,9 @@
-//! The mistakes planted in how gossiped topics are written, spread and read.
+//! Mutants in the writing, dissemination and reading of gossip topics.
 
 use super::Mutant;
 
 const LOGS: &str = "broker/src/gossip/logs.rs";
 const ORIGIN: &str = "broker/src/replica/origin.rs";
-
-/// Returns the seed at which the search for a mistake starts. Fewer than one seed in a hundred restarts a node at the
-/// moment that exposes a gap before a new epoch, so that search starts at a seed that is known to.
-pub(super) fn first_seed(mutant: &Mutant) -> u64 {
-    match mutant.name {
-        "new-epoch-fits-whatever-is-missing" => 201,
-        _ => 1,
-    }
-}
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -21,7 +12,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let elsewhere = self.recover_own_log(topic, &log).await;",
         replace: "let elsewhere = Offset::ZERO;",
         caught_by: &["G1", "G2", "G4", "G6"],
-        why: "Riak kv679: a disk that forgot, and places that are given twice",
+        why: "Riak kv679: a node that lost its disk assigns the same offsets twice",
     },
     Mutant {
         name: "emptied-node-leaves-its-old-messages-to-others",
@@ -29,7 +20,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "while log.synced_end() < end {",
         replace: "while log.synced_end() < end && false {",
         caught_by: &["G4", "G6"],
-        why: "the others have them, so why bother",
+        why: "other nodes have the records, so recovering them looks unnecessary",
     },
     Mutant {
         name: "epoch-begins-within-the-last-one",
@@ -37,7 +28,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "OriginEpoch::after(previous_end.max(elsewhere), now)",
         replace: "OriginEpoch::after(Offset::ZERO, now)",
         caught_by: &["G1", "G4", "G5", "G7"],
-        why: "the clock has always moved on since the last start, except when it has not",
+        why: "the clock is assumed to have advanced since the last boot",
     },
     Mutant {
         name: "new-epoch-fits-whatever-is-missing",
@@ -45,7 +36,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "start.previous_end <= end",
         replace: "(start.previous_end <= end || true)",
         caught_by: &["G4", "G7"],
-        why: "an epoch leaves offsets out anyway",
+        why: "a new epoch skips offsets anyway, so a gap looks harmless",
     },
     Mutant {
         name: "two-nodes-write-one-log",
@@ -53,7 +44,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "PartitionIndex(node.slot.0)",
         replace: "PartitionIndex(node.slot.0 / 2)",
         caught_by: &["G1", "G2", "G4", "G5", "G7"],
-        why: "what Cassandra calls a duplicate host id",
+        why: "Cassandra calls this a duplicate host id",
     },
     Mutant {
         name: "what-the-tree-missed-is-not-asked-for",
@@ -61,7 +52,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if *end <= log.end {",
         replace: "if *end <= log.end || true {",
         caught_by: &["G6"],
-        why: "gossip that has no memory loses what was sent while the network was cut",
+        why: "gossip without anti-entropy loses what was sent during a partition",
     },
     Mutant {
         name: "repair-begins-behind-the-first-missing-message",
@@ -69,7 +60,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let from = from.max(start).min(end);",
         replace: "let from = from.saturating_add(2_000).max(start).min(end);",
         caught_by: &["G4", "G6"],
-        why: "an end is one past the last, or is it the last?",
+        why: "off by one: the end offset is exclusive",
     },
     Mutant {
         name: "retry-is-another-message",
@@ -77,7 +68,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if let Some(original) = judged? {",
         replace: "if let Some(original) = judged?.filter(|_| !self.is_origin_log()) {",
         caught_by: &["G2", "G7"],
-        why: "the answer was lost, and the message was not",
+        why: "the response was lost, but the message was written",
     },
     Mutant {
         name: "cut-off-start-takes-nothing",
@@ -85,7 +76,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "true => self.node.registration.check_alone()?,",
         replace: "true => self.node.registration.check()?,",
         caught_by: &["G5"],
-        why: "a quorum is asked where none is needed",
+        why: "a quorum is required where none is needed",
     },
     Mutant {
         name: "start-of-an-epoch-moves-readers-to-the-end",
@@ -93,7 +84,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "_ if header.is_control => true,",
         replace: "_ if header.is_control => { self.next = self.end; true }",
         caught_by: &["G7"],
-        why: "it has nothing for readers, so go on behind it",
+        why: "a log without readable records is skipped",
     },
     Mutant {
         name: "offsets-left-out-are-damage",
@@ -101,7 +92,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "Some(next) if next.begins_epoch() => Source::Later(next),",
         replace: "Some(next) if next.begins_epoch() && false => Source::Later(next),",
         caught_by: &["G6", "G7", "S2"],
-        why: "every other log is without holes",
+        why: "other logs have no gaps, so this one is assumed to have none",
     },
     Mutant {
         name: "two-epochs-in-one-segment",
@@ -109,6 +100,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "has_room && first.stored.header.base <= end",
         replace: "has_room || first.stored.header.base > end",
         caught_by: &["G4", "G6", "G7", "S2", "G5"],
-        why: "the segment is not full yet",
+        why: "a segment is only rolled when it is full",
     },
 ];

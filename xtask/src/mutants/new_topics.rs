@@ -1,4 +1,4 @@
-//! The mistakes planted in how topics are created without a majority, and merged afterwards.
+//! Mutants in the creation and merging of provisional topics.
 
 use super::Mutant;
 
@@ -17,6 +17,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "node.provisional.put(entry);",
         replace: "drop(entry);",
         caught_by: &["G9"],
-        why: "the catalog lists all topics, except these",
+        why: "the catalog lists all topics except provisional ones",
     },
 ];

@@ -1,7 +1,7 @@
-//! Plants mistakes in a source text, each behind a switch, so that one build holds all of them.
+//! Plants mutants in source text, each behind a switch, so that one build contains all of them.
 //!
-//! The function that a mistake is in gets its body twice: as it is, and with the mistake. The text must be
-//! formatted, for the indentation tells where a body begins and ends.
+//! A mutated function gets one copy of its body per mutant, plus the original. The text must be formatted, because
+//! indentation marks the start and end of a body.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -10,16 +10,16 @@ use anyhow::{Context, Result, bail};
 
 use super::Mutant;
 
-/// Which mistake is switched on: its number, from 1 on.
+/// The environment variable with the number of the active mutant. Numbers start at 1.
 pub(super) const SWITCH: &str = "PLANTED";
 
-/// What `model` gets in the copy, for every crate there knows `model`.
+/// Returns the switch function. It is appended to `model`, on which every mutated crate depends.
 pub(super) fn switch() -> String {
     format!(
         "
 extern crate std;
 
-/// Whether this mistake is switched on.
+/// Whether this mutant is switched on.
 pub fn is_planted(number: u32) -> bool {{
     static PLANTED: std::sync::LazyLock<u32> = std::sync::LazyLock::new(|| {{
         std::env::var(\"{SWITCH}\").map_or(0, |number| number.parse().unwrap())
@@ -30,20 +30,17 @@ pub fn is_planted(number: u32) -> bool {{
     )
 }
 
-/// A function in a text.
+/// The position of a function in source text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Function {
     starts_at: usize,
-    /// The inside of its braces.
+    /// The byte range inside its braces.
     body: (usize, usize),
 }
 
-/// The text with all these numbered mistakes in it.
+/// Returns `text` with the numbered mutants planted.
 pub(super) fn plant(text: &str, mutants: &[(u32, &Mutant)]) -> Result<String> {
-    let piece = |from, to| {
-        text.get(from..to)
-            .context("functions with mistakes overlap")
-    };
+    let piece = |from, to| text.get(from..to).context("functions with mutants overlap");
     let mut functions: Vec<(Function, String)> = Vec::new();
     for (number, mutant) in mutants {
         let place = place(text, mutant)?;
@@ -61,20 +58,20 @@ pub(super) fn plant(text: &str, mutants: &[(u32, &Mutant)]) -> Result<String> {
     }
     functions.sort_by_key(|(function, _)| function.starts_at);
     let (mut planted, mut done) = (String::new(), 0);
-    for (function, mistakes) in functions {
+    for (function, mutants) in functions {
         let (start, end) = function.body;
         planted.push_str(piece(done, function.starts_at)?);
-        // The compiler does not know the switch.
+        // The switch is read at run time, so the function cannot stay `const`.
         let head = piece(function.starts_at, start)?.replacen("const fn", "fn", 1);
         let pristine = piece(start, end)?;
-        write!(planted, "{head}{mistakes}{{ {pristine} }}")?;
+        write!(planted, "{head}{mutants}{{ {pristine} }}")?;
         done = end;
     }
     planted.push_str(piece(done, text.len())?);
     Ok(planted)
 }
 
-/// Where the text that a mistake replaces is.
+/// Finds the one range that a mutant replaces.
 fn place(text: &str, mutant: &Mutant) -> Result<Range<usize>> {
     let places = occurrences(text, mutant.find);
     let [place] = places.as_slice() else {
@@ -88,7 +85,7 @@ fn place(text: &str, mutant: &Mutant) -> Result<Range<usize>> {
     Ok(place.clone())
 }
 
-/// The innermost function around a place.
+/// Finds the innermost function that contains `place`.
 fn function_around(text: &str, place: &Range<usize>) -> Option<Function> {
     let mut starts_at = 0;
     let mut innermost = None;
@@ -103,7 +100,7 @@ fn function_around(text: &str, place: &Range<usize>) -> Option<Function> {
     innermost
 }
 
-/// Where the body begins and ends of the function whose first line starts there.
+/// Finds the body of the function whose first line is at `starts_at`.
 fn body_from(text: &str, starts_at: usize, margin: usize) -> Option<(usize, usize)> {
     let mut at = starts_at;
     let mut opened = None;
@@ -133,7 +130,7 @@ fn is_function(line: &str) -> bool {
     words.next() == Some("fn")
 }
 
-/// Where `find` stands in `text`, whatever white space is in either.
+/// Finds all occurrences of `find` in `text`, ignoring white space.
 fn occurrences(text: &str, find: &str) -> Vec<Range<usize>> {
     let Some(first) = find.chars().next() else {
         return Vec::new();
@@ -144,7 +141,7 @@ fn occurrences(text: &str, find: &str) -> Vec<Range<usize>> {
         .collect()
 }
 
-/// Where `find` ends if it begins at `start`.
+/// Returns the end of the match if `find` occurs at `start`.
 fn matched_to(text: &str, start: usize, find: &str) -> Option<usize> {
     let mut rest = text.get(start..)?;
     for letter in find.chars().filter(|letter| !letter.is_whitespace()) {
@@ -183,7 +180,7 @@ impl It {
     }
 
     #[test]
-    fn a_function_has_its_body_with_each_mistake_and_without() {
+    fn a_function_has_its_body_with_each_mutant_and_without() {
         let (plus, two) = (mutant("first()+", "first() -"), mutant("2", "3"));
         let planted = plant(TEXT, &[(1, &plus), (2, &two)]).unwrap();
         let words: Vec<&str> = planted.split_whitespace().collect();

@@ -1,5 +1,4 @@
-//! The mistakes planted in how partitions are replicated. Several were holes in Kafka's protocol, each with the
-//! proposal that closed it.
+//! Mutants in replication. Several were bugs in Kafka's protocol, and cite the KIP that fixed them.
 
 use super::Mutant;
 
@@ -22,7 +21,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             self.node.try_on_disk(move |store| partition.cut(store, partition.end(), any)).await?;
         }",
         caught_by: &["L1"],
-        why: "KIP-101: the follower has not heard yet that more is committed",
+        why: "KIP-101: the follower's high watermark lags behind the leader's",
     },
     Mutant {
         name: "older-epoch-fits",
@@ -30,7 +29,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if follower.end <= end && leader.epoch_before(follower.end)? == epoch {",
         replace: "if follower.end <= end && leader.epoch_before(follower.end)? >= epoch {",
         caught_by: &["L1", "L2", "L3"],
-        why: "KIP-279: after two quick failovers both logs have records that the other lacks",
+        why: "KIP-279: after two quick failovers, each log has records that the other lacks",
     },
     Mutant {
         name: "offset-alone-fits",
@@ -38,7 +37,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if follower.end <= end && leader.epoch_before(follower.end)? == epoch {",
         replace: "if follower.end <= end {",
         caught_by: &["L1", "L2", "L3"],
-        why: "KIP-320: the log was cut and has grown since, so the offset is there again",
+        why: "KIP-320: the log was truncated and has grown since, so the offset exists again",
     },
     Mutant {
         name: "reader-refused-by-a-replaced-leader",
@@ -46,7 +45,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "Some((id, epoch, 2..)) if wanted > end && !self.node.is_epoch_now(id, epoch).await => {",
         replace: "Some((id, epoch, 2..)) if wanted > end && !self.node.is_epoch_now(id, epoch).await && false => {",
         caught_by: &["L2"],
-        why: "KIP-320: the reader knows a later epoch than the leader that it asks",
+        why: "KIP-320: the reader knows a later epoch than the leader that it fetches from",
     },
     Mutant {
         name: "home-leads-though-out-of-sync",
@@ -54,7 +53,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let home = state.home().filter(|home| state.isr.contains(home));",
         replace: "let home = state.home();",
         caught_by: &["L5"],
-        why: "KIP-966: any replica is better than none, until somebody misses a record",
+        why: "KIP-966: an unclean election loses acknowledged records",
     },
     Mutant {
         name: "acknowledged-by-the-first-that-has-it",
@@ -62,7 +61,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if let Some(end) = ends.min() {",
         replace: "if let Some(end) = ends.max() {",
         caught_by: &["L1"],
-        why: "acks=1: fast, and gone with the leader",
+        why: "with acks=1, acknowledged records are lost with the leader",
     },
     Mutant {
         name: "asked-isr-does-not-count",
@@ -70,7 +69,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let counted = term.isr.iter().chain(&term.asked).chain(&term.joining);",
         replace: "let counted = term.isr.iter().chain(&term.joining);",
         caught_by: &["L1"],
-        why: "the cluster has agreed on the new ISR before the leader hears of it",
+        why: "the cluster agrees on the new ISR before the leader learns of it",
     },
     Mutant {
         name: "joins-the-isr-while-it-lacks-records",
@@ -78,7 +77,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let has_all = is_in || term.followers.end(*node) >= committed;",
         replace: "let has_all = true;",
         caught_by: &["L1"],
-        why: "it keeps up, and lacks only a little",
+        why: "a follower that lags only slightly is taken to be in sync",
     },
     Mutant {
         name: "serves-before-all-is-committed",
@@ -86,7 +85,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "term.is_some_and(|term| self.committed >= term.inherited)",
         replace: "term.is_some()",
         caught_by: &["L2", "L3"],
-        why: "the new leader does not know yet what readers of the last one have seen",
+        why: "a new leader does not know yet how far readers of the previous one have read",
     },
     Mutant {
         name: "next-leader-still-resigns",
@@ -94,7 +93,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "self.role.resigns.store(false, Ordering::Release); }",
         replace: "}",
         caught_by: &["V4"],
-        why: "it led before and handed over, and nobody told it that this is past",
+        why: "a leader that has transferred its leadership keeps acting as the leader",
     },
     Mutant {
         name: "producers-forgotten-at-failover",
@@ -102,7 +101,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "log.producers.record(&header, self.end());",
         replace: "",
         caught_by: &["L3"],
-        why: "only the leader judges sequence numbers, so why should a follower keep them",
+        why: "only the leader checks sequence numbers, so followers seem not to need them",
     },
     Mutant {
         name: "producers-remembered-after-a-cut",
@@ -110,7 +109,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "log.producers.roll_back(bounds.end);",
         replace: "",
         caught_by: &["L1", "L2", "L3"],
-        why: "a retry is told the offset of a record that is gone",
+        why: "a retry gets the offset of a record that was truncated",
     },
     Mutant {
         name: "late-write-is-acknowledged",
@@ -118,7 +117,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));",
         replace: "let moved: Option<Due> = None;",
         caught_by: &["L1", "L2"],
-        why: "made here: the next leader had committed another record at that offset",
+        why: "once a bug in Hark: the next leader had committed another record at that offset",
     },
     Mutant {
         name: "publisher-refused-by-a-replaced-leader",
@@ -126,7 +125,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if !is_by_content",
         replace: "if is_by_content || !is_by_content",
         caught_by: &["L3"],
-        why: "made here: a producer that had moved on was told that its sequence has a gap",
+        why: "once a bug in Hark: a producer that had moved on got an out-of-order error",
     },
     Mutant {
         name: "group-commits-are-on-one-disk",
@@ -134,6 +133,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "replica.append(store, batch, Acks::All, ())",
         replace: "replica.append(store, batch, Acks::Leader, ())",
         caught_by: &["C3"],
-        why: "small and often, so they should be quick",
+        why: "commits are small and frequent, which invites a weaker acknowledgement",
     },
 ];

@@ -1,4 +1,4 @@
-//! The planted mistakes.
+//! Mutants in the storage engine.
 
 use super::Mutant;
 
@@ -20,7 +20,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "ring.file.sync_data().map_err(fatal)?;",
         replace: "",
         caught_by: &["S1", "S2", "S3"],
-        why: "an ack out of the page cache: the default of several brokers, gone with the power",
+        why: "acknowledging from the page cache, as several brokers do by default, loses data in a power cut",
     },
     Mutant {
         name: "ack-after-a-failed-sync",
@@ -28,7 +28,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "ring.file.sync_data().map_err(fatal)?;",
         replace: "let _ = ring.file.sync_data();",
         caught_by: &["S1", "S2", "S4"],
-        why: "the error code of fsync is the one that is looked at least",
+        why: "the result of fsync is often ignored",
     },
     Mutant {
         name: "failed-sync-tried-again",
@@ -36,7 +36,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "ring.file.sync_data().map_err(fatal)?;",
         replace: "ring.file.sync_data().or_else(|_| ring.file.sync_data()).map_err(fatal)?;",
         caught_by: &["S1", "S2", "S4"],
-        why: "the pages of a failed sync are clean, so the second one succeeds: PostgreSQL, 2018",
+        why: "a failed sync leaves its pages clean, so a second one succeeds: PostgreSQL, 2018",
     },
     Mutant {
         name: "ack-before-sync",
@@ -48,7 +48,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "ring.file.sync_data().map_err(fatal)?; \
                   write_group(&*ring.file, &self.head, items, self.position, bytes).map_err(fatal)?;",
         caught_by: &["S1", "S2", "S3"],
-        why: "the sync of one group is taken for that of the next: pipelining gone wrong",
+        why: "pipelining mistakes the sync of one group for that of the next",
     },
     Mutant {
         name: "readable-before-sync",
@@ -58,7 +58,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                   item.partition.state.lock().end = stored.header.next(); } } \
                   journal.write(&items) }",
         caught_by: &["S2", "S3"],
-        why: "a reader acts on a record that the next power cut takes away",
+        why: "a reader acts on a record that the next power cut removes",
     },
     Mutant {
         name: "journal-name-not-synced",
@@ -66,7 +66,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "disk.sync_dir(JOURNAL_DIR).map_err(fatal)?;",
         replace: "",
         caught_by: &["S1", "S2", "S3", "S6"],
-        why: "a synced file without a durable name is not there after a crash",
+        why: "a synced file is lost in a crash unless its directory entry is durable",
     },
     Mutant {
         name: "segment-names-not-synced",
@@ -74,7 +74,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: ".try_for_each(|dir| self.disk.sync_dir(dir))",
         replace: ".try_for_each(|_| Ok(()))",
         caught_by: &["S2", "S3"],
-        why: "the same mistake one directory further down, seen only after the journal moved on",
+        why: "the same bug one directory down, visible only after the journal was recycled",
     },
     Mutant {
         name: "checkpoint-before-segment-sync",
@@ -82,7 +82,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "self.disk.sync_files(files, at_once)?;",
         replace: "",
         caught_by: &["S2", "S3"],
-        why: "a checkpoint that promises what only the page cache holds",
+        why: "a checkpoint covers data that is only in the page cache",
     },
     Mutant {
         name: "checkpoint-name-not-synced",
@@ -90,7 +90,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "log.disk.sync_dir(\"\").map_err(fatal)",
         replace: "Ok(())",
         caught_by: &["S2", "S3"],
-        why: "rename without a directory sync: the old checkpoint is back, its journal written over",
+        why: "after a rename without a directory sync, the old checkpoint returns with its journal overwritten",
     },
     Mutant {
         name: "journal-recycled-too-early",
@@ -98,7 +98,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "journal.make_room(needed, self.covered(), to_the_end)",
         replace: "journal.make_room(needed, self.flushing.lock().sequence + 1, to_the_end)",
         caught_by: &["S2", "S3"],
-        why: "flushed is not synced: the only durable copy is written over",
+        why: "flushed data is not synced yet, so the only durable copy is overwritten",
     },
     Mutant {
         name: "journal-file-made-again",
@@ -106,7 +106,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "Some(last.map_or(0, |last| last + 1))",
         replace: "Some(last.unwrap_or(0))",
         caught_by: &["S1", "S2", "S3"],
-        why: "a file made ahead gets the name of one that is in use",
+        why: "a preallocated file gets the name of one that is in use",
     },
     Mutant {
         name: "sent-taken-for-synced",
@@ -114,7 +114,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "file.begin_sending(unsent);",
         replace: "file.begin_sending(unsent); flushing.dirty.remove(&(partition.id, segment.base));",
         caught_by: &["S2", "S3"],
-        why: "the disk was told to begin, and nobody asks whether it has ended",
+        why: "writeback was started, but never awaited",
     },
     Mutant {
         name: "half-a-round-covered",
@@ -122,7 +122,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if flushed == Progress::Blocked { return Ok(flushed); }",
         replace: "if flushed == Progress::Blocked { flushing.sequence = round.sequence; return Ok(flushed); }",
         caught_by: &["S2", "S3"],
-        why: "some partitions of a group are flushed, and their bytes are free, so the group seems to be done",
+        why: "a group looks flushed when only some of its partitions are",
     },
     Mutant {
         name: "damage-cut-as-a-torn-tail",
@@ -131,7 +131,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "if let Some(later) = search.later(place, tail.next_sequence).map_err(failed)?\
                   .filter(|_| false) {",
         caught_by: &["S3"],
-        why: "a log cut at the first bad checksum loses acked records: half the field, FAST 2018",
+        why: "truncating at the first bad checksum loses acknowledged records: FAST 2018",
     },
     Mutant {
         name: "group-sequence-not-checked",
@@ -139,7 +139,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "&& group.head.sequence == sequence",
         replace: "",
         caught_by: &["S2", "S3"],
-        why: "a recycled file still holds sound groups of its last turn",
+        why: "a recycled file still holds valid groups from its previous use",
     },
     Mutant {
         name: "torn-number-used-again",
@@ -147,7 +147,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "tail.next_sequence + 1",
         replace: "tail.next_sequence",
         caught_by: &["S2", "S3"],
-        why: "what lies torn on the disk is later taken for the group that counts",
+        why: "a torn group stays on disk, and is later mistaken for the valid one",
     },
     Mutant {
         name: "torn-frames-taken",
@@ -155,7 +155,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "tail.drop_torn(disk)?;",
         replace: "",
         caught_by: &["S2", "S3"],
-        why: "the header is sound, so the write must have been: sectors land in any order",
+        why: "a valid header does not prove a complete write, because sectors land in any order",
     },
     Mutant {
         name: "replay-not-saved",
@@ -163,7 +163,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "self.save(Save::Always);",
         replace: "self.covered.store(tail.next_sequence + 1, Ordering::Release);",
         caught_by: &["S2", "S3"],
-        why: "recovery relies on what it read, and the ring is written over",
+        why: "recovery relies on data that it only read, and the journal is then overwritten",
     },
     Mutant {
         name: "served-from-the-page-cache",
@@ -173,7 +173,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "match Ok::<(), StoreError>(()) { \
                   Err(StoreError::Full) => { self.give_up_reserve()",
         caught_by: &["S2", "S3"],
-        why: "after a failed sync the system gives back what the disk does not hold",
+        why: "after a failed sync, reads return data that the disk does not hold",
     },
     Mutant {
         name: "written-before-the-first-checkpoint",
@@ -181,7 +181,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "Err(AppendError::Full) if self.has_begun() => {}",
         replace: "Err(AppendError::Full) => {}",
         caught_by: &["S2", "S3"],
-        why: "the number that a start leaves out looks like a lost group until a checkpoint covers it",
+        why: "the group number that a boot skips looks like a lost group until a checkpoint covers it",
     },
     Mutant {
         name: "checkpoint-covers-too-much",
@@ -189,7 +189,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let next_sequence = flushing.sequence + 1;",
         replace: "let next_sequence = flushing.sequence + 2;",
         caught_by: &["S2", "S3"],
-        why: "one off between the last group covered and the first one not",
+        why: "off by one between the last group that a checkpoint covers and the next",
     },
     Mutant {
         name: "start-forgotten-at-recovery",
@@ -197,7 +197,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "EntryChange::Start(offset) => Change::Start(offset),",
         replace: "EntryChange::Start(_) => return Ok(None),",
         caught_by: &["S2"],
-        why: "deleted records come back",
+        why: "deleted records reappear",
     },
     Mutant {
         name: "drop-forgotten-at-recovery",
@@ -205,7 +205,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "EntryChange::Drop => Change::Drop,",
         replace: "EntryChange::Drop => return Ok(None),",
         caught_by: &["S2", "S3"],
-        why: "a deleted topic comes back",
+        why: "a deleted topic reappears",
     },
     Mutant {
         name: "failed-segment-sync-tried-again",
@@ -213,7 +213,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "return self.fail(format!(\"cannot sync the segments: {error}\"));",
         replace: "let _ = error; return Progress::Blocked;",
         caught_by: &["S2", "S3", "S4"],
-        why: "the next checkpoint promises what the failed sync has thrown away",
+        why: "the next checkpoint covers data that the failed sync discarded",
     },
     Mutant {
         name: "failed-segment-write-passed-over",
@@ -221,7 +221,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "self.fail(reason)",
         replace: "{ let _ = reason; Progress::Blocked }",
         caught_by: &["S4"],
-        why: "a disk that has begun to fail is trusted with more",
+        why: "a failing disk gets more writes",
     },
     Mutant {
         name: "compacted-segment-not-synced",
@@ -229,7 +229,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "let synced = file.sync_data();",
         replace: "let synced: std::io::Result<()> = Ok(());",
         caught_by: &["S2", "S3"],
-        why: "its records were on the disk once already, in a file that the next checkpoint removes",
+        why: "the records were durable only in a file that the next checkpoint removes",
     },
     Mutant {
         name: "compacted-segment-name-not-synced",
@@ -237,7 +237,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "flushing.names.insert(directory(partition.id));",
         replace: "",
         caught_by: &["S2", "S3"],
-        why: "the directory was synced when the segment was made, and this is another file",
+        why: "the directory was synced when the segment was created, but this is a new file",
     },
     Mutant {
         name: "index-rebuilt-one-batch-off",
@@ -245,7 +245,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "index.note(&header, found_at);",
         replace: "index.note(&header, found_at + header.stored_bytes());",
         caught_by: &["S2", "S3", "S7"],
-        why: "an index that is only ever read as it was written is never seen to be wrong",
+        why: "an index that is never verified hides its corruption",
     },
     Mutant {
         name: "served-without-checksum",
@@ -253,7 +253,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if computed != fields.crc {",
         replace: "if computed != fields.crc && false {",
         caught_by: &["S2", "S3"],
-        why: "checked when written, trusted when read",
+        why: "checksums are verified on write, but not on read",
     },
     Mutant {
         name: "refusal-lets-a-later-one-through",
@@ -261,7 +261,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "self.items.drain(..).partition(out);",
         replace: "self.items.drain(..self.items.len().min(1)).partition(out);",
         caught_by: &["S2", "S5"],
-        why: "the caller has rolled its offset back already",
+        why: "the caller has already rolled its offset back",
     },
     Mutant {
         name: "full-disk-for-ever",
@@ -269,7 +269,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "if self.refusal == Some(AppendError::Full) && self.stops == stops {",
         replace: "if false {",
         caught_by: &["S10"],
-        why: "the disk has space again and nobody looks",
+        why: "free space returns, but is never checked again",
     },
     Mutant {
         name: "full-disk-stops-the-journal",
@@ -277,6 +277,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         find: "Err(Failure::Full) => self.commit_with_reserve(journal, items),",
         replace: "Err(Failure::Full) => self.fail_group(journal, items, String::new()),",
         caught_by: &["S10"],
-        why: "writing in place needs no space, except on btrfs and beside a snapshot",
+        why: "overwriting in place needs no space, except on btrfs and beside a snapshot",
     },
 ];

@@ -1,4 +1,4 @@
-//! Documents: links lead somewhere, decisions are named by date.
+//! Checks that links between docs resolve, and that decisions are named by date.
 
 use std::path::Path;
 
@@ -31,7 +31,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// Targets of `[text](target)` links that stay in the repository.
+/// Returns the targets of the `[text](target)` links within the repository.
 fn links(text: &str) -> impl Iterator<Item = &str> {
     text.split("](")
         .skip(1)

@@ -1,189 +1,145 @@
-//! The law of the layers: which crate may know which, and which library lives where.
+//! Checks the dependencies between crates, and which crates use which libraries.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::{read, shown};
+use super::read;
 use crate::cargo_command;
 
-/// Our crates from the bottom up, with the ones of ours that each may depend on. `test-support`
-/// may serve the tests of all of them.
-const LAW: &[(&str, &str)] = &[
-    ("model", ""),
-    ("wire", "model"),
-    ("system", "model"),
-    ("simdisk", "model system"),
-    ("memory", "model system"),
-    ("compress", "model wire system memory"),
-    ("overlay", "model"),
-    ("catalog", "model wire overlay"),
-    ("replica", "model catalog"),
-    ("groups", "model wire"),
-    ("redact", ""),
-    ("login", "model wire catalog redact"),
-    ("files", "system"),
-    ("tls", "model files"),
-    ("statedb", "files"),
-    ("seglog", "model wire system files statedb"),
-    ("control", "model wire catalog statedb"),
-    ("peer", "model wire memory catalog files tls"),
-    (
-        "broker",
-        "redact model wire system memory compress overlay catalog replica groups login files statedb seglog",
-    ),
-    ("listener", "model wire system memory compress tls"),
-    ("grpc-api", ""),
-    ("http-api", "model"),
-    (
-        "door",
-        "model wire memory login tls broker listener http-api",
-    ),
-    (
-        "door-http",
-        "redact model wire memory compress files login broker listener door http-api",
-    ),
-    (
-        "door-grpc",
-        "redact model wire memory broker listener door http-api grpc-api",
-    ),
-    ("envelope", ""),
-    ("hark-client", "redact model wire tls http-api envelope"),
-    ("terminal", "redact model system files http-api hark-client"),
-    (
-        "node",
-        "redact model wire system memory overlay catalog files seglog control peer login tls broker listener door http-api door-http door-grpc hark-client terminal",
-    ),
-    ("harness", "model system http-api hark-client terminal"),
-    (
-        "pubsub",
-        "model wire system compress files seglog broker http-api envelope hark-client terminal node",
-    ),
-    (
-        "local",
-        "redact model files http-api hark-client terminal node harness",
-    ),
-    ("fleet", "redact terminal node"),
-    ("analysis", ""),
-    (
-        "measure",
-        "model wire system overlay files broker http-api hark-client terminal node harness local analysis",
-    ),
-    (
-        "hark",
-        "redact model catalog login control peer broker http-api door-http hark-client terminal node pubsub local fleet measure",
-    ),
-    (
-        "sim",
-        "model wire simdisk memory catalog login seglog control peer broker",
-    ),
-    ("test-support", ""),
-    ("e2e", "hark-client harness"),
-    ("xtask", ""),
-];
+/// The folders of `crates/`, from the top. A crate may depend on its own folder and on those below it.
+const LAYERS: &str = "hark cli client node doors api broker cluster storage machines base";
 
-/// Libraries that only these crates may name outside their tests.
-const HOMES: &[(&str, &str)] = &[
-    (
-        "tokio",
-        "memory control peer broker listener door door-http door-grpc hark-client terminal node harness pubsub local measure hark sim e2e",
-    ),
+/// Crates, and the crates that they must not depend on, even indirectly.
+const INDEPENDENT: &[(&str, &str)] = &[
+    ("pubsub fleet terminal hark-client", SERVER),
+    ("door", "http-api grpc-api"),
+    ("door-http", "door-grpc"),
+    ("door-grpc", "door-http"),
+    ("listener", "broker"),
+    ("broker", "control peer"),
+    ("control", "peer"),
+    ("peer", "control"),
+];
+const SERVER: &str = "node broker listener control peer seglog statedb";
+
+/// Libraries and low-level crates, and the only crates that may depend on them directly.
+const CONFINED: &[(&str, &str)] = &[
     ("openraft", "control"),
-    ("foca", "peer"),
+    ("foca rcgen chacha20poly1305", "peer"),
     ("rustls", "peer tls"),
     ("tokio-rustls", "peer listener"),
-    ("rcgen", "peer"),
-    ("chacha20poly1305", "peer"),
     ("axum", "door-http"),
     ("prost", "grpc-api door-grpc"),
     ("tonic", ""),
-    ("hyper", "listener door door-http door-grpc"),
+    ("hyper", "listener door-http door-grpc"),
     ("h2", "listener"),
-    ("hyper-util", "listener door-http"),
     ("rusqlite", "statedb seglog control broker"),
-    (
-        "rustix",
-        "system memory files seglog node harness pubsub test-support",
-    ),
+    ("seglog", "broker node serve sim"),
     ("aes-gcm", "seglog envelope"),
     ("hpke", "envelope"),
-    ("maud", "analysis"),
-    (
-        "serde",
-        "http-api door-http hark-client terminal node harness pubsub local fleet analysis measure hark",
-    ),
-    (
-        "serde_json",
-        "http-api door-http hark-client terminal node harness pubsub local fleet analysis measure hark e2e xtask",
-    ),
-    ("clap", "terminal node pubsub local fleet measure hark"),
-    ("reqwest", "hark-client node harness pubsub measure e2e"),
-    ("anyhow", "e2e xtask"),
-    ("zstd", "compress"),
-    ("snap", "compress"),
-    ("lz4_flex", "compress"),
-    ("flate2", "compress"),
+    ("zstd snap lz4_flex flate2", "compress"),
+    ("anyhow", "xtask"),
+    ("sim simdisk test-support", "sim"),
 ];
 
-/// Crates whose purity the compiler holds: no file, socket, clock, task or thread can be named.
-const NO_STD: &[&str] = &[
-    "base/model",
-    "base/wire",
-    "machines/overlay",
-    "machines/catalog",
-    "machines/replica",
-    "machines/groups",
+/// Libraries, and the layers that must not depend on them directly.
+const EXCLUDED: &[(&str, &str)] = &[
+    ("tokio", "api storage machines"),
+    ("serde serde_json", "broker cluster storage machines base"),
+    (
+        "clap",
+        "client node doors api broker cluster storage machines base",
+    ),
 ];
+
+/// Crates that cannot use files, sockets, clocks or threads.
+const NO_STD: &str = "model wire overlay catalog replica groups";
+
+struct Package<'a> {
+    name: &'a str,
+    /// The folder in `crates/`.
+    layer: &'a str,
+    /// Without dev-dependencies.
+    dependencies: Vec<&'a str>,
+}
 
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let metadata = metadata(root)?;
-    let mut found = Vec::new();
-    let packages = metadata
-        .get("packages")
-        .and_then(Value::as_array)
-        .context("cargo metadata has no packages")?;
-    for package in packages {
-        let name = text(&package["name"]);
-        let Some((_, allowed)) = LAW.iter().find(|(known, _)| *known == name) else {
-            found.push(format!("{name}: not in the law of the layers"));
-            continue;
-        };
+    let (mut packages, mut problems) = (Vec::new(), Vec::new());
+    for package in list(&metadata, "packages") {
+        let (name, manifest) = (text(&package["name"]), text(&package["manifest_path"]));
         if text(&package["description"]).is_empty() {
-            found.push(format!("{name}: has no description"));
+            problems.push(format!("{name}: has no description"));
         }
-        for dependency in package["dependencies"].as_array().into_iter().flatten() {
-            let in_tests_only = text(&dependency["kind"]) == "dev";
-            found.extend(broken(
-                name,
-                allowed,
-                text(&dependency["name"]),
-                in_tests_only,
-            ));
+        let lib = Path::new(manifest).with_file_name("src/lib.rs");
+        if contains(NO_STD, name) && !read(&lib)?.contains("#![no_std]") {
+            problems.push(format!("{name}: must be no_std"));
         }
+        let in_crates = Path::new(manifest).strip_prefix(root.join("crates"));
+        let layer = in_crates.ok().and_then(|path| path.iter().next()?.to_str());
+        let dependencies = list(package, "dependencies").filter(|it| it["kind"] != "dev");
+        packages.push(Package {
+            name,
+            layer: layer.unwrap_or("testing"),
+            dependencies: dependencies.map(|it| text(&it["name"])).collect(),
+        });
     }
-    for name in NO_STD {
-        let path = root.join("crates").join(name).join("src/lib.rs");
-        if !read(&path)?.contains("#![no_std]") {
-            found.push(format!("{}: must be no_std", shown(root, &path)));
-        }
-    }
-    Ok(found)
+    ensure!(!packages.is_empty(), "cargo metadata lists no packages");
+    problems.extend(violations(&packages));
+    Ok(problems)
 }
 
-/// What is wrong with one dependency, if anything.
-fn broken(name: &str, allowed: &str, dependency: &str, in_tests_only: bool) -> Option<String> {
-    let ours = LAW.iter().any(|(known, _)| *known == dependency);
-    let unlawful = ours && !lists(allowed, dependency) && !in_tests_only;
-    let homeless = HOMES
-        .iter()
-        .find(|(library, _)| *library == dependency)
-        .is_some_and(|(_, homes)| !lists(homes, name) && !in_tests_only);
-    (unlawful || homeless).then(|| format!("{name}: must not depend on {dependency}"))
+fn violations(packages: &[Package<'_>]) -> Vec<String> {
+    let mut problems = Vec::new();
+    for package in packages {
+        let direct = package.dependencies.iter().copied();
+        let direct = direct.filter(|name| !may_use(package, name, packages));
+        let indirect = closure(package, packages).into_iter().filter(|name| {
+            let mut rules = INDEPENDENT.iter();
+            rules.any(|(from, to)| contains(from, package.name) && contains(to, name))
+        });
+        for name in direct.chain(indirect).collect::<BTreeSet<_>>() {
+            problems.push(format!("{}: must not depend on {name}", package.name));
+        }
+    }
+    problems
 }
 
-fn lists(names: &str, name: &str) -> bool {
-    names.split_whitespace().any(|listed| listed == name)
+/// Returns whether `package` may depend directly on the crate or library `name`.
+fn may_use(package: &Package<'_>, name: &str, packages: &[Package<'_>]) -> bool {
+    let rule = |rules: &'static [(&str, &str)]| rules.iter().find(|(it, _)| contains(it, name));
+    let depth = |layer: &str| LAYERS.split(' ').position(|it| it == layer);
+    let points_down = |to: &Package<'_>| match (depth(package.layer), depth(to.layer)) {
+        (Some(from), Some(to)) => from <= to,
+        // `hark local` and `hark verify` start nodes with the test harness.
+        (Some(_), None) => contains("hark cli", package.layer),
+        (None, _) => package.layer == "testing",
+    };
+    find(packages, name).is_none_or(points_down)
+        && rule(CONFINED).is_none_or(|(_, users)| contains(users, package.name))
+        && rule(EXCLUDED).is_none_or(|(_, layers)| !contains(layers, package.layer))
+}
+
+/// Returns the direct dependencies of `package`, and those of the workspace crates among them, recursively.
+fn closure<'a>(package: &Package<'a>, packages: &[Package<'a>]) -> BTreeSet<&'a str> {
+    let (mut all, mut pending) = (BTreeSet::new(), package.dependencies.clone());
+    while let Some(name) = pending.pop() {
+        if all.insert(name) {
+            pending.extend(find(packages, name).iter().flat_map(|it| &it.dependencies));
+        }
+    }
+    all
+}
+
+fn find<'p, 'a>(packages: &'p [Package<'a>], name: &str) -> Option<&'p Package<'a>> {
+    packages.iter().find(|package| package.name == name)
+}
+
+fn contains(names: &str, name: &str) -> bool {
+    names.split(' ').any(|listed| listed == name)
 }
 
 fn metadata(root: &Path) -> Result<Value> {
@@ -196,42 +152,58 @@ fn metadata(root: &Path) -> Result<Value> {
     serde_json::from_slice(&output.stdout).context("read cargo metadata")
 }
 
+fn list<'a>(value: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
+    value
+        .get(key)
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+}
+
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{LAW, broken};
-
-    fn allowed(name: &str) -> &'static str {
-        LAW.iter().find(|(known, _)| *known == name).unwrap().1
-    }
+    use super::{Package, violations};
 
     #[test]
-    fn the_law_says_no() {
-        let cases = [
-            ("wire", "seglog", false, true),
-            ("wire", "model", false, false),
-            ("seglog", "tokio", false, true),
-            ("seglog", "test-support", true, false),
-            ("broker", "axum", false, true),
-            ("door-http", "axum", false, false),
-            ("door-http", "seglog", false, true),
+    fn each_kind_of_forbidden_dependency_is_reported() {
+        let crates = [
+            ("cli", "terminal"),
+            ("cli", "pubsub"),
+            ("cli", "serve"),
+            ("node", "node"),
+            ("doors", "door-http"),
+            ("storage", "seglog"),
+            ("base", "wire"),
+            ("testing", "harness"),
+            ("misplaced", "new"),
         ];
-        for (name, dependency, in_tests, expected) in cases {
-            let found = broken(name, allowed(name), dependency, in_tests);
-            assert_eq!(found.is_some(), expected, "{name} -> {dependency}");
-        }
-    }
-
-    #[test]
-    fn arrows_point_down() {
-        for (place, (name, allowed)) in LAW.iter().enumerate() {
-            for dependency in allowed.split_whitespace() {
-                let below = LAW[..place].iter().any(|(known, _)| *known == dependency);
-                assert!(below, "{name} -> {dependency} does not point down");
-            }
+        let cases: [(&[(&str, &str)], &str); 10] = [
+            (&[("seglog", "wire"), ("serve", "terminal")], ""),
+            (&[("door-http", "axum"), ("pubsub", "harness")], ""),
+            (&[("wire", "node")], "wire: node"),
+            (&[("node", "terminal")], "node: terminal"),
+            (&[("node", "harness")], "node: harness"),
+            (&[("pubsub", "serve"), ("serve", "node")], "pubsub: node"),
+            (&[("door-http", "seglog")], "door-http: seglog"),
+            (&[("node", "axum")], "node: axum"),
+            (&[("seglog", "tokio")], "seglog: tokio"),
+            (&[("new", "wire")], "new: wire"),
+        ];
+        for (edges, expected) in cases {
+            let packages = crates.map(|(layer, name)| {
+                let own = edges.iter().filter(|(from, _)| *from == name);
+                Package {
+                    name,
+                    layer,
+                    dependencies: own.map(|(_, to)| *to).collect(),
+                }
+            });
+            let problems = violations(&packages).join("\n");
+            assert_eq!(problems.replace(" must not depend on", ""), expected);
         }
     }
 }

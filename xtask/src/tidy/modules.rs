@@ -1,4 +1,4 @@
-//! The services of the broker: no circle of imports among its top modules.
+//! Checks that the broker's top-level modules have no import cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::{files, read, shown};
 
-/// The top modules, each with those that it names.
+/// The modules that each top-level module imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
@@ -19,7 +19,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     Ok(faults(&imports))
 }
 
-/// Adds what a file names, apart from its comments and tests.
+/// Adds the imports of a file, ignoring its comments and tests.
 fn add(imports: &mut Imports, file: &str, text: &str) {
     let path: Vec<&str> = file.trim_end_matches(".rs").split('/').collect();
     let Some(module) = path.first().filter(|_| !path.contains(&"tests")) else {
@@ -41,12 +41,12 @@ fn faults(imports: &Imports) -> Vec<String> {
     for (module, named) in imports {
         for name in named {
             if !imports.contains_key(name) {
-                // A list in braces, or an item that the root exports, would hide its module.
+                // A braced list or an item re-exported by the root would hide the imported module.
                 found.push(format!(
                     "broker: {module} must name the module of 'crate::{name}'"
                 ));
             } else if reaches(imports, name, module, &mut BTreeSet::new()) {
-                found.push(format!("broker: {module} imports {name} in a circle"));
+                found.push(format!("broker: {module} imports {name} in a cycle"));
             }
         }
     }
@@ -68,7 +68,7 @@ mod tests {
     use super::{Imports, add, faults};
 
     #[test]
-    fn every_way_to_close_a_circle_is_found() {
+    fn every_way_to_close_a_cycle_is_found() {
         let cases = [
             ("node.rs", "", 0),
             ("node.rs", "use crate::read::Reading;", 3),

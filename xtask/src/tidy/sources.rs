@@ -1,4 +1,4 @@
-//! Source files: none forgotten by the compiler, none too long, no word that must not be there.
+//! Checks that source files are compiled, are not too long, and have no markers of unfinished work.
 
 use std::path::Path;
 
@@ -6,12 +6,12 @@ use anyhow::Result;
 
 use super::{files, read, shown};
 
-/// Longest source file, its tests not counted.
+/// The most lines of a source file, without its tests.
 const FILE_LINES_MAX: usize = 500;
-/// `model` holds words only, so it stays small.
+/// Every crate depends on `model`, so it must stay small.
 const MODEL_LINES_MAX: usize = 1_500;
 
-/// Words that mark unfinished work. Split, so that this file does not find itself.
+/// Markers of unfinished work, split so that this file does not match them.
 const UNFINISHED: &[&str] = &[
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
@@ -25,7 +25,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     for path in files(root, "rs")? {
         let text = read(&path)?;
         let name = shown(root, &path);
-        // A test of their crate keeps those equal to their source.
+        // A test in their crate checks generated files against their source.
         if name.contains("/src/generated/") {
             continue;
         }
@@ -43,14 +43,14 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     }
     if model_lines > MODEL_LINES_MAX {
         found.push(format!(
-            "crates/base/model: {model_lines} lines; it holds words, not behaviour"
+            "crates/base/model: {model_lines} lines; it defines shared types, so move behaviour to another crate"
         ));
     }
     found.extend(unnamed_targets(root)?);
     Ok(found)
 }
 
-/// A fuzz target that the manifest does not name is never built.
+/// Reports fuzz targets that the manifest does not list, and that are therefore never built.
 fn unnamed_targets(root: &Path) -> Result<Vec<String>> {
     let fuzz = root.join("fuzz");
     let manifest = read(&fuzz.join("Cargo.toml"))?;
@@ -61,14 +61,14 @@ fn unnamed_targets(root: &Path) -> Result<Vec<String>> {
     Ok(unnamed.map(tell).collect())
 }
 
-/// Lines before the file's own tests.
+/// Counts the lines before the file's test module.
 fn own_lines(text: &str) -> usize {
     text.lines()
         .take_while(|line| *line != "#[cfg(test)]")
         .count()
 }
 
-/// A source file that no `mod` line names is never compiled.
+/// Reports a source file that no `mod` line declares, and that is therefore never compiled.
 fn forgotten(root: &Path, path: &Path) -> Result<Option<String>> {
     let stem = path
         .file_stem()
