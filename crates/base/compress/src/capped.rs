@@ -1,4 +1,4 @@
-//! Reads to the end, but no further than a cap.
+//! Reads a stream to its end, with a size limit.
 
 use std::io::{self, Read};
 
@@ -6,20 +6,17 @@ use bytes::Bytes;
 
 use crate::output::Output;
 
-/// Room is made in steps of this size.
+/// The output buffer grows in steps of this size.
 const STEP_BYTES: usize = 64 * 1024;
 
-/// Why a reader was not read to its end.
 #[derive(Debug)]
 pub(crate) enum ReadError {
-    /// It holds more than the cap.
     TooLarge,
-    /// It failed.
     Failed(io::Error),
 }
 
-/// All that `reader` gives, if it is at most `max` bytes. The buffer grows with what has come, and
-/// never past the cap by more than one byte, which shows that there is too much.
+/// Reads `reader` to its end, and fails if it yields more than `max` bytes. The buffer grows on demand to at most `max
+/// + 1` bytes; the extra byte detects the excess.
 pub(crate) fn read_to_end(mut reader: impl Read, max: usize) -> Result<Bytes, ReadError> {
     let mut out = Output::new(max.saturating_add(1));
     while out.left() > 0 {

@@ -1,4 +1,4 @@
-//! One call for all codecs.
+//! Compression and decompression, dispatched by codec.
 
 use std::io::{self, Read, Write};
 
@@ -11,15 +11,15 @@ use wire::Compression;
 use crate::capped::{self, ReadError};
 use crate::{DecompressError, snappy};
 
-/// What zstd's own tool takes when it is not told.
+/// The default level of the `zstd` tool.
 const ZSTD_LEVEL: i32 = 3;
-/// The largest window that zstd's levels ask for, 128 MiB. Little of it is touched when little
-/// comes out, and never more than the cap.
+/// The largest window that any zstd level uses, 128 MiB. The decoder touches only as much of the window as it outputs,
+/// so the output limit also bounds its memory.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 const LZ4_FRAME_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 
-/// The compressed form of `input`, as Kafka's clients write it: gzip and zstd at their default
-/// levels, snappy in xerial framing, LZ4 as one frame of independent 64 KiB blocks.
+/// Compresses `input` as Kafka clients do: gzip and zstd at their default levels, snappy in xerial framing, LZ4 as one
+/// frame of independent 64 KiB blocks.
 #[must_use]
 #[expect(
     clippy::expect_used,
@@ -36,7 +36,7 @@ pub fn compress(codec: Compression, input: &[u8]) -> Vec<u8> {
     .expect("compression to memory cannot fail")
 }
 
-/// The bytes that `input` was made of, if they are at most `max`. The whole input must be used.
+/// Decompresses `input` to at most `max` bytes. Trailing input is an error.
 pub fn decompress(codec: Compression, input: &[u8], max: usize) -> Result<Bytes, DecompressError> {
     let result = match codec {
         _ if input.is_empty() => Err(failed("no bytes at all")),
@@ -56,7 +56,6 @@ pub fn decompress(codec: Compression, input: &[u8], max: usize) -> Result<Bytes,
     })
 }
 
-/// An error with a reason of our own.
 pub(crate) fn failed(reason: &'static str) -> ReadError {
     ReadError::Failed(io::Error::new(io::ErrorKind::InvalidData, reason))
 }
@@ -76,33 +75,32 @@ fn lz4(input: &[u8]) -> io::Result<Vec<u8>> {
     encoder.finish().map_err(io::Error::from)
 }
 
-/// The decoder takes the end of its input for the end of the frame, wherever it comes; and it knows
-/// an older format, which no client of Kafka writes.
+/// Adds two checks to the LZ4 decoder, which accepts truncated frames and a legacy format that no Kafka client writes.
 fn unlz4(input: &[u8], max: usize) -> Result<Bytes, ReadError> {
     if !input.starts_with(&LZ4_FRAME_MAGIC) {
         return Err(failed("not an LZ4 frame"));
     }
-    let mut decoder = FrameDecoder::new(Watched {
+    let mut decoder = FrameDecoder::new(EofDetector {
         rest: input,
-        starved: false,
+        read_past_end: false,
     });
     let out = capped::read_to_end(&mut decoder, max)?;
     match decoder.get_ref() {
-        Watched { starved: true, .. } => Err(failed("the frame is cut off")),
-        Watched { rest: [], .. } => Ok(out),
-        Watched { .. } => Err(failed("bytes follow the frame")),
+        EofDetector { read_past_end: true, .. } => Err(failed("the frame is cut off")),
+        EofDetector { rest: [], .. } => Ok(out),
+        EofDetector { .. } => Err(failed("bytes follow the frame")),
     }
 }
 
-/// Remembers whether somebody wanted more than there was.
-struct Watched<'a> {
+/// A reader that records attempts to read past the end of its input.
+struct EofDetector<'a> {
     rest: &'a [u8],
-    starved: bool,
+    read_past_end: bool,
 }
 
-impl Read for Watched<'_> {
+impl Read for EofDetector<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        self.starved |= self.rest.is_empty() && !buf.is_empty();
+        self.read_past_end |= self.rest.is_empty() && !buf.is_empty();
         self.rest.read(buf)
     }
 }

@@ -1,4 +1,4 @@
-//! Decompressed records, counted for as long as anybody has one of them, and shared by those who read the same batch.
+//! Memory accounting for decompressed records. Concurrent readers of a large batch share one decompressed buffer.
 
 use std::sync::{Arc, Weak};
 
@@ -10,88 +10,89 @@ use wire::Compression;
 
 use crate::{DecompressError, decompress};
 
-/// What most batches expand to at most, in multiples of their size.
+/// The compression ratio that most batches stay below.
 const USUAL_RATIO: usize = 16;
-/// The bounds of that. Batches that expand to more are decompressed one at a time.
+/// Bounds for the output limit derived from that ratio. Batches that exceed the limit count as large, and are
+/// decompressed one at a time.
 const USUAL_BYTES_MIN: usize = 256 * 1024;
 const USUAL_BYTES_MAX: usize = 16 << 20;
 
 /// Held while a large batch is decompressed.
-static TURN: Mutex<()> = Mutex::new(());
-/// Large ones that are in use.
-static LARGE: Mutex<Vec<Weak<Expanded>>> = Mutex::new(Vec::new());
+static DECOMPRESS_LOCK: Mutex<()> = Mutex::new(());
+/// The decompressed large batches that readers still reference.
+static LARGE: Mutex<Vec<Weak<LargeBatch>>> = Mutex::new(Vec::new());
 
-/// A batch's records, and what they were made of.
-struct Expanded {
+/// The decompressed records of a large batch, with the compressed payload as lookup key.
+struct LargeBatch {
     codec: Compression,
-    packed: Bytes,
+    compressed: Bytes,
     records: Bytes,
     _memory: Hold,
 }
 
-/// One reader's part in it.
-struct Shared(Arc<Expanded>);
+/// One reader's reference to an [`LargeBatch`] batch.
+struct SharedRecords(Arc<LargeBatch>);
 
-impl AsRef<[u8]> for Shared {
+impl AsRef<[u8]> for SharedRecords {
     fn as_ref(&self) -> &[u8] {
         &self.0.records
     }
 }
 
-/// The records of a large batch that somebody has decompressed already.
-pub(crate) fn find(codec: Compression, packed: &[u8]) -> Option<Bytes> {
+/// Returns the records of a large batch if another reader has already decompressed it.
+pub(crate) fn find(codec: Compression, compressed: &[u8]) -> Option<Bytes> {
     let large = LARGE.lock();
     let mut known = large.iter().filter_map(Weak::upgrade);
-    let same = known.find(|known| known.codec == codec && known.packed == packed)?;
-    Some(Bytes::from_owner(Shared(same)))
+    let same = known.find(|known| known.codec == codec && known.compressed == compressed)?;
+    Some(Bytes::from_owner(SharedRecords(same)))
 }
 
-/// Decompresses what takes little memory, as most batches do; `None` for others.
-pub(crate) fn expand_little(
+/// Decompresses a batch without blocking. Returns `None` if the batch is large.
+pub(crate) fn expand_small(
     codec: Compression,
-    packed: &[u8],
+    compressed: &[u8],
 ) -> Option<Result<Bytes, DecompressError>> {
-    let bytes = packed.len().saturating_mul(USUAL_RATIO);
+    let bytes = compressed.len().saturating_mul(USUAL_RATIO);
     let max = bytes.clamp(USUAL_BYTES_MIN, USUAL_BYTES_MAX);
-    match decompress(codec, packed, max) {
+    match decompress(codec, compressed, max) {
         Err(DecompressError::TooLarge { .. }) => None,
         Err(error) => Some(Err(error)),
         Ok(records) => {
             let memory = expanded().take_anyway(records.len());
-            Some(Ok(Bytes::from_owner(Counted(records, memory))))
+            Some(Ok(Bytes::from_owner(CountedRecords(records, memory))))
         }
     }
 }
 
 /// Decompresses to at most [`BATCH_DECOMPRESSED_BYTES_MAX`], one batch at a time.
-pub(crate) fn expand(codec: Compression, packed: Bytes) -> Result<Bytes, DecompressError> {
-    // Those who come meanwhile want the same, mostly.
-    let _turn = TURN.lock();
-    if let Some(same) = find(codec, &packed) {
+pub(crate) fn expand(codec: Compression, compressed: Bytes) -> Result<Bytes, DecompressError> {
+    // Threads that wait for this lock usually want the same batch, so look it up again afterwards.
+    let _turn = DECOMPRESS_LOCK.lock();
+    if let Some(same) = find(codec, &compressed) {
         return Ok(same);
     }
     let mut memory = hold_expanded(BATCH_DECOMPRESSED_BYTES_MAX);
-    let records = decompress(codec, &packed, BATCH_DECOMPRESSED_BYTES_MAX)?;
+    let records = decompress(codec, &compressed, BATCH_DECOMPRESSED_BYTES_MAX)?;
     memory.shrink_to(records.len());
-    let expanded = Arc::new(Expanded {
+    let expanded = Arc::new(LargeBatch {
         codec,
-        packed,
+        compressed,
         records,
         _memory: memory,
     });
     let mut large = LARGE.lock();
     large.retain(|known| known.strong_count() > 0);
     large.push(Arc::downgrade(&expanded));
-    Ok(Bytes::from_owner(Shared(expanded)))
+    Ok(Bytes::from_owner(SharedRecords(expanded)))
 }
 
-/// Records that nobody else looks for.
-struct Counted(
+/// Unshared decompressed records with their memory reservation.
+struct CountedRecords(
     Bytes,
     #[expect(dead_code, reason = "counts until it is dropped")] Hold,
 );
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for CountedRecords {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }

@@ -1,10 +1,10 @@
-//! The five codecs of a record batch, with output capped.
+//! The five codecs of a record batch, with a limit on the output size.
 //!
-//! A batch from outside may be a bomb: a few bytes that expand to gigabytes. Nothing here believes
-//! a length that the input states; output is counted as it comes, and the first byte past the cap
-//! ends the work. Memory stays below the cap plus what a codec needs to look back.
+//! A client's batch may be a decompression bomb: a few bytes that expand to gigabytes. So lengths stated in the input
+//! are never trusted. Output is counted as it is produced, and decompression stops at the first byte past the limit.
+//! Memory use stays below the limit plus the codec's window.
 //!
-//! Where to start: [`records`] reads any batch, [`build`] makes a compressed one.
+//! Start with [`records`], which reads any batch, and [`build`], which creates a compressed one.
 
 mod capped;
 mod codec;
@@ -18,8 +18,8 @@ use wire::{Batch, BatchBuilder, Compression};
 
 pub use codec::{compress, decompress};
 
-/// The records of a batch, decompressed if need be: to at most [`BATCH_DECOMPRESSED_BYTES_MAX`].
-/// An uncompressed batch is not copied. One that expands to much may have to wait for memory, and blocks the thread.
+/// Returns the records of a batch, decompressed to at most [`BATCH_DECOMPRESSED_BYTES_MAX`]. An uncompressed batch is
+/// not copied. A batch with a large decompressed size may block the thread until memory is available.
 ///
 /// [`BATCH_DECOMPRESSED_BYTES_MAX`]: model::limits::BATCH_DECOMPRESSED_BYTES_MAX
 pub fn records(batch: &Batch) -> Result<Records, DecompressError> {
@@ -27,43 +27,38 @@ pub fn records(batch: &Batch) -> Result<Records, DecompressError> {
     if let Some(payload) = expanded::find(codec, &batch.payload()) {
         return Ok(batch.records_in(payload));
     }
-    match records_soon(batch) {
+    match records_nonblocking(batch) {
         Some(records) => records,
         None => Ok(batch.records_in(expanded::expand(codec, batch.payload())?)),
     }
 }
 
-/// The same for a thread that must not be blocked; `None` for a batch that expands to much.
-pub fn records_soon(batch: &Batch) -> Option<Result<Records, DecompressError>> {
+/// Like [`records`], but never blocks. Returns `None` for a batch with a large decompressed size.
+pub fn records_nonblocking(batch: &Batch) -> Option<Result<Records, DecompressError>> {
     let payload = match batch.header().compression {
         Compression::None => Ok(batch.payload()),
-        codec => expanded::expand_little(codec, &batch.payload())?,
+        codec => expanded::expand_small(codec, &batch.payload())?,
     };
     Some(payload.map(|payload| batch.records_in(payload)))
 }
 
-/// Builds a batch with its records compressed; `None` when there are none. The batch stays
-/// uncompressed when compression does not make it smaller.
+/// Builds a compressed batch, or returns `None` if there are no records. The batch stays uncompressed if compression
+/// does not shrink it.
 #[must_use]
 pub fn build(builder: BatchBuilder, compression: Compression) -> Option<Batch> {
     builder.build_with(compression, |payload| compress(compression, payload))
 }
 
-/// Why records could not be decompressed: always the fault of their producer.
+/// A decompression failure, which is always the producer's fault.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecompressError {
-    /// They expand to more than the cap.
     #[error("the records expand to more than {max} bytes")]
     TooLarge {
-        /// The cap.
         max: usize,
     },
-    /// They are not what the codec writes.
     #[error("the records are not valid {codec}: {reason}", codec = codec.as_str())]
     Corrupt {
-        /// The codec that the batch names.
         codec: Compression,
-        /// What the codec says.
         reason: String,
     },
 }

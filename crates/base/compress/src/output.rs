@@ -1,34 +1,34 @@
-//! The memory that a codec writes to.
+//! The output buffer of a decompressor.
 //!
-//! The allocator keeps what was freed for a second or longer. A few batches of 64 MiB in that time would end a node with
-//! little memory, so a large output gets its own pages, which the system has back as soon as it is dropped.
+//! The allocator retains freed memory for a second or longer, and a few 64 MiB batches in that time would get a small
+//! node killed. So a large buffer is an anonymous mapping, which returns to the kernel as soon as it is dropped.
 
 use bytes::Bytes;
 use memmap2::MmapMut;
 use system::os::NATIVE;
 
-/// An output beyond this size is large.
+/// Buffers above this size are mapped.
 const LARGE_BYTES: usize = 4 << 20;
 
-/// Bytes that grow at their end, up to a limit.
+/// An append-only buffer with a size limit.
 #[derive(Debug)]
 pub(crate) struct Output {
-    room: Room,
+    room: Buffer,
     length: usize,
     max: usize,
 }
 
 #[derive(Debug)]
-enum Room {
+enum Buffer {
     Allocated(Vec<u8>),
-    /// As large as the limit. The system gives memory only as it is written to.
+    /// A mapping of the maximum size. The kernel backs its pages on first write.
     Mapped(MmapMut),
 }
 
 impl Output {
     pub(crate) const fn new(max: usize) -> Self {
         Self {
-            room: Room::Allocated(Vec::new()),
+            room: Buffer::Allocated(Vec::new()),
             length: 0,
             max,
         }
@@ -38,21 +38,22 @@ impl Output {
         self.length
     }
 
-    /// How many bytes may still be added.
+    /// Returns the bytes left before the limit.
     pub(crate) const fn left(&self) -> usize {
         self.max - self.length
     }
 
-    /// Room for the next `bytes`, at most [`Self::left`]. What is written there counts after [`Self::advance`].
+    /// Returns a slice for the next `bytes` bytes, capped at [`Self::left`]. Call [`Self::advance`] after writing to
+    /// it.
     pub(crate) fn room(&mut self, bytes: usize) -> &mut [u8] {
         let end = self.length + bytes.min(self.left());
-        if let Room::Allocated(small) = &mut self.room
+        if let Buffer::Allocated(small) = &mut self.room
             && end > small.len()
         {
-            // Under `ulimit -v` the allocator may have room where the system has none.
+            // Under `ulimit -v` the mapping may fail although the allocator still has memory.
             let is_first_large = small.len() <= LARGE_BYTES && end > LARGE_BYTES;
             match is_first_large.then(|| mapped(small, self.max)).flatten() {
-                Some(pages) => self.room = Room::Mapped(pages),
+                Some(pages) => self.room = Buffer::Mapped(pages),
                 None => {
                     let capacity = end.next_power_of_two().min(self.max);
                     small.reserve_exact(capacity - small.len());
@@ -61,8 +62,8 @@ impl Output {
             }
         }
         let all = match &mut self.room {
-            Room::Allocated(bytes) => bytes.as_mut_slice(),
-            Room::Mapped(pages) => pages.as_mut(),
+            Buffer::Allocated(bytes) => bytes.as_mut_slice(),
+            Buffer::Mapped(pages) => pages.as_mut(),
         };
         all.get_mut(self.length..end).unwrap_or_default()
     }
@@ -73,15 +74,15 @@ impl Output {
 
     pub(crate) fn into_bytes(self) -> Bytes {
         let mut bytes = match self.room {
-            Room::Allocated(bytes) => Bytes::from(bytes),
-            Room::Mapped(pages) => Bytes::from_owner(pages),
+            Buffer::Allocated(bytes) => Bytes::from(bytes),
+            Buffer::Mapped(pages) => Bytes::from_owner(pages),
         };
         bytes.truncate(self.length);
         bytes
     }
 }
 
-/// New pages of this size that begin with `first`.
+/// Creates a mapping of `size` bytes that starts with a copy of `first`.
 fn mapped(first: &[u8], size: usize) -> Option<MmapMut> {
     let mut pages = MmapMut::map_anon(size).ok()?;
     // Fewer page faults.
@@ -95,8 +96,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_are_the_same_wherever_they_lie() {
-        // No system maps the largest limit.
+    fn allocated_and_mapped_buffers_hold_the_same_bytes() {
+        // The last limit is too large to map.
         let rows = [
             (1000, 1000, false),
             (LARGE_BYTES, 2 * LARGE_BYTES, false),
@@ -111,7 +112,7 @@ mod tests {
                 output.room(part.len()).copy_from_slice(part);
                 output.advance(part.len());
             }
-            assert_eq!(matches!(output.room, Room::Mapped(_)), is_mapped, "{size}");
+            assert_eq!(matches!(output.room, Buffer::Mapped(_)), is_mapped, "{size}");
             assert_eq!(output.left(), max - size);
             assert!(output.into_bytes() == given, "{size}");
         }

@@ -21,12 +21,12 @@ use crate::output::Output;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
-/// Input bytes of one block.
+/// Uncompressed bytes per block.
 const BLOCK_BYTES: usize = 32 * 1024;
-/// The shortest element that gives most has 3 bytes and gives 64, so no block expands further.
+/// The highest possible compression ratio: the densest snappy element encodes 64 bytes in 3.
 const EXPANSION_MAX: usize = 22;
 
-/// `input` in xerial framing.
+/// Compresses `input` in xerial framing.
 #[expect(
     clippy::expect_used,
     reason = "a block of 32 KiB is within snappy's limits"
@@ -67,8 +67,8 @@ pub(crate) fn decompress(input: &[u8], max: usize) -> Result<Bytes, ReadError> {
     }
 }
 
-/// The length that the block states is compared with the cap, and with what a block of this size can
-/// give, before there is room for it.
+/// Decompresses one block. Its stated length is checked against the output limit and the highest possible ratio before
+/// memory is allocated.
 fn append_block(out: &mut Output, block: &[u8]) -> Result<(), ReadError> {
     let stated = decompress_len(block).map_err(snap_failed)?;
     if stated / EXPANSION_MAX > block.len() {

@@ -1,6 +1,6 @@
-//! Text as people save it: settings, keys, certificates, maps of peers, messages.
+//! Reads text files written by users: settings, keys, certificates, peer maps and messages.
 //!
-//! This is the one place that knows how editors encode text, and who may read a secret.
+//! This is the only module that handles text encodings and checks the permissions of secret files.
 
 mod directory;
 mod encoding;
@@ -22,18 +22,17 @@ pub use stream::Utf8Reader;
 
 /// A file that may be binary.
 pub struct RawFile {
-    /// Its contents.
     pub bytes: Zeroizing<Vec<u8>>,
-    /// An error unless the file is fit to hold a secret.
+    /// An error unless the file is a regular file with permissions suitable for a secret.
     pub privacy: Result<(), TextFileError>,
 }
 
-/// Reads a file of at most `bytes_max` bytes. A byte order mark is left out, and UTF-16 is decoded.
+/// Reads a text file of at most `bytes_max` bytes. Strips a byte order mark and decodes UTF-16.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Zeroizing<String>, TextFileError> {
     text(File::open(path)?, bytes_max)
 }
 
-/// Reads a secret in the same way. Other users of the machine must not be able to read it.
+/// Like [`read`], but fails if other users of the machine can access the file.
 pub fn read_secret(path: &Path, bytes_max: usize) -> Result<Zeroizing<String>, TextFileError> {
     let file = File::open(path)?;
     check_privacy(&file)?;
@@ -68,7 +67,7 @@ fn text(file: File, bytes_max: usize) -> Result<Zeroizing<String>, TextFileError
     Ok(Zeroizing::new(decoded(&bytes(file, bytes_max)?)?))
 }
 
-/// The buffer of a regular file is allocated once, so that no copy of a secret stays behind in freed memory.
+/// Reads the whole file. The buffer for a regular file never grows, so no copy of a secret remains in freed memory.
 fn bytes(file: File, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, TextFileError> {
     let length = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
     if length > bytes_max {
@@ -83,25 +82,20 @@ fn bytes(file: File, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, TextFileErr
     Ok(bytes)
 }
 
-/// Why a file was not read. The caller names the file.
+/// A failure to read a file. The caller adds the file name.
 #[derive(Debug, Error)]
 pub enum TextFileError {
-    /// The system refuses.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// A directory, a pipe or a device.
     #[error("this is not a regular file")]
     NotAFile,
-    /// Another file named by mistake.
     #[error("the file is too long: at most {max} bytes are expected here")]
     TooLong {
-        /// In bytes.
         max: usize,
     },
-    /// Not in an encoding that is read.
     #[error(transparent)]
     NotText(#[from] NotText),
-    /// A secret that other users can read.
     #[error(transparent)]
     Exposed(#[from] Exposed),
 }

@@ -1,45 +1,46 @@
-//! Decompressed batches of the whole process. Each takes up to 64 MiB, and may be the answer to a slow client.
+//! The process-wide memory pool for decompressed batches.
 //!
-//! Threads that decompress wait here, and take memory back from answers meanwhile.
+//! A batch takes up to 64 MiB, and a response to a slow client may pin it. So a thread that waits for this pool
+//! reclaims memory from responses.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use crate::Plan;
-use crate::pool::{Hold, Known, Pool};
+use crate::pool::{Hold, PoolRegistry, Pool};
 
-/// Pause between two tries to get memory.
-const PAUSE: Duration = Duration::from_millis(2);
-/// After this time a batch is decompressed all the same: readers must get on.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The interval between attempts to reserve memory.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// After this wait the pool's limit is exceeded, so that readers make progress.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 static POOL: OnceLock<Pool> = OnceLock::new();
-static ANSWERS: Known = Known::new();
+static RESPONSE_POOLS: PoolRegistry = PoolRegistry::new();
 
-/// The memory for them. It has its size from the first [`Memory`](crate::Memory) of the process.
+/// Returns the pool for decompressed batches. The first [`Memory`](crate::Memory) of the process sets its size.
 pub fn expanded() -> &'static Pool {
     POOL.get_or_init(|| Pool::new(Plan::default().expanded))
 }
 
-/// Tells of answers that may hold decompressed batches.
+/// Initializes the pool, and registers a response pool whose holders may pin decompressed batches.
 pub(crate) fn begin(plan: &Plan, answers: &Pool) {
     POOL.get_or_init(|| Pool::new(plan.expanded));
-    ANSWERS.add(answers);
+    RESPONSE_POOLS.add(answers);
 }
 
-/// Memory for a batch that takes up to `bytes`. Blocks the thread until there is some.
+/// Reserves `bytes` for a decompressed batch. Blocks the thread for up to five seconds, then exceeds the limit.
 pub fn hold_expanded(bytes: usize) -> Hold {
     let (pool, begun) = (expanded(), Instant::now());
     loop {
         if let Some(hold) = pool.take_now(bytes) {
             return hold;
         }
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > TIMEOUT {
             return pool.take_anyway(bytes);
         }
-        ANSWERS.all().iter().for_each(Pool::take_back_oldest);
+        RESPONSE_POOLS.all().iter().for_each(Pool::take_back_oldest);
         if pool.bytes() + bytes > pool.bytes_max() {
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

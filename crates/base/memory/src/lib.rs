@@ -1,10 +1,10 @@
-//! How much memory a node may use, and who uses it.
+//! The memory budget of a node.
 //!
-//! [`Limit`] finds what the system allows the process. [`Plan`] divides it among the parts of a node. A [`Pool`] counts
-//! what one part holds, and takes it back from slow holders when others need it.
+//! [`Limit`] detects the memory limit of the process. [`Plan`] divides it among the node's subsystems. A [`Pool`]
+//! accounts for the memory of one subsystem, and reclaims it from slow holders when other requests need it.
 
 mod expanded;
-mod kept;
+mod evictable;
 mod limit;
 mod plan;
 mod pool;
@@ -12,7 +12,7 @@ mod pressure;
 mod upload;
 
 pub use expanded::{expanded, hold_expanded};
-pub use kept::Kept;
+pub use evictable::Evictable;
 pub use limit::{Limit, Source};
 pub use plan::{Memory, Plan};
 pub use pool::{Full, Hold, Pool};

@@ -1,29 +1,27 @@
-//! How much memory the system allows this process.
+//! Detects the memory limit of this process.
 
 use std::fmt;
 
 use rustix::process::{Resource, getrlimit};
 use system::os::NATIVE;
 
-/// The smallest of the limits that hold.
+/// The tightest memory limit that applies to the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
-    /// Bytes.
     pub bytes: u64,
-    /// Who sets it.
     pub source: Source,
 }
 
-/// Who limits the memory.
+/// The origin of a memory limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
-    /// The control group, as in a container or for a service of systemd.
+    /// The cgroup of a container or a systemd service.
     ControlGroup,
-    /// `ulimit -v`, which also counts what is only mapped.
+    /// `ulimit -v`, which also counts mapped but unused memory.
     AddressSpace,
-    /// `ulimit -d`, which counts most of that too.
+    /// `ulimit -d`, which also counts most mapped but unused memory.
     Data,
-    /// The memory of the machine.
+    /// The machine's physical memory.
     Machine,
 }
 
@@ -39,13 +37,13 @@ impl fmt::Display for Source {
 }
 
 impl Limit {
-    /// None.
+    /// No limit.
     pub const ALL: Self = Self {
         bytes: u64::MAX,
         source: Source::Machine,
     };
 
-    /// The one that holds now. Where the system tells nothing, memory counts as unlimited.
+    /// Returns the current limit, or [`Self::ALL`] if the system reports none.
     #[must_use]
     pub fn now() -> Self {
         Self::smallest([

@@ -1,4 +1,4 @@
-//! Which part of a node may take how much memory.
+//! Divides the memory limit among the subsystems of a node.
 
 use model::limits;
 
@@ -6,52 +6,52 @@ use crate::{Limit, Pool, Source, expanded, pressure};
 
 const MIB: usize = 1 << 20;
 
-/// With this much memory and more, every part has all that it can use.
+/// From this limit on, every subsystem gets its maximum budget.
 pub(crate) const ALL: u64 = 4096 << 20;
 
-/// The least with which a node serves messages of every size, whatever its clients do.
-const LEAST: u64 = 512 << 20;
+/// The minimum with which a node can serve messages of every size under any client behaviour.
+const REQUIRED_BYTES: u64 = 512 << 20;
 
-/// What the program, its threads and the allocator map without using it, about. `ulimit -v` and `-d` count that too.
+/// The approximate address space that the program, its threads and the allocator map without using. It counts against
+/// `ulimit -v` and `ulimit -d`.
 const MAPPED: u64 = 384 << 20;
 
-/// The memory of a node, in bytes.
+/// The memory budgets of a node's subsystems, in bytes unless noted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plan {
-    /// What the system allows.
     pub limit: Limit,
-    /// For requests that are received and served.
+    /// Client requests that are being received or handled.
     pub requests: usize,
-    /// For answers that clients have not taken yet.
+    /// Responses that clients have not read yet.
     pub answers: usize,
-    /// For decompressed batches.
+    /// Decompressed batches.
     pub expanded: usize,
-    /// For messages on their way to the disk of this node.
+    /// Appends that wait for the local disk.
     pub appends: usize,
-    /// For messages on their way to other nodes.
+    /// Appends that are being forwarded to other nodes.
     pub peer_appends: usize,
-    /// For answers to other nodes.
+    /// Responses to other nodes.
     pub peer_answers: usize,
-    /// For requests of other nodes, of each kind.
+    /// Requests from other nodes, per lane.
     pub peer_requests: usize,
-    /// For records in the journal that are not in their segments yet.
+    /// Journal records that are not flushed to their segments yet.
     pub unflushed: usize,
-    /// Reads from the disk at once, each of which may take a whole batch.
+    /// The number of concurrent disk reads. Each may load a whole batch.
     pub disk_reads: usize,
-    /// Connections of clients. Each takes memory that no part counts, most when its reader stalls.
+    /// The number of client connections. Each uses memory outside the pools, most of all when the client stops reading.
     pub connections: usize,
-    /// Bytes of an answer that the system holds for a connection before they are sent.
+    /// Unsent response data in the kernel's socket buffer, per connection.
     pub unsent: usize,
 }
 
 impl Plan {
-    /// That of this process.
+    /// Returns the plan for the current limit of this process.
     #[must_use]
     pub fn now() -> Self {
         Self::of(Limit::now())
     }
 
-    /// What a node does with this much memory.
+    /// Scales all budgets to `limit`.
     #[must_use]
     pub fn of(limit: Limit) -> Self {
         let bytes = usable(limit).min(ALL);
@@ -75,13 +75,13 @@ impl Plan {
         }
     }
 
-    /// What to tell a person whose node has too little.
+    /// Returns a warning for the operator if the limit is too low.
     #[must_use]
     pub fn shortage(&self) -> Option<String> {
         let Limit { bytes, source } = self.limit;
         let needed = match source {
-            Source::AddressSpace | Source::Data => LEAST + MAPPED,
-            _ => LEAST,
+            Source::AddressSpace | Source::Data => REQUIRED_BYTES + MAPPED,
+            _ => REQUIRED_BYTES,
         };
         (bytes < needed).then(|| {
             format!(
@@ -94,7 +94,7 @@ impl Plan {
     }
 }
 
-/// What is left for the node's own data.
+/// Returns the part of the limit that is available for data.
 pub(crate) const fn usable(limit: Limit) -> u64 {
     match limit.source {
         Source::AddressSpace | Source::Data => limit.bytes.saturating_sub(MAPPED),
@@ -103,25 +103,21 @@ pub(crate) const fn usable(limit: Limit) -> u64 {
 }
 
 impl Default for Plan {
-    /// That of a node with much memory.
+    /// Returns the plan for unlimited memory.
     fn default() -> Self {
         Self::of(Limit::ALL)
     }
 }
 
-/// The memory of a running node. Cheap to clone.
+/// The memory pools of a running node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Memory {
-    /// What the parts were given.
     pub plan: Plan,
-    /// For requests that are received and served.
     pub requests: Pool,
-    /// For answers that clients have not taken yet.
     pub answers: Pool,
 }
 
 impl Memory {
-    /// Nothing is in use yet.
     #[must_use]
     pub fn new(plan: Plan) -> Self {
         let (requests, answers) = (Pool::new(plan.requests), Pool::new(plan.answers));
@@ -160,7 +156,7 @@ mod tests {
         for mib in [1, 512, 1024, 3000, 1 << 30] {
             let plan = plan(mib, Source::Machine);
             assert!(plan.requests >= 2 * HTTP_BODY_BYTES_MAX, "{plan:?}");
-            // Some others may be kept.
+            // A quarter of the pool may be pinned by other batches.
             assert!(
                 plan.expanded * 3 / 4 >= BATCH_DECOMPRESSED_BYTES_MAX,
                 "{plan:?}"
@@ -179,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_too_little_says_so() {
+    fn a_low_limit_yields_a_warning() {
         let rows = [
             (511, Source::ControlGroup, true),
             (512, Source::Machine, false),

@@ -1,4 +1,4 @@
-//! Memory for one purpose: how much is held, and who gives some back when others need it.
+//! A memory budget that counts reservations, and reclaims memory from its oldest holders when it runs out.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,68 +11,68 @@ use tokio::sync::Notify;
 
 use crate::pressure;
 
-/// Requests for at most this overtake larger ones, and may exceed the limit.
+/// Reservations up to this size skip the queue, and may exceed the limit.
 pub(crate) const SMALL_BYTES: usize = 64 * 1024;
-/// The part of a pool that is added for them.
-const SMALL_PART: usize = 8;
-/// The part that is left for the others while the process is short of memory.
-const SHORT_PART: usize = 4;
-/// How often the first waiter checks whether a holder has had memory for long enough.
-const PAUSE: Duration = Duration::from_millis(5);
+/// Small reservations may exceed the limit by one part in this many.
+const SMALL_DIVISOR: usize = 8;
+/// Under memory pressure, the limit for large reservations is divided by this.
+const PRESSURE_DIVISOR: usize = 4;
+/// The interval at which the first waiter checks whether a holder has become evictable.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Memory for one purpose. Cheap to clone.
+/// The memory budget of one subsystem. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Pool(Arc<Shared>);
+pub struct Pool(Arc<PoolState>);
 
 #[derive(Debug)]
-struct Shared {
+struct PoolState {
     bytes_max: usize,
     bytes: AtomicUsize,
     holders: Mutex<Holders>,
-    /// Values that are kept, or were until others needed the memory.
+    /// The number of live [`Evictable`](crate::Evictable) values, evicted or not.
     keepers: AtomicUsize,
-    /// How often a holder had to give memory back.
+    /// The number of evictions so far.
     taken_back: AtomicU64,
-    /// Held by the first waiter.
-    line: tokio::sync::Mutex<()>,
-    /// Notified when memory is given back while there are waiters.
+    /// The FIFO queue of waiters. The first waiter holds the lock.
+    queue: tokio::sync::Mutex<()>,
+    /// Notified when memory is released while there are waiters.
     freed: Notify,
     is_waited_for: AtomicBool,
 }
 
-/// Pools that the whole process knows, for as long as they are in use.
-pub(crate) struct Known(Mutex<Vec<Weak<Shared>>>);
+/// A process-wide list of weak references to pools.
+pub(crate) struct PoolRegistry(Mutex<Vec<Weak<PoolState>>>);
 
-/// Holders that can give memory back, in the order in which they came.
+/// The holders whose memory can be reclaimed, oldest first.
 #[derive(Default)]
 struct Holders {
     next: u64,
     all: BTreeMap<u64, Holder>,
-    /// Holders that were asked and have yet to give it back.
-    asked: BTreeMap<u64, Arc<dyn GiveBack>>,
+    /// Holders that were asked to release their memory and have not done so yet.
+    asked: BTreeMap<u64, Arc<dyn Reclaimable>>,
 }
 
 struct Holder {
     since: Instant,
-    /// How long it has its memory at least.
+    /// The minimum time before the holder can be evicted.
     tenure: Duration,
-    memory: Arc<dyn GiveBack>,
+    memory: Arc<dyn Reclaimable>,
 }
 
-/// Memory that can be taken back.
-pub(crate) trait GiveBack: Send + Sync {
-    /// Frees it, or tells its owner to do so.
-    fn give_back(&self);
+/// Memory that a pool can reclaim.
+pub(crate) trait Reclaimable: Send + Sync {
+    /// Frees the memory, or signals its owner to free it.
+    fn reclaim(&self);
 
-    /// Bytes that its owner will free soon, once it was told.
-    fn coming(&self) -> usize;
+    /// Returns the bytes that the owner has yet to free after the signal.
+    fn pending_bytes(&self) -> usize;
 }
 
-/// Others have the memory, and did not give it back in time.
+/// The error for memory that could not be reserved in time, or was reclaimed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Full;
 
-/// Memory that is counted until this is dropped. The default is none.
+/// A memory reservation, released on drop. The default is empty.
 #[derive(Debug, Default)]
 pub struct Hold {
     pool: Option<Pool>,
@@ -80,40 +80,39 @@ pub struct Hold {
 }
 
 impl Pool {
-    /// For at most this many bytes. A larger request gets the whole pool.
+    /// Creates a pool of `bytes_max` bytes. A larger reservation takes the whole pool.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(PoolState {
             bytes_max: bytes_max.max(1),
             bytes: AtomicUsize::new(0),
             holders: Mutex::default(),
             keepers: AtomicUsize::new(0),
             taken_back: AtomicU64::new(0),
-            line: tokio::sync::Mutex::default(),
+            queue: tokio::sync::Mutex::default(),
             freed: Notify::new(),
             is_waited_for: AtomicBool::new(false),
         }))
     }
 
-    /// Its limit.
     #[must_use]
     pub fn bytes_max(&self) -> usize {
         self.0.bytes_max
     }
 
-    /// Bytes held now.
+    /// Returns the bytes currently reserved.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.0.bytes.load(Ordering::Relaxed)
     }
 
-    /// How many hold memory that can be taken back.
+    /// Returns the number of holders whose memory can be reclaimed.
     #[cfg(test)]
     pub(crate) fn holders(&self) -> usize {
         self.0.holders.lock().all.len()
     }
 
-    /// How many want to keep a value, whether they have the memory for it or not.
+    /// Returns the number of live [`Evictable`](crate::Evictable) values, evicted or not.
     #[must_use]
     pub fn keepers(&self) -> usize {
         self.0.keepers.load(Ordering::Relaxed)
@@ -127,32 +126,32 @@ impl Pool {
         self.0.keepers.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// How often memory was taken back.
+    /// Returns the number of evictions so far.
     #[must_use]
     pub fn taken_back(&self) -> u64 {
         self.0.taken_back.load(Ordering::Relaxed)
     }
 
-    /// Counts something that found no memory as if it had been taken back.
+    /// Counts an eviction. A value that got no memory counts as one too.
     pub(crate) fn count_taken_back(&self) {
         self.0.taken_back.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Memory, unless others have it or wait for it.
+    /// Reserves memory without waiting. Fails if the pool is full, or if a large reservation would overtake a waiter.
     #[must_use]
     pub fn take_now(&self, bytes: usize) -> Option<Hold> {
-        self.take_now_besides(bytes, None)
+        self.take_now_sparing(bytes, None)
     }
 
-    /// The same for the holder with this number, which is not asked for its own.
-    pub(crate) fn take_now_besides(&self, bytes: usize, own: Option<u64>) -> Option<Hold> {
-        if bytes > SMALL_BYTES && self.0.line.try_lock().is_err() {
+    /// Like [`Self::take_now`], but never evicts the holder `own`.
+    pub(crate) fn take_now_sparing(&self, bytes: usize, own: Option<u64>) -> Option<Hold> {
+        if bytes > SMALL_BYTES && self.0.queue.try_lock().is_err() {
             return None;
         }
-        self.take_or_ask(bytes, own)
+        self.take_or_evict(bytes, own)
     }
 
-    /// Counts memory that is taken even beyond the limit.
+    /// Reserves memory even if that exceeds the limit.
     #[must_use]
     pub fn take_anyway(&self, bytes: usize) -> Hold {
         self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -162,42 +161,38 @@ impl Pool {
         }
     }
 
-    /// Waits for memory, first come, first served. The caller must hold none that it does not give back when asked, or two
-    /// could wait for each other.
+    /// Waits for memory in FIFO order. To avoid deadlock, the caller must not hold memory that cannot be reclaimed.
     pub async fn take(&self, bytes: usize) -> Hold {
-        self.take_besides(bytes, None).await
+        self.take_sparing(bytes, None).await
     }
 
-    /// The same, for at most `patience`.
-    ///
-    /// # Errors
-    /// When there was none in time.
-    pub async fn take_within(&self, bytes: usize, patience: Duration) -> Result<Hold, Full> {
+    /// Like [`Self::take`], with a timeout.
+    pub async fn take_within(&self, bytes: usize, timeout: Duration) -> Result<Hold, Full> {
         if let Some(hold) = self.take_now(bytes) {
             return Ok(hold);
         }
-        let taken = tokio::time::timeout(patience, self.take(bytes));
+        let taken = tokio::time::timeout(timeout, self.take(bytes));
         taken.await.map_err(|_| Full)
     }
 
-    /// Waits for the holder with this number, which is not asked for its own.
-    pub(crate) async fn take_besides(&self, bytes: usize, own: Option<u64>) -> Hold {
-        let _first = self.0.line.lock().await;
+    /// Like [`Self::take`], but never evicts the holder `own`.
+    pub(crate) async fn take_sparing(&self, bytes: usize, own: Option<u64>) -> Hold {
+        let _first = self.0.queue.lock().await;
         loop {
-            if let Some(hold) = self.take_or_ask(bytes, own) {
+            if let Some(hold) = self.take_or_evict(bytes, own) {
                 return hold;
             }
             self.0.is_waited_for.store(true, Ordering::Relaxed);
-            let _ = tokio::time::timeout(PAUSE, self.0.freed.notified()).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL, self.0.freed.notified()).await;
         }
     }
 
-    /// Asks one holder after the other for memory, until there is enough or all others are too new.
-    fn take_or_ask(&self, bytes: usize, own: Option<u64>) -> Option<Hold> {
+    /// Evicts holders, oldest first, until the reservation fits or no holder is evictable.
+    fn take_or_evict(&self, bytes: usize, own: Option<u64>) -> Option<Hold> {
         let bytes = bytes.min(self.0.bytes_max);
         while !self.count(bytes) {
-            let (number, oldest) = self.0.holders.lock().ask_oldest(bytes, self, own)?;
-            self.take_back(number, &*oldest);
+            let (number, oldest) = self.0.holders.lock().select_victim(bytes, self, own)?;
+            self.evict(number, &*oldest);
         }
         Some(Hold {
             pool: Some(self.clone()),
@@ -205,18 +200,18 @@ impl Pool {
         })
     }
 
-    /// Less than the limit while the process is short of memory, but enough for one that wants much.
+    /// Returns the effective limit, which is lower under memory pressure.
     fn bytes_max_now(&self) -> usize {
-        match pressure::is_short() {
-            true => self.0.bytes_max / SHORT_PART,
+        match pressure::is_under_pressure() {
+            true => self.0.bytes_max / PRESSURE_DIVISOR,
             false => self.0.bytes_max,
         }
     }
 
-    /// Counts more bytes if they fit.
+    /// Adds `bytes` to the total if they fit. Any reservation fits into an empty pool.
     fn count(&self, bytes: usize) -> bool {
         let max = match bytes {
-            ..=SMALL_BYTES => self.0.bytes_max + self.0.bytes_max / SMALL_PART,
+            ..=SMALL_BYTES => self.0.bytes_max + self.0.bytes_max / SMALL_DIVISOR,
             _ => self.bytes_max_now(),
         };
         let add = |held: usize| Some(held + bytes).filter(|sum| *sum <= max || held == 0);
@@ -225,36 +220,36 @@ impl Pool {
             .is_ok()
     }
 
-    /// Takes the oldest holder's memory back, if anybody has had some for long enough.
+    /// Evicts the oldest holder whose tenure has passed, if any.
     pub fn take_back_oldest(&self) {
-        let oldest = self.0.holders.lock().ask_oldest(usize::MAX, self, None);
+        let oldest = self.0.holders.lock().select_victim(usize::MAX, self, None);
         if let Some((number, oldest)) = oldest {
-            self.take_back(number, &*oldest);
+            self.evict(number, &*oldest);
         }
     }
 
-    /// Takes memory back until the pool keeps to its limit of this moment.
+    /// Evicts holders until the pool is within its effective limit.
     pub(crate) fn relieve(&self) {
         loop {
-            let oldest = self.0.holders.lock().ask_oldest(0, self, None);
+            let oldest = self.0.holders.lock().select_victim(0, self, None);
             match oldest {
-                Some((number, oldest)) => self.take_back(number, &*oldest),
+                Some((number, oldest)) => self.evict(number, &*oldest),
                 None => return,
             }
         }
     }
 
-    /// Not under the lock: its owner may be using it.
-    fn take_back(&self, number: u64, memory: &dyn GiveBack) {
+    /// Evicts one holder. Call this without the `holders` lock, because the owner may be using the value.
+    fn evict(&self, number: u64, memory: &dyn Reclaimable) {
         self.count_taken_back();
-        memory.give_back();
-        if memory.coming() == 0 {
+        memory.reclaim();
+        if memory.pending_bytes() == 0 {
             self.leave(number);
         }
     }
 
-    /// Adds a holder that can give memory back, and returns its number.
-    pub(crate) fn enter(&self, memory: Arc<dyn GiveBack>, tenure: Duration) -> u64 {
+    /// Registers a holder whose memory can be reclaimed, and returns its id.
+    pub(crate) fn enter(&self, memory: Arc<dyn Reclaimable>, tenure: Duration) -> u64 {
         let mut holders = self.0.holders.lock();
         let number = holders.next;
         holders.next += 1;
@@ -267,7 +262,7 @@ impl Pool {
         number
     }
 
-    /// Its time begins again.
+    /// Restarts the tenure of a holder.
     pub(crate) fn renew(&self, number: u64) {
         if let Some(holder) = self.0.holders.lock().all.get_mut(&number) {
             holder.since = Instant::now();
@@ -281,7 +276,7 @@ impl Pool {
     }
 }
 
-impl Known {
+impl PoolRegistry {
     pub(crate) const fn new() -> Self {
         Self(Mutex::new(Vec::new()))
     }
@@ -299,15 +294,16 @@ impl Known {
 }
 
 impl Holders {
-    /// The first whose time is over, unless enough memory is on its way for a request of `bytes`.
-    fn ask_oldest(
+    /// Selects the oldest holder whose tenure has passed. Returns `None` if pending releases already make room for
+    /// `bytes`.
+    fn select_victim(
         &mut self,
         bytes: usize,
         pool: &Pool,
         own: Option<u64>,
-    ) -> Option<(u64, Arc<dyn GiveBack>)> {
-        let coming: usize = self.asked.values().map(|memory| memory.coming()).sum();
-        let left = pool.bytes().saturating_sub(coming);
+    ) -> Option<(u64, Arc<dyn Reclaimable>)> {
+        let pending_bytes: usize = self.asked.values().map(|memory| memory.pending_bytes()).sum();
+        let left = pool.bytes().saturating_sub(pending_bytes);
         if left.saturating_add(bytes) <= pool.bytes_max_now() {
             return None;
         }
@@ -323,13 +319,12 @@ impl Holders {
 }
 
 impl Hold {
-    /// How many bytes it counts.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Adds the memory of another one of the same pool.
+    /// Merges another reservation from the same pool into this one.
     pub fn add(&mut self, mut more: Self) {
         if self.pool.is_none() {
             self.pool.clone_from(&more.pool);
@@ -337,7 +332,7 @@ impl Hold {
         self.bytes += std::mem::take(&mut more.bytes);
     }
 
-    /// Takes this many bytes out of it, or all that there are.
+    /// Splits off a reservation of up to `bytes` bytes.
     #[must_use]
     pub fn split(&mut self, bytes: usize) -> Self {
         let bytes = bytes.min(self.bytes);
@@ -348,7 +343,7 @@ impl Hold {
         }
     }
 
-    /// Gives back what is more than this many bytes.
+    /// Releases everything above `bytes`.
     pub fn shrink_to(&mut self, bytes: usize) {
         drop(self.split(self.bytes.saturating_sub(bytes)));
     }
@@ -383,11 +378,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_does_not_fit_waits_and_is_refused_in_the_end() {
+    async fn a_reservation_that_does_not_fit_waits_and_times_out() {
         let pool = Pool::new(10 * SMALL_BYTES);
         let mut first = pool.take_now(6 * SMALL_BYTES).unwrap();
-        let patience = Duration::from_millis(1);
-        let refused = pool.take_within(5 * SMALL_BYTES, patience).await;
+        let timeout = Duration::from_millis(1);
+        let refused = pool.take_within(5 * SMALL_BYTES, timeout).await;
         assert_eq!(refused.unwrap_err(), Full);
         let mut waits = Box::pin(pool.take(5 * SMALL_BYTES));
         assert!(waits.as_mut().now_or_never().is_none());
@@ -404,7 +399,7 @@ mod tests {
         let _all = pool.take_now(usize::MAX).unwrap();
         assert!(pool.take_now(SMALL_BYTES + 1).is_none());
         let small: Vec<Hold> = std::iter::from_fn(|| pool.take_now(SMALL_BYTES)).collect();
-        assert_eq!(small.len(), 16 / SMALL_PART);
+        assert_eq!(small.len(), 16 / SMALL_DIVISOR);
     }
 
     #[test]
@@ -422,7 +417,7 @@ mod tests {
         drop(hold.split(1000));
         assert_eq!(pool.bytes(), 0);
         drop(hold);
-        // More than everything is served alone, not never.
+        // A reservation above the limit succeeds when the pool is empty.
         let all = pool.take_now(usize::MAX).unwrap();
         assert_eq!((all.bytes(), pool.bytes()), (100, 100));
     }

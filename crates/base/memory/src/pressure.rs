@@ -1,7 +1,7 @@
-//! Whether the process takes almost all the memory that it may use.
+//! Detects memory pressure: the process is close to its memory limit.
 //!
-//! The pools count what they hold. The allocator keeps more than that, and so do the system's buffers. When little is
-//! left, the pools give back much of what can be had again, and take nothing large.
+//! The pools do not see allocator overhead or kernel buffers, so a thread samples the real usage. Under pressure the
+//! pools evict holders and lower their limit for large reservations.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -11,51 +11,49 @@ use system::os::NATIVE;
 
 use crate::limit::{Limit, Source};
 use crate::plan::{ALL, usable};
-use crate::pool::{Known, Pool};
+use crate::pool::{PoolRegistry, Pool};
 
-/// The part of the limit from which on memory is short, in hundredths.
-const SHORT_FROM: u64 = 60;
-/// With less memory the process does without huge pages.
+/// The usage, in percent of the limit, at which memory pressure begins.
+const PRESSURE_PERCENT: u64 = 60;
+/// Below this limit, transparent huge pages are disabled.
 const HUGE_PAGES_FROM: u64 = 1024 << 20;
-/// The interval between checks, and the interval once half of the memory is taken.
-const CALM: Duration = Duration::from_millis(500);
-const BUSY: Duration = Duration::from_millis(25);
+/// The sampling intervals below and above 50 % usage.
+const SLOW_INTERVAL: Duration = Duration::from_millis(500);
+const FAST_INTERVAL: Duration = Duration::from_millis(25);
 
-static IS_SHORT: AtomicBool = AtomicBool::new(false);
-/// Those that can give memory back.
-static POOLS: Known = Known::new();
+static UNDER_PRESSURE: AtomicBool = AtomicBool::new(false);
+/// The pools that shrink under pressure.
+static POOLS: PoolRegistry = PoolRegistry::new();
 
-/// Whether little is left.
-pub(crate) fn is_short() -> bool {
-    IS_SHORT.load(Ordering::Relaxed)
+pub(crate) fn is_under_pressure() -> bool {
+    UNDER_PRESSURE.load(Ordering::Relaxed)
 }
 
-/// Registers a pool.
 pub(crate) fn add(pool: &Pool) {
     POOLS.add(pool);
 }
 
-/// Watches this process from now on, unless it may use more than a node ever takes.
+/// Starts the thread that samples memory usage, unless the limit is more than a node ever uses.
 pub fn watch(limit: Limit) {
     if limit.bytes >= ALL {
         return;
     }
     if usable(limit) < HUGE_PAGES_FROM {
-        // One byte in use keeps a huge page of 2 MiB, which adds up to 100 MiB under many clients.
+        // A single live byte pins a 2 MiB huge page, which wastes up to 100 MiB with many clients.
         NATIVE.disable_huge_pages();
     }
     let watch = move || {
         loop {
             let taken = taken(limit.source).unwrap_or(0) * 100 / limit.bytes.max(1);
-            let is_short = taken >= SHORT_FROM;
-            IS_SHORT.store(is_short, Ordering::Relaxed);
-            if is_short {
+            let is_under_pressure = taken >= PRESSURE_PERCENT;
+            UNDER_PRESSURE.store(is_under_pressure, Ordering::Relaxed);
+            if is_under_pressure {
                 POOLS.all().iter().for_each(Pool::relieve);
             }
-            thread::sleep(if taken >= 50 { BUSY } else { CALM });
+            thread::sleep(if taken >= 50 { FAST_INTERVAL } else { SLOW_INTERVAL });
         }
     };
-    // Without a thread for it, the pools still keep their limits.
+    // If the thread cannot start, the pools still enforce their own limits.
     let _ = thread::Builder::new()
         .name("memory".to_owned())
         .spawn(watch);
@@ -66,7 +64,7 @@ fn taken(source: Source) -> Option<u64> {
     let memory = NATIVE.process_memory(std::process::id())?;
     Some(match source {
         Source::AddressSpace => memory.mapped,
-        // The program itself can be read again.
+        // The kernel can evict file-backed pages, such as the executable.
         _ => memory.resident.saturating_sub(memory.file_backed),
     })
 }

@@ -1,4 +1,4 @@
-//! What comes in piece by piece: only what has come is counted, and slow ones give way.
+//! Memory accounting for data that arrives incrementally. Only received bytes count, and slow uploads are evicted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -6,44 +6,44 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::pool::{Full, GiveBack, Hold, Pool, SMALL_BYTES};
+use crate::pool::{Full, Reclaimable, Hold, Pool, SMALL_BYTES};
 
-/// Something that is being received. When others need the memory, its owner is asked to give up.
+/// The reservation of an upload in progress. When the pool runs out, the owner is asked to abort the upload.
 #[derive(Debug)]
 pub struct Upload {
     pool: Pool,
     tenure: Duration,
     memory: Hold,
-    /// Its entry among the pool's holders. Nobody asks for the memory of a small one.
+    /// The registration as a holder. Small uploads have none, and are never evicted.
     entry: Option<Entry>,
 }
 
 #[derive(Debug)]
 struct Entry {
     number: u64,
-    asked: Arc<Asked>,
+    asked: Arc<EvictionSignal>,
 }
 
 #[derive(Debug, Default)]
-struct Asked {
+struct EvictionSignal {
     bytes: AtomicUsize,
-    is_asked: AtomicBool,
+    is_evicted: AtomicBool,
     wake: Notify,
 }
 
-impl GiveBack for Asked {
-    fn give_back(&self) {
-        self.is_asked.store(true, Ordering::Release);
+impl Reclaimable for EvictionSignal {
+    fn reclaim(&self) {
+        self.is_evicted.store(true, Ordering::Release);
         self.wake.notify_one();
     }
 
-    fn coming(&self) -> usize {
+    fn pending_bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 }
 
 impl Pool {
-    /// Begins to receive something, which may take `tenure` at least.
+    /// Starts an upload, which cannot be evicted before `tenure` has passed.
     #[must_use]
     pub fn upload(&self, tenure: Duration) -> Upload {
         Upload {
@@ -56,66 +56,62 @@ impl Pool {
 }
 
 impl Upload {
-    /// How many bytes it counts.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.memory.bytes()
     }
 
-    /// Waits for memory for more bytes.
-    ///
-    /// # Errors
-    /// When there was none in time, or others needed what it has.
-    pub async fn grow(&mut self, bytes: usize, patience: Duration) -> Result<(), Full> {
+    /// Reserves `bytes` more bytes. Fails on timeout, or if the upload is evicted while it waits.
+    pub async fn grow(&mut self, bytes: usize, timeout: Duration) -> Result<(), Full> {
         let own = self.entry.as_ref().map(|entry| entry.number);
-        let more = match self.pool.take_now_besides(bytes, own) {
+        let more = match self.pool.take_now_sparing(bytes, own) {
             Some(more) => more,
             None => tokio::select! {
-                more = self.pool.take_besides(bytes, own) => more,
+                more = self.pool.take_sparing(bytes, own) => more,
                 () = self.is_wanted() => return Err(Full),
-                () = tokio::time::sleep(patience) => return Err(Full),
+                () = tokio::time::sleep(timeout) => return Err(Full),
             },
         };
         self.memory.add(more);
         if self.entry.is_none() && self.bytes() > SMALL_BYTES {
-            let asked = Arc::new(Asked::default());
+            let asked = Arc::new(EvictionSignal::default());
             let number = self
                 .pool
-                .enter(Arc::clone(&asked) as Arc<dyn GiveBack>, self.tenure);
+                .enter(Arc::clone(&asked) as Arc<dyn Reclaimable>, self.tenure);
             self.entry = Some(Entry { number, asked });
         }
-        self.tell_bytes();
+        self.publish_bytes();
         Ok(())
     }
 
-    /// Returns once others need its memory: then it is to be given up.
+    /// Waits until the pool evicts this upload. The caller must then abort it.
     pub async fn is_wanted(&self) {
         let Some(Entry { asked, .. }) = &self.entry else {
             return std::future::pending().await;
         };
-        while !asked.is_asked.load(Ordering::Acquire) {
+        while !asked.is_evicted.load(Ordering::Acquire) {
             asked.wake.notified().await;
         }
     }
 
-    /// Takes out the memory of a part that has come whole. The rest counts as a new upload.
+    /// Splits off the reservation of a completely received message, and restarts the tenure for the rest.
     #[must_use]
     pub fn serve(&mut self, bytes: usize) -> Hold {
         let served = self.memory.split(bytes);
         if let Some(entry) = &self.entry {
             self.pool.renew(entry.number);
-            self.tell_bytes();
+            self.publish_bytes();
         }
         served
     }
 
-    /// All has come; what it holds stays counted.
+    /// Ends the upload, and returns its reservation.
     #[must_use]
     pub fn finish(mut self) -> Hold {
         std::mem::take(&mut self.memory)
     }
 
-    fn tell_bytes(&self) {
+    fn publish_bytes(&self) {
         if let Some(Entry { asked, .. }) = &self.entry {
             asked.bytes.store(self.bytes(), Ordering::Relaxed);
         }
@@ -137,14 +133,14 @@ mod tests {
     use super::*;
 
     const PART: usize = 100_000;
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     #[tokio::test]
-    async fn the_oldest_gives_way_and_only_as_many_as_needed() {
+    async fn only_as_many_uploads_as_needed_are_evicted_oldest_first() {
         let pool = Pool::new(3 * PART);
         let mut uploads = [(); 3].map(|()| pool.upload(Duration::ZERO));
         for upload in &mut uploads {
-            upload.grow(PART, PATIENCE).await.unwrap();
+            upload.grow(PART, TIMEOUT).await.unwrap();
         }
         let mut wants = Box::pin(pool.take(PART));
         assert!(wants.as_mut().now_or_never().is_none());
@@ -159,18 +155,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_gives_way_to_himself() {
+    async fn an_upload_never_evicts_itself() {
         let pool = Pool::new(3 * PART);
         let others = pool.take_now(PART).unwrap();
         let mut upload = pool.upload(Duration::ZERO);
-        upload.grow(2 * PART, PATIENCE).await.unwrap();
+        upload.grow(2 * PART, TIMEOUT).await.unwrap();
         assert_eq!(
             upload.grow(PART, Duration::from_millis(20)).await,
             Err(Full)
         );
         assert!(upload.is_wanted().now_or_never().is_none());
         drop(others);
-        upload.grow(PART, PATIENCE).await.unwrap();
+        upload.grow(PART, TIMEOUT).await.unwrap();
         assert_eq!(upload.finish().bytes(), 3 * PART);
     }
 }

@@ -1,15 +1,14 @@
 //! Epochs of origin logs.
 //!
-//! In a gossiped topic each node writes to a log of its own, its **origin log**. After every start it begins a new
-//! **epoch** there, which has a range of offsets for itself. So no offset is used twice, whatever became of the disk
-//! since: a node that lost the end of its log, or runs from an old backup, goes on behind everything that it can
-//! have written.
+//! In a gossip topic each node writes to its own **origin log**. Every boot begins a new **epoch** in that log, with
+//! its own range of offsets. So no offset is ever reused: a node that lost the tail of its log, or was restored from a
+//! backup, continues above every offset that it may have written.
 
 use core::fmt;
 
 use crate::{Offset, Timestamp};
 
-/// How many offsets an epoch has. Records beyond them go on in the range of the next.
+/// The number of offsets per epoch. Further records spill into the range of the next epoch.
 pub const OFFSETS_PER_EPOCH: u64 = 1 << EPOCH_BITS;
 const EPOCH_BITS: u32 = 22;
 /// Epochs are counted in seconds from 2026-01-01 UTC. With 31 bits they last until 2094, and all offsets stay below
@@ -17,27 +16,25 @@ const EPOCH_BITS: u32 = 22;
 const FIRST_SECOND: i64 = 1_767_225_600;
 const EPOCH_MAX: u64 = (1 << 31) - 1;
 
-/// A start of a node, as its origin logs number it.
+/// The epoch of an origin log, which identifies one boot of its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OriginEpoch(u32);
 
 impl OriginEpoch {
-    /// The epoch of a node that starts now and whose log, as far as anybody knows, ends at `end`.
+    /// Returns the epoch for a node that boots at `now` and whose highest known log end is `end`.
     #[must_use]
     pub fn after(end: Offset, now: Timestamp) -> Self {
         let seconds = u64::try_from(now.as_millis() / 1000 - FIRST_SECOND).unwrap_or(0);
         let used = end.get().div_ceil(OFFSETS_PER_EPOCH);
-        // Within 31 bits.
+        // `EPOCH_MAX` fits in 31 bits.
         Self(seconds.max(used).min(EPOCH_MAX) as u32)
     }
 
-    /// Where the epoch begins.
     #[must_use]
     pub fn first_offset(self) -> Offset {
         Offset::new(u64::from(self.0) << EPOCH_BITS).unwrap_or(Offset::MAX)
     }
 
-    /// The number.
     #[must_use]
     pub const fn get(self) -> u32 {
         self.0
@@ -51,7 +48,7 @@ impl fmt::Display for OriginEpoch {
 }
 
 impl Offset {
-    /// Whether an epoch of an origin log can begin here.
+    /// Returns true if this offset is on an epoch boundary of an origin log.
     #[must_use]
     pub const fn begins_epoch(self) -> bool {
         self.get().is_multiple_of(OFFSETS_PER_EPOCH)
@@ -71,18 +68,18 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_begins_behind_everything_that_was_written() {
+    fn an_epoch_begins_above_all_written_offsets() {
         let full = OFFSETS_PER_EPOCH;
         let cases = [
             (0, 0, 0),
             (0, 100, 100),
-            // Of the range of 99 nothing is used.
+            // Epoch 99 has no records.
             (99 * full, 100, 100),
             (99 * full + 1, 100, 100),
-            // Within one second, and with a clock that went back.
+            // A restart within the same second, and a clock that went back.
             (100 * full + 1, 100, 101),
             (100 * full + 1, 7, 101),
-            // More records than an epoch has.
+            // The records have spilled into later epochs.
             (105 * full, 100, 105),
             (105 * full + 7, 100, 106),
         ];

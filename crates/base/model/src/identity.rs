@@ -1,4 +1,4 @@
-//! Sixteen random bytes that name one thing forever; written as 32 lower-case hexadecimal digits.
+//! Random 128-bit ids, written as 32 lower-case hexadecimal digits.
 
 use core::fmt;
 use core::str::FromStr;
@@ -12,20 +12,17 @@ macro_rules! identity {
         pub struct $name([u8; 16]);
 
         impl $name {
-            /// The identity made of these 16 bytes.
             #[must_use]
             pub const fn from_bytes(bytes: [u8; 16]) -> Self {
                 Self(bytes)
             }
 
-            /// The 16 bytes.
             #[must_use]
             pub const fn as_bytes(&self) -> &[u8; 16] {
                 &self.0
             }
         }
 
-        /// 32 lower-case hexadecimal digits.
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -38,7 +35,6 @@ macro_rules! identity {
             }
         }
 
-        /// Reads what `Display` writes.
         impl FromStr for $name {
             type Err = $error;
 
@@ -50,35 +46,33 @@ macro_rules! identity {
 }
 
 identity! {
-    /// The identity of a topic, never used for a second topic. Directories and the wire use it; a topic
-    /// deleted and made again under its old name gets a new one.
+    /// The id of a topic, used in directory names and on the wire. Ids are never reused: a topic that is deleted and
+    /// recreated under the same name gets a new id.
     TopicId, TopicIdError
 }
 identity! {
-    /// One cluster, from its founding on.
+    /// The id of a cluster, assigned when the cluster is founded.
     ClusterId, IdentityError
 }
 identity! {
-    /// One data directory, from its making on. A wiped disk has another.
+    /// The id of a data directory. A wiped disk gets a new id.
     StorageId, IdentityError
 }
 identity! {
-    /// One start of a node. Every start draws a new one, so two processes, or a directory and its
-    /// copy, never share one.
+    /// The id of one boot of a node. It is random, so two processes never share one, even on copies of the same
+    /// directory.
     BootId, IdentityError
 }
 
-/// The text is not a topic id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("a topic id is 32 lower-case hexadecimal digits")]
 pub struct TopicIdError;
 
-/// The text is not an identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("an identity is 32 lower-case hexadecimal digits")]
 pub struct IdentityError;
 
-/// The 16 bytes that are written so. Upper case and signs are not: a thing has one name.
+/// Parses 32 lower-case hexadecimal digits. Upper case and signs are rejected, so that each id has one spelling.
 fn bytes_of(text: &str) -> Option<[u8; 16]> {
     let is_digit = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
     if text.len() != 32 || !text.bytes().all(is_digit) {
@@ -105,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_an_identity() {
+    fn invalid_ids_are_rejected() {
         for bad in [
             "",
             "+0",

@@ -1,10 +1,9 @@
-//! The words of Hark: ids, offsets, epochs, records, time and limits.
+//! The domain types of Hark: ids, offsets, epochs, records, time and limits.
 //!
-//! Every other crate speaks in these types. They hold no behaviour beyond their own validity, know
-//! no encoding but their text form, and never touch a clock, a file or a socket.
+//! All other crates use these types. They only validate themselves, have no encoding except their text form, and never
+//! touch a clock, a file or a socket.
 //!
-//! Where to start: [`TopicName`] and [`PartitionId`] name things, [`Offset`] counts records,
-//! [`Record`] is what a user publishes, [`limits`] bounds all of it.
+//! Start with [`TopicName`], [`PartitionId`], [`Offset`], [`Record`] and [`limits`].
 
 #![no_std]
 
@@ -36,4 +35,4 @@ pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::{Entropy, Rng, mix};
 pub use record::{Delivered, Header, Record};
 pub use time::{Clock, Instant, Timestamp, Uptime};
-pub use topic::{FORMER_PREFIX, Mode, PartitionId, PartitionIndex, TopicName, TopicNameError};
+pub use topic::{PREDECESSOR_PREFIX, Mode, PartitionId, PartitionIndex, TopicName, TopicNameError};

@@ -1,29 +1,27 @@
-//! How the identity of a cluster tells of its recoveries.
+//! Encodes a cluster's recoveries in its id.
 //!
-//! A cluster that was restarted from one survivor is another one than before: a node that still belongs to
-//! the old one must not be heard. Its new identity keeps the first 8 bytes; the next 4 count the
-//! recoveries, from the random number that the founder drew; the last 4 are random, so that two
-//! recoveries of one cluster differ.
+//! A cluster that was recovered from one surviving node gets a new id, so that nodes of the old cluster are rejected.
+//! The new id keeps the first 8 bytes. The next 4 bytes count recoveries, from a random initial value. The last 4 bytes
+//! are random, so that two recoveries of the same cluster differ.
 
 use crate::ClusterId;
 
-/// How another cluster is related to one's own.
+/// The relation of another cluster to the local cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lineage {
-    /// It is the same.
     Same,
     /// The same cluster after a later recovery.
     Later,
     /// The same cluster before the last recovery.
     Earlier,
-    /// Both were recovered from the same cluster, each from another survivor.
+    /// Both clusters were recovered from the same cluster, from different survivors.
     Split,
-    /// It has another founder.
-    Stranger,
+    /// The clusters were founded independently.
+    Unrelated,
 }
 
 impl ClusterId {
-    /// The identity after one more recovery, told from others by random bytes.
+    /// Returns the id after one more recovery. `random` distinguishes it from sibling recoveries.
     #[must_use]
     pub fn recovered(self, random: [u8; 4]) -> Self {
         let (origin, count, _) = parts(self);
@@ -37,7 +35,7 @@ impl ClusterId {
         Self::from_bytes(bytes)
     }
 
-    /// How `other` is related to this cluster.
+    /// Returns the relation of `other` to this cluster.
     #[must_use]
     pub fn lineage(self, other: Self) -> Lineage {
         let ((ours, our_count, _), (theirs, their_count, _)) = (parts(self), parts(other));
@@ -45,9 +43,9 @@ impl ClusterId {
             return Lineage::Same;
         }
         if ours != theirs {
-            return Lineage::Stranger;
+            return Lineage::Unrelated;
         }
-        // The count began anywhere, so it may have passed zero.
+        // The counter starts at a random value, so it may have wrapped.
         match their_count.wrapping_sub(our_count).cast_signed() {
             0 => Lineage::Split,
             1.. => Lineage::Later,
@@ -56,7 +54,7 @@ impl ClusterId {
     }
 }
 
-/// The founder's bytes, the count of recoveries, and the random ones of the last.
+/// Splits an id into its permanent prefix, its recovery counter and its random suffix.
 fn parts(cluster: ClusterId) -> ([u8; 8], u32, [u8; 4]) {
     let [a, b, c, d, e, f, g, h, i, j, k, l, random @ ..] = *cluster.as_bytes();
     let count = u32::from_be_bytes([i, j, k, l]);
@@ -68,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recovered_cluster_is_told_from_the_one_before_and_from_its_sibling() {
+    fn a_recovered_cluster_differs_from_its_parent_and_its_sibling() {
         for first in [[7; 16], [0xFF; 16]].map(ClusterId::from_bytes) {
             let (one, other) = (first.recovered([1; 4]), first.recovered([2; 4]));
             let twice = one.recovered([1; 4]);
@@ -78,8 +76,8 @@ mod tests {
             assert_eq!(one.lineage(first), Lineage::Earlier);
             assert_eq!(one.lineage(other), Lineage::Split);
             assert_eq!(other.lineage(twice), Lineage::Later);
-            let stranger = ClusterId::from_bytes([8; 16]);
-            assert_eq!(first.lineage(stranger), Lineage::Stranger);
+            let unrelated = ClusterId::from_bytes([8; 16]);
+            assert_eq!(first.lineage(unrelated), Lineage::Unrelated);
         }
     }
 }

@@ -1,36 +1,36 @@
-//! Nodes of a cluster, and what tells one from another.
+//! Node ids, sites, slots and incarnations.
 
 use core::fmt;
 use core::str::FromStr;
 
 use thiserror::Error;
 
-/// The number of a node. In binary it is the node's position in the hypercube.
+/// The id of a node. Its bits are the node's coordinates in the hypercube.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
 impl NodeId {
-    /// The id in binary, at least `width` digits wide.
+    /// Formats the id in binary, at least `width` digits wide.
     #[must_use]
     pub const fn binary(self, width: usize) -> Binary {
         Binary { id: self, width }
     }
 
-    /// The number as it is typed: what is shown parses to the same id again. `100` does not, which is four.
+    /// Formats the id as a command-line argument that parses back to the same id. Plain decimal does not: `100` parses
+    /// as binary 4.
     #[must_use]
     pub const fn argument(self) -> Argument {
         Argument(self)
     }
 }
 
-/// The number in decimal.
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-/// A node's number in binary, as [`NodeId::binary`] gives it.
+/// The `Display` adapter returned by [`NodeId::binary`].
 #[derive(Debug, Clone, Copy)]
 pub struct Binary {
     id: NodeId,
@@ -43,11 +43,11 @@ impl fmt::Display for Binary {
     }
 }
 
-/// A node's number as it is typed, as [`NodeId::argument`] gives it.
+/// The `Display` adapter returned by [`NodeId::argument`].
 #[derive(Debug, Clone, Copy)]
 pub struct Argument(NodeId);
 
-/// In decimal, after `0d` if the digits alone would be read as binary.
+/// Writes decimal, with the prefix `0d` if the digits alone would parse as binary.
 impl fmt::Display for Argument {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = self.0.0;
@@ -85,13 +85,12 @@ impl FromStr for NodeId {
     }
 }
 
-/// The text is not the number of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("a node id is a number from 0 to 65535, in decimal ('3') or in binary ('011' or '0b11')")]
 pub struct NodeIdError;
 
-/// A part of the hypercube: all ids that begin with the same binary digits. Written with an `x` for
-/// each digit that is free: `01xx` holds 4 to 7.
+/// A subcube of the hypercube: all ids with the same binary prefix. Written with an `x` for each free bit: `01xx` holds
+/// 4 to 7.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Site {
     first: u16,
@@ -105,13 +104,12 @@ impl Site {
         free_bits: 16,
     };
 
-    /// Whether an id lies in it.
     #[must_use]
     pub fn contains(self, id: NodeId) -> bool {
         self.ids().contains(&id.0)
     }
 
-    /// Its ids, from the lowest.
+    /// Returns the range of ids in the site.
     #[must_use]
     pub fn ids(self) -> core::ops::RangeInclusive<u16> {
         let free = u16::MAX.checked_shr(16 - u32::from(self.free_bits));
@@ -119,7 +117,6 @@ impl Site {
     }
 }
 
-/// Reads what [`FromStr`] takes.
 impl fmt::Display for Site {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.free_bits < 16 && self.first >> self.free_bits > 0 {
@@ -153,14 +150,13 @@ impl FromStr for Site {
     }
 }
 
-/// The text is not a site.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
     "a site is the beginning of an id in binary and an 'x' for each free digit: '01xx' holds the ids 4 to 7"
 )]
 pub struct SiteError;
 
-/// A dense number, given to each node once and never again: unlike ids, slots have no holes.
+/// A node's sequence number in the cluster. Unlike node ids, slots are dense and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub u32);
 
@@ -170,7 +166,7 @@ impl fmt::Display for Slot {
     }
 }
 
-/// How often the node of an id has been registered: each start makes it one larger.
+/// The number of times that a node id has registered. Each boot increments it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Incarnation(pub u64);
 
@@ -214,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_typed_is_read_as_the_same_id() {
+    fn the_argument_form_round_trips() {
         for id in (0..=u16::MAX).map(NodeId) {
             assert_eq!(id.argument().to_string().parse(), Ok(id));
         }

@@ -1,4 +1,4 @@
-//! Where a record stands in its partition.
+//! Offsets and leader epochs.
 
 use core::fmt;
 
@@ -8,12 +8,11 @@ use core::fmt;
 pub struct Offset(u64);
 
 impl Offset {
-    /// The first offset of every partition.
     pub const ZERO: Self = Self(0);
     /// The largest offset: the wire carries offsets as signed 64-bit integers.
     pub const MAX: Self = Self(i64::MAX as u64);
 
-    /// An offset, or `None` above [`Offset::MAX`].
+    /// Returns `None` above [`Offset::MAX`].
     #[must_use]
     pub const fn new(value: u64) -> Option<Self> {
         if value <= Self::MAX.0 {
@@ -23,7 +22,7 @@ impl Offset {
         }
     }
 
-    /// An offset as the wire writes it, or `None` when negative.
+    /// Converts from the signed wire format. Returns `None` if the value is negative.
     #[must_use]
     pub const fn from_wire(value: i64) -> Option<Self> {
         if value < 0 {
@@ -33,20 +32,18 @@ impl Offset {
         }
     }
 
-    /// The plain number.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// The number as the wire writes it.
     #[must_use]
     pub const fn to_wire(self) -> i64 {
         // Cannot wrap: every constructor keeps the value at or below i64::MAX.
         self.0.cast_signed()
     }
 
-    /// The offset `count` records later, or `None` past [`Offset::MAX`].
+    /// Adds `count`. Returns `None` above [`Offset::MAX`].
     #[must_use]
     pub const fn checked_add(self, count: u64) -> Option<Self> {
         match self.0.checked_add(count) {
@@ -55,7 +52,7 @@ impl Offset {
         }
     }
 
-    /// The offset `count` records later, stopping at [`Offset::MAX`].
+    /// Adds `count`, saturating at [`Offset::MAX`].
     #[must_use]
     pub const fn saturating_add(self, count: u64) -> Self {
         match self.checked_add(count) {
@@ -64,7 +61,7 @@ impl Offset {
         }
     }
 
-    /// How many records lie between `earlier` and this offset; 0 when `earlier` is not earlier.
+    /// Returns the distance from `earlier` to this offset, saturating at 0.
     #[must_use]
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
@@ -77,7 +74,7 @@ impl fmt::Display for Offset {
     }
 }
 
-/// The term of one leader over one partition; grows with every change of leader.
+/// The term of a partition's leader. It increases with every leader change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LeaderEpoch(pub u32);
 

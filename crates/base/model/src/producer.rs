@@ -1,17 +1,17 @@
-//! Who appended a batch, so that a retry is recognised.
+//! The ids and sequence numbers with which idempotent producers' retries are deduplicated.
 
-/// The identity of an idempotent producer, given out once and never reused.
+/// The id of an idempotent producer, which is never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerId(pub u64);
 
-/// Above the ids that a catalog gives out, and still a number that JSON carries exactly.
-const DRAWN: u64 = 1 << 52;
+/// The start of the range of random ids: above all ids from the catalog, and still exact in JSON.
+const RANDOM_IDS_START: u64 = 1 << 52;
 
 impl ProducerId {
-    /// An id made from a random number. The range is so large that no two are the same.
+    /// Creates an id from 52 random bits, which makes collisions negligible.
     #[must_use]
     pub const fn drawn(random: u64) -> Self {
-        Self(DRAWN | random >> 12)
+        Self(RANDOM_IDS_START | random >> 12)
     }
 }
 
@@ -19,16 +19,16 @@ impl ProducerId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerEpoch(pub u16);
 
-/// The number of a producer's record in one partition. Wraps from 2³¹ − 1 to 0.
+/// The sequence number of a producer's record in one partition. Wraps from 2³¹ − 1 to 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sequence(u32);
 
 impl Sequence {
-    /// The first record of an epoch.
+    /// The sequence number of the first record in a producer epoch.
     pub const ZERO: Self = Self(0);
     const MODULUS: u64 = 1 << 31;
 
-    /// A sequence number as the wire writes it, or `None` when negative.
+    /// Converts from the signed wire format. Returns `None` if the value is negative.
     #[must_use]
     pub const fn from_wire(value: i32) -> Option<Self> {
         if value < 0 {
@@ -38,21 +38,20 @@ impl Sequence {
         }
     }
 
-    /// The number as the wire writes it.
     #[must_use]
     pub const fn to_wire(self) -> i32 {
         self.0.cast_signed()
     }
 
-    /// Whether this number comes later than `other`. The two are of batches that are under way together, so
-    /// they lie close to each other even when the count has started over in between.
+    /// Returns true if this number follows `other`, allowing for wraparound. The two must be less than 2³⁰ apart, as
+    /// in-flight batches are.
     #[must_use]
     pub const fn is_after(self, other: Self) -> bool {
         let distance = self.0.wrapping_sub(other.0) & i32::MAX.cast_unsigned();
         distance != 0 && distance < 1 << 30
     }
 
-    /// The sequence number `count` records later, wrapping past 2³¹ − 1.
+    /// Adds `count`, wrapping past 2³¹ − 1.
     #[must_use]
     pub const fn wrapping_add(self, count: u32) -> Self {
         let sum = (self.0 as u64 + count as u64) % Self::MODULUS;
@@ -74,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_later_is_known_across_the_wrap() {
+    fn ordering_holds_across_wraparound() {
         let last = Sequence::from_wire(i32::MAX).unwrap();
         let next = last.wrapping_add(3);
         assert!(next.is_after(last) && !last.is_after(next) && !next.is_after(next));

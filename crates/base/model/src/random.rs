@@ -1,21 +1,19 @@
-//! Randomness: the source that a node is given, and the seeded generator.
+//! The entropy trait and a seeded pseudorandom generator.
 
 use core::fmt;
 use core::time::Duration;
 
-/// The source of random bytes. Tests and the simulator bring a seeded one.
+/// A source of random bytes. Tests and the simulator use a seeded implementation.
 pub trait Entropy: fmt::Debug + Send + Sync + 'static {
-    /// Fills `bytes`.
     fn fill(&self, bytes: &mut [u8]);
 
-    /// A random number.
     fn u64(&self) -> u64 {
         let mut bytes = [0; 8];
         self.fill(&mut bytes);
         u64::from_be_bytes(bytes)
     }
 
-    /// The bytes of a new id.
+    /// Returns random bytes for a new id.
     fn id(&self) -> [u8; 16] {
         let mut bytes = [0; 16];
         self.fill(&mut bytes);
@@ -23,33 +21,30 @@ pub trait Entropy: fmt::Debug + Send + Sync + 'static {
     }
 }
 
-/// SplitMix64 (Steele, Lea and Flood, 2014). A seed gives the same sequence on every machine, and no number repeats
-/// within 2⁶⁴ draws. For choices, never for secrets.
+/// SplitMix64 (Steele, Lea and Flood, 2014). A seed yields the same sequence on every machine, and no number repeats
+/// within 2⁶⁴ draws. Not suitable for secrets.
 #[derive(Debug, Clone)]
 pub struct Rng {
     state: u64,
 }
 
 impl Rng {
-    /// The sequence of this seed.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// The next 64 bits.
     pub const fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.state)
     }
 
-    /// A new generator, seeded by this one.
+    /// Returns a new generator seeded from this one.
     #[must_use]
     pub const fn fork(&mut self) -> Self {
         Self::new(self.next())
     }
 
-    /// Fills `bytes`.
     pub fn fill(&mut self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(8) {
             for (to, from) in chunk.iter_mut().zip(self.next().to_be_bytes()) {
@@ -58,48 +53,48 @@ impl Rng {
         }
     }
 
-    /// At least 0 and below 1.
+    /// Returns a number in `[0, 1)`.
     pub fn fraction(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
-    /// An index into `len` items; 0 when there are none.
+    /// Returns an index in `0..len`, or 0 if `len` is 0.
     pub const fn index(&mut self, len: usize) -> usize {
         ((self.next() as u128 * len as u128) >> 64) as usize
     }
 
-    /// A duration from `min` to `max`, both included, in steps of a millisecond.
+    /// Returns a duration in `min..=max`, in steps of a millisecond.
     pub fn between(&mut self, min: Duration, max: Duration) -> Duration {
         let span = usize::try_from(max.saturating_sub(min).as_millis()).unwrap_or(usize::MAX);
         min + Duration::from_millis(self.index(span.saturating_add(1)) as u64)
     }
 
-    /// A number below `bound`; 0 when `bound` is 0.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     pub const fn below(&mut self, bound: u64) -> u64 {
         let bits = self.next();
-        // The bias of the remainder is far below what any test here could notice.
+        // The modulo bias is negligible.
         match bits.checked_rem(bound) {
             Some(rest) => rest,
             None => 0,
         }
     }
 
-    /// True in `percent` of 100 cases.
+    /// Returns true with a probability of `percent` %.
     pub const fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// One of the items; `None` when there is none.
+    /// Returns a random item, or `None` if there are none.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         let index = self.below(items.len() as u64);
         items.get(usize::try_from(index).ok()?)
     }
 }
 
-/// The finaliser of SplitMix64 (Steele, Lea and Flood, 2014; constants of Stafford's variant 13): a
-/// permutation in which every bit of the input flips about half of the bits of the output.
+/// Applies the SplitMix64 finalizer (constants of Stafford's variant 13), a permutation in which each input bit flips
+/// about half of the output bits.
 ///
-/// It must never change: placement and the fingerprints of membership depend on it.
+/// This function must never change: replica placement and membership fingerprints depend on it.
 #[must_use]
 pub const fn mix(mut value: u64) -> u64 {
     value = (value ^ (value >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

@@ -1,4 +1,4 @@
-//! What a user publishes.
+//! Records and their headers.
 
 use alloc::vec::Vec;
 
@@ -6,41 +6,38 @@ use bytes::Bytes;
 
 use crate::{Offset, PartitionIndex, Timestamp};
 
-/// One message: a value, and what was said about it. Hark never looks inside key, value or headers.
+/// A published message. Hark treats its key, value and headers as opaque bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Record {
-    /// Decides the partition when the publisher names none; equal keys keep their order.
+    /// Selects the partition unless the publisher names one. Records with equal keys stay in order.
     pub key: Option<Bytes>,
-    /// The message itself; `None` marks a key as deleted.
+    /// The payload. `None` is a tombstone for the key.
     pub value: Option<Bytes>,
-    /// Named annotations, in the order given; a name may occur more than once.
+    /// Headers keep their order, and names may repeat.
     pub headers: Vec<Header>,
-    /// When the record was made; `None` lets the node that accepts it write its own time.
+    /// The creation time. With `None`, the accepting node uses its own clock.
     pub timestamp: Option<Timestamp>,
 }
 
-/// One annotation of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// UTF-8 by convention of the wire; kept as bytes because clients do not all obey.
+    /// UTF-8 by convention, but not all clients comply.
     pub name: Bytes,
     /// `None` and empty are different on the wire.
     pub value: Option<Bytes>,
 }
 
-/// A record and where it stands.
+/// A record with its partition and offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delivered {
-    /// Partition.
     pub partition: PartitionIndex,
-    /// Offset.
     pub offset: Offset,
-    /// The record, its timestamp always filled.
+    /// The timestamp is always set.
     pub record: Record,
 }
 
 impl Record {
-    /// About how many bytes the record takes in memory and on the wire, for limits and budgets.
+    /// Returns the approximate size in memory and on the wire, for limits and budgets.
     #[must_use]
     pub fn size(&self) -> usize {
         let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);

@@ -20,34 +20,31 @@ impl fmt::Display for PartitionIndex {
     }
 }
 
-/// One partition of one topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionId {
-    /// The topic.
     pub topic: TopicId,
-    /// Which of its partitions.
     pub index: PartitionIndex,
 }
 
-/// `TOPIC-INDEX`, the name of the partition's directory.
+/// Writes `TOPIC-INDEX`, the name of the partition's directory.
 impl fmt::Display for PartitionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.index)
     }
 }
 
-/// What a topic promises when the network breaks.
+/// The choice between consistency and availability that a topic makes for network partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Mode {
-    /// Strong: one leader per partition; nothing acknowledged is lost.
+    /// Consistent: each partition has one leader, and no acknowledged record is lost.
     #[default]
     Leader,
-    /// Available: every node accepts writes, and all copies converge.
+    /// Available: every node accepts writes, and all replicas converge.
     Gossip,
 }
 
 impl Mode {
-    /// The word for it in every API.
+    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -61,32 +58,31 @@ impl Mode {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicName(String);
 
-/// How names of topics begin whose place another one has taken.
-pub const FORMER_PREFIX: &str = "__was.";
+/// The name prefix of a predecessor: a topic that a successor has replaced.
+pub const PREDECESSOR_PREFIX: &str = "__was.";
 
 impl TopicName {
-    /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Names that begin with two underscores belong to Hark itself.
+    /// Returns true for names reserved for Hark, which begin with two underscores.
     #[must_use]
     pub fn is_internal(&self) -> bool {
         self.0.starts_with("__")
     }
 
-    /// Whether a topic of this name holds records of users.
+    /// Returns true for user topics and their predecessors.
     #[must_use]
-    pub fn is_of_users(&self) -> bool {
-        !self.is_internal() || self.is_former()
+    pub fn holds_user_records(&self) -> bool {
+        !self.is_internal() || self.is_predecessor()
     }
 
-    /// Whether it is the name of a topic whose place another one has taken.
+    /// Returns true if the name is that of a topic that a successor has replaced.
     #[must_use]
-    pub fn is_former(&self) -> bool {
-        self.0.starts_with(FORMER_PREFIX)
+    pub fn is_predecessor(&self) -> bool {
+        self.0.starts_with(PREDECESSOR_PREFIX)
     }
 }
 
@@ -115,19 +111,14 @@ impl FromStr for TopicName {
     }
 }
 
-/// Why a text cannot be the name of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TopicNameError {
-    /// No text at all.
     #[error("a topic name must not be empty")]
     Empty,
-    /// Longer than [`TOPIC_NAME_BYTES_MAX`].
     #[error("a topic name has at most {TOPIC_NAME_BYTES_MAX} characters")]
     TooLong,
-    /// Something outside the allowed set.
     #[error("a topic name may hold only letters, digits, '.', '_' and '-'")]
     BadCharacter,
-    /// `.` or `..`.
     #[error("a topic cannot be named '.' or '..'")]
     Dots,
 }

@@ -17,12 +17,12 @@ pub use registry::{Registry, redacted, register};
 pub use shape::{contains_credential, group_name_contains_credential};
 pub use url::{masked_urls, without_passwords};
 
-/// The replacement of a secret.
 pub const MASK: &str = "***";
 
 /// Masks the secrets that their shape or context reveals.
 ///
-/// Answers to clients use this instead of [`redacted`], which would confirm a client's guess of a registered password.
+/// Responses to clients use this instead of [`redacted`], which would confirm a client's guess of a registered
+/// password.
 pub fn without_secrets(text: &str) -> Cow<'_, str> {
     let text = without_passwords(text);
     let mut secrets = shape::find(&text);
@@ -35,7 +35,7 @@ pub fn without_secrets(text: &str) -> Cow<'_, str> {
 
 /// Returns the first `chars_max` characters of a message without secrets. The cost does not depend on the rest.
 pub fn excerpt(message: &str, chars_max: usize) -> String {
-    // The end of a secret that the limit cuts may be needed to recognise it.
+    // Examine more than the limit, because recognising a secret may need its end.
     let examined = message.get(..message.floor_char_boundary(8 * chars_max));
     let masked = without_secrets(examined.unwrap_or_default());
     masked.chars().take(chars_max).collect()

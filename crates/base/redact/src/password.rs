@@ -14,7 +14,7 @@ const SECRET_NAMES: [&str; 6] = [
     "storage_key",
     "storage-key",
 ];
-/// After a colon, less than this is more likely a mistyped port than a password.
+/// Shorter text after a colon is more likely a mistyped port than a password.
 const PASSWORD_MIN: usize = 6;
 const FILE_EXTENSIONS: [&str; 8] = [
     "txt", "token", "key", "pem", "pw", "pass", "password", "secret",

@@ -12,12 +12,12 @@ const SECRET_MIN: usize = 6;
 /// Lower-case letters alone may be a word of a message. Masking that word would reveal the password.
 const WORD_MAX: usize = 11;
 
-/// Like the arguments and the environment that fill it, this belongs to the whole process.
+/// The registry is process-wide, like the arguments and the environment that fill it.
 static PROCESS: RwLock<Registry> = RwLock::new(Registry {
     secrets: Vec::new(),
 });
 
-/// Known secrets, in lower case because host names are repeated that way.
+/// Known secrets. They are stored in lower case, because error messages lower-case host names.
 #[derive(Default)]
 pub struct Registry {
     secrets: Vec<String>,

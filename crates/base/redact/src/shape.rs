@@ -12,7 +12,7 @@ const FRAGMENT_MIN: usize = 8;
 const BASE64_MIN: usize = 24;
 /// Ids of topics and clusters have this many hexadecimal digits; keys have 64.
 const ID_DIGITS: usize = 32;
-/// A token has at least 43 characters after its prefix, and a key 64. This many make it certain.
+/// A token has at least 43 characters after its prefix, and a key 64. From this length on, a match counts as certain.
 const CREDENTIAL_MIN: usize = 40;
 
 /// Returns true if the text contains a token, a sealing key, a storage key or a private key, whole or nearly so.
@@ -162,7 +162,7 @@ fn readable(run: &str) -> usize {
         }
         let words = runs(part, |byte| byte.is_ascii_lowercase())
             .filter(|(_, word)| word.len() >= 3 && word.contains(['a', 'e', 'i', 'o', 'u', 'y']));
-        // With the capital letter before each.
+        // Include the capital letter before each word.
         let lengths = words.map(|(at, word)| word.len() + usize::from(at > 0));
         part.len() - lengths.sum::<usize>()
     };

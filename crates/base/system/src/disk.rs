@@ -1,8 +1,8 @@
-//! The seam to the disk: everything the log does to files, and nothing more.
+//! The [`Disk`] and [`DiskFile`] traits: all file operations that the log needs.
 //!
-//! Paths are relative to the data directory, with `/` between parts. The promises are those of a
-//! POSIX file system and no stronger: a write may be lost or torn until `sync_data` has returned; a
-//! created, renamed or removed name may come or go until `sync_dir` of its directory has returned.
+//! Paths are relative to the data directory and separated by `/`. The guarantees are only those of POSIX: a write may
+//! be lost or torn until `sync_data` returns, and a create, rename or remove may be lost until `sync_dir` of its
+//! directory returns.
 
 use std::fmt;
 use std::io;
@@ -11,12 +11,11 @@ use std::sync::Arc;
 
 use model::Timestamp;
 
-/// How full a file system is. A quota does not show here.
+/// The usage of a file system. Quotas are not reflected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes in use, by whatever files.
+    /// Bytes used by all files, not only Hark's.
     pub used_bytes: u64,
-    /// Bytes that can still be written.
     pub free_bytes: u64,
 }
 
@@ -24,94 +23,90 @@ pub struct DiskSpace {
 pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &str) -> io::Result<Box<dyn DiskFile>>;
-    /// Makes a new, empty file; an existing one is an error.
+    /// Creates an empty file. Fails if the file exists.
     fn create(&self, path: &str) -> io::Result<Box<dyn DiskFile>>;
-    /// Names in a directory, sorted; an absent directory has none.
+    /// Returns the sorted names in a directory. A missing directory counts as empty.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
-    /// Makes a directory and its parents; an existing one is fine.
+    /// Creates a directory and its parents, unless they exist.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
-    /// Removes a file; an absent one is fine.
+    /// Removes a file, if it exists.
     fn remove(&self, path: &str) -> io::Result<()>;
-    /// Removes a directory with all it holds; an absent one is fine.
+    /// Removes a directory recursively, if it exists.
     fn remove_dir(&self, dir: &str) -> io::Result<()>;
-    /// Gives a file another name, replacing what had it.
+    /// Renames a file, replacing any file at `to`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Makes the names in a directory durable.
+    /// Makes the entries of a directory durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
-    /// Takes the lock file of the directory for the life of the disk; `WouldBlock` when held.
+    /// Locks the file at `path` until the disk is dropped. Fails with `WouldBlock` if it is already locked.
     fn lock(&self, path: &str) -> io::Result<()>;
-    /// Whether a block that exists may need space when it is written again, because the file system
-    /// puts it in a new place or lets files share blocks. Known once the lock is taken.
+    /// Returns true if overwriting a block may need free space, because of copy-on-write or reflinks. Valid after
+    /// [`Disk::lock`].
     fn moves_blocks(&self) -> bool {
         false
     }
-    /// Bytes of one block.
     fn block_bytes(&self) -> io::Result<u64> {
         Ok(4096)
     }
-    /// Bytes that can still be written; `None` if the file system does not say.
+    /// Returns the available bytes, or `None` if the file system does not report them.
     fn free_bytes(&self) -> io::Result<Option<u64>>;
-    /// How full the file system is; `None` if it does not say.
+    /// Returns the usage of the file system, or `None` if it is not reported.
     fn space(&self) -> io::Result<Option<DiskSpace>> {
         Ok(None)
     }
-    /// What to call the directory in a message.
+    /// Returns the directory's name for use in messages.
     fn name(&self) -> String {
         "the data directory".to_owned()
     }
-    /// Syncs all these files, up to `at_once` of them at the same time. After an error none is to be trusted.
+    /// Syncs the files, up to `at_once` concurrently. After an error, none of them may be assumed durable.
     fn sync_files(&self, files: &[Arc<dyn DiskFile>], at_once: usize) -> io::Result<()> {
         let _ = at_once;
         files.iter().try_for_each(|file| file.sync_data())
     }
 }
 
-/// One open file.
 pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
-    /// Bytes in the file.
     fn len(&self) -> io::Result<u64>;
-    /// Whether the file holds nothing.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Fills `buf` from `position`; a short file is `UnexpectedEof`.
+    /// Fills `buf` from `position`. Fails with `UnexpectedEof` if the file is too short.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()>;
     /// Writes all parts back to back from `position`.
     fn write_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()>;
-    /// [`DiskFile::write_at`] for many bytes that will not be read soon: they need not stay in the
-    /// system's cache, and may be on their way to the disk already.
+    /// Like [`DiskFile::write_at`], for bulk data that will not be read soon. May bypass the page cache or start
+    /// writeback.
     fn stream_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         self.write_at(parts, position)
     }
-    /// [`DiskFile::read_at`] for many bytes that will not be read again soon.
+    /// Like [`DiskFile::read_at`], for bulk data that need not stay in the page cache.
     fn stream_from(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         self.read_at(buf, position)
     }
-    /// What was written there is to go to the disk now, and nobody waits for it. So the next sync of this file, and of
-    /// every other on the same disk, has less to wait for. Makes nothing durable.
+    /// Starts writeback of a range without waiting, which shortens the next sync of any file on this disk. Gives no
+    /// durability guarantee.
     fn begin_sending(&self, range: Range<u64>) {
         let _ = range;
     }
-    /// The first `len` bytes, which are synced, need not stay in the system's cache.
+    /// Hints that the first `len` bytes, which are synced, can be evicted from the page cache.
     fn forget(&self, len: u64) {
         let _ = len;
     }
-    /// Reserves space up to `len` without changing the length; makes later writes cheap and safe
-    /// from a full disk. May do nothing where the file system cannot.
+    /// Preallocates space up to `len` without changing the length, so that later writes are cheap and cannot hit a full
+    /// disk. May do nothing if the file system lacks support.
     fn reserve(&self, len: u64) -> io::Result<()>;
     /// Takes `len` bytes of disk space for an empty placeholder file that is never read. Unlike [`DiskFile::reserve`], it
     /// may change the length, and so works on every platform.
     fn occupy(&self, len: u64) -> io::Result<()> {
         self.reserve(len)
     }
-    /// The file will be written over and over: where the file system has a choice, its blocks are to
-    /// stay where they are, which needs no space. Heeded only while the file is empty.
+    /// Hints that the file will be overwritten repeatedly, so copy-on-write should be disabled for it. Only effective
+    /// while the file is empty.
     fn expect_rewrites(&self) {}
-    /// Cuts or zero-extends the file.
+    /// Truncates or zero-extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// When the file was last written to, by the system's clock at that time.
+    /// Returns the file's modification time.
     fn written_at(&self) -> io::Result<Timestamp>;
-    /// Returns once all that was written is on the disk. After an error the file must not be
-    /// trusted, and must never be synced again in hope.
+    /// Makes all written data durable. After an error the file's contents are unknown, and the sync must not be
+    /// retried.
     fn sync_data(&self) -> io::Result<()>;
 }

@@ -1,4 +1,5 @@
-//! What a node takes from the operating system: clocks, random bytes, [platform-specific calls](os), and the interface to a [`Disk`].
+//! The operating system interfaces of a node: clocks, random bytes, [platform-specific calls](os), and the [`Disk`]
+//! trait.
 
 mod disk;
 pub mod os;
@@ -9,14 +10,13 @@ use model::{Clock, Entropy, Instant, Timestamp, Uptime};
 
 pub use disk::{Disk, DiskFile, DiskSpace};
 
-/// The operating system's clocks. The monotonic one begins when this value is made.
+/// The operating system's clocks. Monotonic time starts at zero when this value is created.
 #[derive(Debug, Clone, Copy)]
 pub struct SystemClock {
     origin: std::time::Instant,
 }
 
 impl SystemClock {
-    /// A clock that begins now.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -54,7 +54,7 @@ pub struct OsEntropy;
 
 impl Entropy for OsEntropy {
     /// # Panics
-    /// When the operating system has no random source: nothing safe can be done without identities.
+    /// If the operating system has no random source, because no ids could be generated.
     fn fill(&self, bytes: &mut [u8]) {
         #[expect(
             clippy::expect_used,

@@ -50,14 +50,14 @@ pub trait Platform: fmt::Debug + Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Writes like `pwritev`, and evicts the pages once they are on disk. `ENOSYS`, `EOPNOTSUPP` and `EINVAL` mean that the
-    /// system cannot.
+    /// Writes like `pwritev`, and evicts the pages once they are on disk. `ENOSYS`, `EOPNOTSUPP` and `EINVAL` mean that
+    /// this is unsupported.
     fn write_uncached(&self, _: &File, _parts: &[IoSlice<'_>], _offset: u64) -> io::Result<usize> {
         Err(rustix::io::Errno::NOSYS.into())
     }
 
-    /// Evicts the clean pages of a range from the page cache, and starts writeback of the dirty ones. Returns false if the
-    /// system cannot.
+    /// Evicts the clean pages of a range from the page cache, and starts writeback of the dirty ones. Returns false if
+    /// unsupported.
     fn evict(&self, _file: &File, _offset: u64, _len: u64) -> bool {
         false
     }

@@ -11,33 +11,33 @@ const SUPPORTED_KEYS: &str = "RSA with 2048, 3072 or 4096 bits, P-256, P-384 or 
 const NEW_KEY: &str = "create a key with `openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out new.key`, \
                        and get a certificate for it";
 
-/// The object for which a file was named.
+/// The kind of object that a file is expected to contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum ExpectedObject {
     Certificate,
     Authority,
     Key,
 }
 
-/// Explains why a file does not supply what it was named for.
-pub(crate) fn missing(path: &Path, contents: &Contents, wanted: Wanted) -> String {
+/// Explains why a file does not contain the expected object.
+pub(crate) fn missing(path: &Path, contents: &Contents, wanted: ExpectedObject) -> String {
     let (file, has) = (quoted(path), |other| contents.others.contains(&other));
     let noun = match wanted {
-        Wanted::Key => "private key",
-        Wanted::Certificate | Wanted::Authority => "certificate",
+        ExpectedObject::Key => "private key",
+        ExpectedObject::Certificate | ExpectedObject::Authority => "certificate",
     };
     let instead = |found: &str| format!("there is no {noun} in it, only {found}");
     match wanted {
         _ if has(Other::Pkcs12) => pkcs12(&file, wanted),
         _ if has(Other::JavaKeyStore) => java_key_store(&file, wanted),
-        Wanted::Key if has(Other::EncryptedKey) => format!(
+        ExpectedObject::Key if has(Other::EncryptedKey) => format!(
             "the key has a passphrase; remove it with `openssl pkey -in {file} -out new.key`, and use new.key"
         ),
-        Wanted::Key if has(Other::SshKey) => format!("it is an OpenSSH key; {NEW_KEY}"),
-        Wanted::Key if !contents.certificates.is_empty() => {
+        ExpectedObject::Key if has(Other::SshKey) => format!("it is an OpenSSH key; {NEW_KEY}"),
+        ExpectedObject::Key if !contents.certificates.is_empty() => {
             instead("a certificate; name the file with its key")
         }
-        Wanted::Certificate | Wanted::Authority if has(Other::Pkcs7) => format!(
+        ExpectedObject::Certificate | ExpectedObject::Authority if has(Other::Pkcs7) => format!(
             "it is a PKCS#7 bundle in BER; convert it with `openssl pkcs7 -inform der -in {file} -print_certs -out new.crt` \
              (without -inform der if it is text), and use new.crt"
         ),
@@ -108,9 +108,9 @@ pub(crate) fn reissue(files: &Identity, extension: Option<&str>) -> String {
     )
 }
 
-fn pkcs12(file: &str, wanted: Wanted) -> String {
+fn pkcs12(file: &str, wanted: ExpectedObject) -> String {
     let (option, usage) = match wanted {
-        Wanted::Authority => ("-nokeys", "new.pem"),
+        ExpectedObject::Authority => ("-nokeys", "new.pem"),
         _ => ("-nodes", "new.pem as the certificate and as the key"),
     };
     format!(
@@ -119,9 +119,9 @@ fn pkcs12(file: &str, wanted: Wanted) -> String {
     )
 }
 
-fn java_key_store(file: &str, wanted: Wanted) -> String {
+fn java_key_store(file: &str, wanted: ExpectedObject) -> String {
     match wanted {
-        Wanted::Authority => format!(
+        ExpectedObject::Authority => format!(
             "it is a Java key store; export it with `keytool -list -rfc -keystore {file} > new.pem`, and use new.pem"
         ),
         _ => format!(

@@ -27,16 +27,13 @@ pub struct Subject {
 /// The side of a connection that presents a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// The side that accepts the connection.
     Server,
-    /// The side that opens it.
     Client,
 }
 
 /// A parsed certificate.
 #[derive(Debug, Clone)]
 pub struct Certificate {
-    /// The encoded certificate.
     pub der: CertificateDer<'static>,
     /// Its common name and expiry.
     pub subject: Subject,
@@ -49,7 +46,7 @@ pub struct Certificate {
     pub(crate) issuer_der: Vec<u8>,
     /// The contents of the signature's `AlgorithmIdentifier`, as rustls compares them.
     pub(crate) signature_algorithm: Vec<u8>,
-    /// The same for the public key.
+    /// The contents of the public key's `AlgorithmIdentifier`.
     pub(crate) key_algorithm: Vec<u8>,
     pub(crate) public_key: Vec<u8>,
     /// Purposes for which the trust settings of an OpenSSL `TRUSTED CERTIFICATE` rule it out.
@@ -60,7 +57,7 @@ pub struct Certificate {
 /// `x509_cert::Certificate` with names, dates and extensions left encoded. Decoded as a whole, it rejects certificates that
 /// TLS accepts, such as those with a UUID as the identifier of an unrelated extension.
 #[derive(Sequence)]
-struct Signed<'a> {
+struct SignedCertificate<'a> {
     body: Body<'a>,
     signature_algorithm: AnyRef<'a>,
     signature: BitStringRef<'a>,
@@ -123,7 +120,7 @@ impl Purpose {
 
 impl Certificate {
     pub(crate) fn parse(der: &[u8]) -> Option<Self> {
-        let body = Signed::from_der(der).ok()?.body;
+        let body = SignedCertificate::from_der(der).ok()?.body;
         let extensions = body.extensions.iter().flatten();
         let extensions = Vec::from_iter(extensions.filter_map(|it| it.decode_as().ok()));
         let names = extension::<SubjectAltName>(&extensions).unwrap_or_default();
@@ -273,7 +270,7 @@ mod tests {
         for at in 0..bytes.len() - huge.len() {
             let mut damaged = bytes.clone();
             damaged[at..at + huge.len()].copy_from_slice(&huge);
-            // Inside a value, such as the key, it is no length.
+            // Inside a value, such as the key, the bytes are not parsed as a length.
             refused += usize::from(Subject::of(&damaged).is_none());
         }
         assert!(refused > 50, "{refused}");

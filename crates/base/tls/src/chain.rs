@@ -11,11 +11,12 @@ use crate::certificate::{Certificate, Subject};
 /// The longest certification path that is followed. rustls accepts fewer.
 const PATH_MAX: usize = 16;
 
-/// A certificate and the others from its file.
+/// A leaf certificate and the other certificates from its file.
 #[derive(Debug, Clone)]
 pub(crate) struct Chain {
     pub(crate) leaf: Certificate,
-    /// Its issuer, the issuer of that, and so on. Among renewals of one authority, the one that expires last.
+    /// The path from the leaf's issuer towards the root. Of several renewals of an authority, the one that expires last
+    /// is used.
     pub(crate) issuers: Vec<Certificate>,
     /// The remaining certificates. They are sent too, because a peer may need a cross-signed one.
     pub(crate) others: Vec<Certificate>,

@@ -18,9 +18,9 @@ use crate::{Authorities, Identity, Purpose, Report, TlsError, provider};
 pub enum Trust<'a> {
     /// No certificates: the client uses plain HTTP only.
     Nobody,
-    /// Those that the authorities of the system have signed.
+    /// Certificates signed by an authority in the system's trust store.
     System,
-    /// Those that the authorities in this file have signed.
+    /// Certificates signed by an authority in this file.
     File(&'a Path),
     /// Every certificate: the server is not authenticated.
     Anybody,
@@ -37,7 +37,7 @@ pub fn client_config(
     let mut roots = RootCertStore::empty();
     let builder = match trust {
         Trust::Nobody => builder.with_root_certificates(roots),
-        // On a system without any, each server is refused as one of an unknown issuer.
+        // With an empty trust store, every server is rejected for an unknown issuer.
         Trust::System => {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             builder.with_root_certificates(roots)

@@ -26,7 +26,7 @@ pub struct Contents {
     pub certificates: Vec<Certificate>,
     /// The first private key.
     pub(crate) key: Option<PrivateKey>,
-    /// Everything that was recognized and cannot be used.
+    /// Recognized objects that cannot be used.
     pub(crate) others: Vec<Other>,
     /// The first line with a damaged PEM block.
     pub(crate) damaged_line: Option<usize>,

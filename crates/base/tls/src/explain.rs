@@ -44,7 +44,7 @@ pub fn explain(error: &(dyn Error + 'static)) -> Option<String> {
              RSA, P-256, P-384 or Ed25519"
                 .to_owned()
         }
-        // Such as the plain answer of a node that has no connection left, which is temporary.
+        // For example the plaintext response of a node at its connection limit, which is temporary.
         _ => return None,
     })
 }

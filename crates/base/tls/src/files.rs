@@ -9,7 +9,7 @@ use rustls::RootCertStore;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
 
-use crate::advice::{self, Wanted};
+use crate::advice::{self, ExpectedObject};
 use crate::certificate::{Certificate, Purpose};
 use crate::chain::Chain;
 use crate::contents::{Contents, Other};
@@ -23,16 +23,15 @@ pub struct TlsError(pub(crate) String);
 /// The files with which one side authenticates itself. Both may be the same file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// Its certificate and those of intermediate authorities, in any order.
+    /// The leaf and intermediate certificates, in any order.
     pub certificate: PathBuf,
-    /// Its private key, which other users must not be able to read.
+    /// The private key, which other users must not be able to read.
     pub key: PathBuf,
 }
 
 /// The contents of an [`Identity`]: a key, and the chain of its certificate.
 #[derive(Debug)]
 pub struct KeyedChain {
-    /// The private key.
     pub key: PrivateKeyDer<'static>,
     pub(crate) chain: Chain,
     pub(crate) files: Identity,
@@ -52,7 +51,7 @@ pub struct Fingerprint(Vec<u8>);
 impl Identity {
     /// Reads both files, and finds the certificate of the key.
     pub fn read(&self) -> Result<KeyedChain, TlsError> {
-        let mut certificates = certificates(&self.certificate, Wanted::Certificate)?;
+        let mut certificates = certificates(&self.certificate, ExpectedObject::Certificate)?;
         let key = private_key(&self.key)?;
         let Some((at, key)) = key.find_in(&certificates) else {
             return Err(self.mismatch(&certificates, &key));
@@ -101,7 +100,7 @@ impl KeyedChain {
 impl Authorities {
     /// Reads the authorities for certificates with this `purpose`.
     pub fn read(path: &Path, purpose: Purpose) -> Result<Self, TlsError> {
-        let mut certificates = certificates(path, Wanted::Authority)?;
+        let mut certificates = certificates(path, ExpectedObject::Authority)?;
         certificates.retain(|it| !it.distrusted_for.contains(&purpose));
         if certificates.is_empty() {
             let purpose = purpose.name();
@@ -158,7 +157,7 @@ impl Fingerprint {
     }
 }
 
-fn certificates(path: &Path, wanted: Wanted) -> Result<Vec<Certificate>, TlsError> {
+fn certificates(path: &Path, wanted: ExpectedObject) -> Result<Vec<Certificate>, TlsError> {
     let file = files::text::read_bytes(path, TLS_FILE_BYTES_MAX).map_err(about(path))?;
     let contents = intact(path, &file.bytes)?;
     if contents.certificates.is_empty() || contents.others.contains(&Other::Pkcs7) {
@@ -171,7 +170,7 @@ fn certificates(path: &Path, wanted: Wanted) -> Result<Vec<Certificate>, TlsErro
 fn private_key(path: &Path) -> Result<PrivateKey, TlsError> {
     let file = files::text::read_bytes(path, TLS_FILE_BYTES_MAX).map_err(about(path))?;
     let mut contents = intact(path, &file.bytes)?;
-    let missing = advice::missing(path, &contents, Wanted::Key);
+    let missing = advice::missing(path, &contents, ExpectedObject::Key);
     let key = contents.key.take().ok_or_else(|| about(path)(missing))?;
     file.privacy.map_err(about(path))?;
     Ok(key)

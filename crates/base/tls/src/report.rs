@@ -10,7 +10,7 @@ use crate::advice::{reissue, unusable_authority};
 use crate::certificate::{Certificate, Purpose};
 use crate::files::{Authorities, KeyedChain};
 
-/// How long before the expiry of a certificate its warning begins.
+/// The time before a certificate's expiry at which warnings begin.
 const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// The validity periods and defects of a set of certificates.
@@ -55,7 +55,8 @@ impl Report {
         }
     }
 
-    /// Adds the authorities in the file of `option`. An authority that is there with its renewal counts once.
+    /// Adds the authorities in the file of `option`. Of several renewals of an authority, only the one that expires
+    /// last counts.
     pub fn add_authorities(&mut self, option: &str, authorities: &Authorities) {
         let mut by_expiry = Vec::from_iter(&authorities.certificates);
         by_expiry.sort_by_key(|it| it.subject.expires);

@@ -19,9 +19,8 @@ const REMEDY: &str =
 /// The files that a node needs for TLS.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerFiles {
-    /// Its certificate and key.
     pub identity: Identity,
-    /// Authorities that sign certificates of clients. A client need not have one.
+    /// The authorities that sign client certificates. Client certificates stay optional.
     pub client_authorities: Option<PathBuf>,
 }
 
@@ -32,29 +31,30 @@ pub struct ServerTls(Arc<Reloadable>);
 #[derive(Debug)]
 struct Reloadable {
     files: ServerFiles,
-    current: RwLock<Loaded>,
+    current: RwLock<LoadedConfig>,
     last_read: Mutex<LastRead>,
 }
 
 #[derive(Debug)]
 struct LastRead {
     fingerprint: Fingerprint,
-    /// A configuration that was held back. It may become valid, or the current one may expire.
-    pending: Option<Loaded>,
+    /// A loaded configuration that is less usable than the current one. It is applied once it becomes valid or the
+    /// current one expires.
+    pending: Option<LoadedConfig>,
 }
 
 #[derive(Debug)]
-struct Loaded {
+struct LoadedConfig {
     config: Arc<ServerConfig>,
     chain: Chain,
     report: Arc<Report>,
 }
 
-/// How many clients can accept a chain, from none to all.
+/// The share of clients that can accept a chain, ordered from none to all.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Usability {
     InvalidLeaf,
-    /// Only clients that know another path to their root.
+    /// Accepted only by clients that know another path to their root.
     InvalidIssuer,
     Valid,
 }
@@ -73,10 +73,10 @@ impl ServerTls {
         })))
     }
 
-    /// Reads the files if they have changed, and returns whether the configuration was replaced.
+    /// Reloads the files if they have changed, and returns true if the configuration was replaced.
     ///
-    /// It stays if the files cannot be loaded, as when only one of them has been replaced so far, or if they are less usable
-    /// at the time `now` than the current ones. That is reported once for each change.
+    /// The current configuration stays if the files cannot be loaded, as when only one has been replaced so far, or if
+    /// they are less usable at `now`. The error is returned once per change.
     pub fn reload(&self, now: Timestamp) -> Result<bool, TlsError> {
         let (fingerprint, mut last) = (self.0.files.fingerprint(), self.0.last_read.lock());
         let has_changed = last.fingerprint != fingerprint;
@@ -108,7 +108,7 @@ impl ServerTls {
     }
 }
 
-impl Loaded {
+impl LoadedConfig {
     fn usability(&self, now: Timestamp) -> Usability {
         let Chain { leaf, issuers, .. } = &self.chain;
         if !leaf.is_valid_at(now) || !leaf.allows(Purpose::Server) {
@@ -125,7 +125,7 @@ impl Loaded {
 }
 
 impl ServerFiles {
-    fn load(&self) -> Result<Loaded, TlsError> {
+    fn load(&self) -> Result<LoadedConfig, TlsError> {
         let (own, mut report) = (self.identity.read()?, Report::default());
         report.add_chain("--tls-cert", &own, &[Purpose::Server], REMEDY);
         let builder = ServerConfig::builder_with_provider(provider())
@@ -145,7 +145,7 @@ impl ServerFiles {
         let config = builder.with_single_cert(own.certificates(), own.key);
         let mut config = config.map_err(about(&self.identity.certificate))?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
-        Ok(Loaded {
+        Ok(LoadedConfig {
             config: Arc::new(config),
             chain: own.chain,
             report: Arc::new(report),

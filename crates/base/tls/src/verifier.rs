@@ -42,7 +42,7 @@ impl ServerCertVerifier for Verifier {
             .usual
             .verify_server_cert(shown, intermediates, name, ocsp, now)
         {
-            // Its dates are checked before this.
+            // webpki checks the validity period before it reports this error.
             Err(Error::InvalidCertificate(why))
                 if reason(&why) == Some(&webpki::Error::CaUsedAsEndEntity)
                     && self.trusted.contains(shown) =>

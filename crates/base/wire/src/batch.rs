@@ -1,9 +1,8 @@
-//! Kafka RecordBatch v2, byte for byte, as the one batch format of Hark: the unit of append,
-//! storage, replication and fetch.
+//! Kafka's RecordBatch v2, byte for byte: Hark's unit of append, storage, replication and fetch.
 //!
-//! A batch is a header of 61 bytes and then its records, perhaps compressed as one piece. Neither
-//! place in the log (first offset, leader epoch) lies under the checksum, so a batch that was
-//! checked once is placed by overwriting them and is only copied from then on.
+//! A batch is a 61-byte header followed by its records, which may be compressed as a whole. The checksum covers neither
+//! the base offset nor the leader epoch. So a batch is validated once, gets these two fields overwritten on append, and
+//! is only copied afterwards.
 
 mod build;
 mod compression;
@@ -26,20 +25,18 @@ pub use signature::Signature;
 
 use header::{APPEND_TIME_BIT, CONTROL_BIT, CRC_COVERS_FROM, Fields, head_of, wire_epoch};
 
-/// One whole valid batch. Having one is the proof that size, checksum and counts were checked; the
-/// records themselves are checked when they are iterated over.
+/// A complete batch whose size, checksum and counts have been validated. The records are validated during iteration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     bytes: Bytes,
-    /// What the first bytes say, decoded once.
     header: BatchHeader,
 }
 
 impl Batch {
-    /// Checks `bytes`, which must be exactly one batch. Does not copy.
+    /// Validates `bytes`, which must be exactly one batch. Does not copy.
     ///
-    /// Control batches are valid here (see [`BatchHeader::is_control`]); of clients only those that are like
-    /// [Kafka's](Self::is_kafka_control) are taken.
+    /// Control batches are valid here (see [`BatchHeader::is_control`]). From clients, callers accept only [Kafka's
+    /// control batches](Self::is_kafka_control).
     pub fn parse(bytes: Bytes) -> Result<Self, BatchError> {
         let size = size_of_first(&bytes)?;
         if bytes.len() > size {
@@ -63,9 +60,8 @@ impl Batch {
         Ok(Self { bytes, header })
     }
 
-    /// The same for a batch as clients write it. Without timestamps (−1) its records have the time `now`, at which
-    /// the log takes it. The marks of transactions name a producer and no sequence: they belong to no
-    /// producer here.
+    /// Like [`Self::parse`], but normalizes a client's batch. Missing timestamps (−1) become the log append time `now`.
+    /// A transaction marker, which has a producer id but no sequence, loses its producer id.
     pub fn parse_of_client(bytes: Bytes, now: Timestamp) -> Result<Self, BatchError> {
         let stamp = |fields: &mut Fields| {
             fields.base_timestamp = now.as_millis();
@@ -73,7 +69,7 @@ impl Batch {
             fields.attributes |= APPEND_TIME_BIT;
         };
         let set_free = |fields: &mut Fields| fields.producer_id = -1;
-        // Each error is repaired once; the checksum was compared before.
+        // Each error is repaired once. `parse` verified the checksum before it reported the error.
         match Self::parse(bytes.clone()) {
             Err(BatchError::Timestamp(-1)) => {
                 Self::parse_of_client(with_checksum(rewritten(bytes, stamp)), now)
@@ -87,8 +83,8 @@ impl Batch {
         }
     }
 
-    /// Whether this is a control batch as Kafka writes them: each record has a key of version and type. Those of Hark
-    /// ([`Gap`](crate::Gap), [`EpochStart`](crate::EpochStart)) have higher types.
+    /// Returns true for a Kafka control batch, whose record keys hold a version and a type below 100. Hark's control
+    /// batches ([`Gap`](crate::Gap), [`EpochStart`](crate::EpochStart)) have higher types.
     #[must_use]
     pub fn is_kafka_control(&self) -> bool {
         let header = self.header;
@@ -103,8 +99,7 @@ impl Batch {
                 .all(|item| item.is_ok_and(|(_, record)| is_mark(&record)))
     }
 
-    /// Checks the batch at the front of `bytes`, as a slice of them; its [`BatchHeader::size`] says
-    /// where the rest begins.
+    /// Validates the first batch in `bytes` without copying. The next batch starts at [`BatchHeader::size`].
     pub fn parse_first(bytes: &Bytes) -> Result<Self, BatchError> {
         let needed = size_of_first(bytes)?;
         if needed > bytes.len() {
@@ -116,26 +111,23 @@ impl Batch {
         Self::parse(bytes.slice(..needed))
     }
 
-    /// What was just built need not be checked.
+    /// Wraps a batch from the builder without validating it.
     pub(crate) const fn trusted(bytes: Bytes, header: BatchHeader) -> Self {
         Self { bytes, header }
     }
 
-    /// The header; costs nothing.
     #[must_use]
     pub const fn header(&self) -> BatchHeader {
         self.header
     }
 
-    /// All the bytes.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The same batch at another place in the log: both fields lie outside the checksum. Copies
-    /// only if the buffer is shared. The caller leaves room for the records below
-    /// [`Offset::MAX`]: a base too near to it is lowered until the last record is there.
+    /// Sets the base offset and leader epoch, which the checksum does not cover. Copies only if the buffer is shared.
+    /// The base is lowered if the last record would exceed [`Offset::MAX`]; callers must avoid that.
     #[must_use]
     pub fn placed_at(mut self, base: Offset, epoch: LeaderEpoch) -> Self {
         let span = self.header.last_offset.since(self.header.base_offset);
@@ -151,8 +143,8 @@ impl Batch {
         self
     }
 
-    /// The same batch with the time at which the log took it, which then is the timestamp of all
-    /// its records. Needs a new checksum; copies only if the buffer is shared.
+    /// Sets the log append time, which becomes the timestamp of all records. Recomputes the checksum, and copies only
+    /// if the buffer is shared.
     #[must_use]
     pub fn appended_at(mut self, now: Timestamp) -> Self {
         self.header.timestamp_type = TimestampType::LogAppendTime;
@@ -165,7 +157,7 @@ impl Batch {
         self
     }
 
-    /// The same batch as written by this producer. Needs a new checksum; copies only if the buffer is shared.
+    /// Sets the producer. Recomputes the checksum, and copies only if the buffer is shared.
     #[must_use]
     pub fn produced_by(mut self, producer: Producer) -> Self {
         self.header.producer = Some(producer);
@@ -175,7 +167,7 @@ impl Batch {
         self
     }
 
-    /// The same batch as one that says something of the log, and holds no messages.
+    /// Sets the control bit.
     #[must_use]
     pub(crate) fn into_control(mut self) -> Self {
         self.header.is_control = true;
@@ -185,7 +177,7 @@ impl Batch {
         self
     }
 
-    /// The same control batch with this last offset delta.
+    /// Sets the last offset delta of a control batch.
     #[must_use]
     pub(crate) fn spanning(mut self, last_offset_delta: i32) -> Self {
         let span = u64::from(last_offset_delta.unsigned_abs());
@@ -196,7 +188,7 @@ impl Batch {
         self
     }
 
-    /// The records section as stored (perhaps compressed).
+    /// Returns the records section as stored, which may be compressed.
     #[must_use]
     pub fn payload(&self) -> Bytes {
         let signature = if self.header.is_signed {
@@ -207,8 +199,8 @@ impl Batch {
         self.bytes.slice(HEADER_BYTES..self.bytes.len() - signature)
     }
 
-    /// Records of an uncompressed payload (the batch's own, or what `compress` made of it), with
-    /// their offsets and absolute timestamps. Zero-copy slices of `payload`.
+    /// Iterates over `payload`, which is this batch's payload after decompression. Yields offsets and zero-copy records
+    /// with absolute timestamps.
     #[must_use]
     pub const fn records_in(&self, payload: Bytes) -> Records {
         Records::new(self.header, payload)
@@ -220,7 +212,7 @@ fn with_checksum(bytes: Bytes) -> Bytes {
     rewritten(bytes, |fields| fields.crc = crc)
 }
 
-/// Changes header fields in place, or in a copy if somebody else holds the buffer too.
+/// Changes header fields in place, or in a copy if the buffer is shared.
 fn rewritten(bytes: Bytes, change: impl FnOnce(&mut Fields)) -> Bytes {
     let mut bytes = bytes
         .try_into_mut()

@@ -29,12 +29,11 @@ pub use writer::Writer;
 /// A family of messages or records. The crate that declares it may implement [`Coded`] for any type, also for those of
 /// other crates.
 pub trait Format {
-    /// What errors call it.
+    /// The name of the format in error messages.
     const NAME: &str;
-    /// Whether unsigned integers wider than a byte take seven bits a byte, the lowest first, with the high bit set if
-    /// more follow. Only the shortest form is valid.
+    /// If true, unsigned integers wider than a byte are LEB128 varints. Only the shortest encoding is valid.
     const VARINTS: bool = false;
-    /// A longer `String` is cut when written and refused when read.
+    /// A longer `String` is truncated when written and rejected when read.
     const STRING_BYTES_MAX: usize = usize::MAX;
     /// A longer list is refused when read.
     const LIST_MAX: usize = usize::MAX;
@@ -42,29 +41,22 @@ pub trait Format {
 
 /// A type with an encoding of at least one byte in the format `F`.
 pub trait Coded<F>: Sized {
-    /// Appends the value.
     fn write(&self, to: &mut Writer<F>);
-    /// Reads what [`Coded::write`] wrote.
     fn read(from: &mut Reader<'_, F>) -> Result<Self, DecodeError>;
 }
 
-/// The bytes are not a valid encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("{fault} (at byte {at})")]
 pub struct DecodeError {
-    /// The fault is at this position, or right before it.
+    /// The position at or just after the invalid bytes.
     pub at: usize,
-    /// What is wrong.
     pub fault: Fault,
 }
 
-/// What is wrong with an encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Fault {
-    /// The bytes end before the value does.
     #[error("the data ends too early")]
     Truncated,
-    /// This many bytes follow the value.
     #[error("{0} bytes are left over")]
     TrailingBytes(usize),
     /// An unknown version of the named format.

@@ -1,22 +1,21 @@
-//! Cursors: a reader's position in a topic, as text that doors hand out and take back.
+//! Cursors: a reader's position in a topic, as an opaque string that clients receive and send back.
 //!
-//! The text is base64 for URLs, without padding, of these bytes:
+//! The string is unpadded URL-safe base64 of these bytes:
 //!
 //! | field | |
 //! |---|---|
 //! | version | one byte, 1 |
 //! | topic | 16 bytes, the topic id |
 //! | count | varint |
-//! | each position | varint, how many partition numbers were left out before this one; varint, the offset of the next record to read |
-//! | checksum | u32 big-endian, CRC-32C of all before; last in every version |
+//! | each position | varint, the number of partition indexes skipped before this one; varint, the next offset to read |
+//! | checksum | u32 big-endian, CRC-32C of all preceding bytes; last in every version |
 //!
-//! A reader that waits for a topic which does not exist yet has a topic id of zeros and no position.
+//! A cursor for a topic that does not exist yet has an all-zero topic id and no positions.
 //!
-//! A varint has seven bits a byte, the lowest first, and no sign. Eight partitions with offsets
-//! below two million take at most 74 characters.
+//! Varints are unsigned LEB128. Eight partitions with offsets below two million take at most 74 characters.
 //!
-//! A text that would be longer than [`CURSOR_IN_HEAD_BYTES_MAX`] is written in version 2, which has [`dense`] positions in
-//! the place of count and positions. Others are not, so that earlier releases read them.
+//! A cursor that would exceed [`CURSOR_IN_HEAD_BYTES_MAX`] uses version 2, in which [`dense`] positions replace the
+//! count and positions. Shorter cursors stay in version 1, so that earlier releases can read them.
 
 mod dense;
 
@@ -35,29 +34,27 @@ use crate::reader::{ReadFault, Reader};
 use crate::varint;
 
 const VERSION: u8 = 1;
-/// Of those with very many partitions.
+/// The version for cursors with very many partitions.
 const VERSION_DENSE: u8 = 2;
 const CHECKSUM_BYTES: usize = 4;
-/// Version, topic, count.
+/// The size of the version, topic id and count.
 const BYTES_MIN: usize = 1 + 16 + 1;
-/// The fewest bytes of one position.
 const POSITION_BYTES_MIN: usize = 2;
 
-/// What cursors name before their topic exists. No topic has this identity.
+/// The topic id of a cursor whose topic does not exist yet. No topic has this id.
 const NO_TOPIC: TopicId = TopicId::from_bytes([0; 16]);
 
-/// Where a reader stands in a topic: for each partition, the offset of the next record to read.
+/// A reader's position in a topic: the next offset to read in each partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cursor {
     topic: TopicId,
-    /// Ascending, each partition once.
+    /// Sorted by partition, without duplicates.
     positions: Vec<(PartitionIndex, Offset)>,
 }
 
 impl Cursor {
-    /// A cursor with these positions, in any order; of two for one partition the later counts.
-    /// Partition numbers are below [`PARTITIONS_PER_TOPIC_MAX`], as they are in every topic; a
-    /// text with others is not read back.
+    /// Creates a cursor from positions in any order. The last position for a partition wins. Partition indexes must be
+    /// below [`PARTITIONS_PER_TOPIC_MAX`], or the encoded cursor will not parse.
     #[must_use]
     pub fn new(
         topic: TopicId,
@@ -70,7 +67,7 @@ impl Cursor {
         Self { topic, positions }
     }
 
-    /// The place before the first record of a topic that does not exist yet.
+    /// Returns the cursor for the start of a topic that does not exist yet.
     #[must_use]
     pub const fn awaiting() -> Self {
         Self {
@@ -79,25 +76,24 @@ impl Cursor {
         }
     }
 
-    /// Whether its topic did not exist yet.
+    /// Returns true if the topic did not exist when the cursor was created.
     #[must_use]
     pub fn awaits_topic(&self) -> bool {
         self.topic == NO_TOPIC
     }
 
-    /// The topic that the positions belong to.
     #[must_use]
     pub const fn topic(&self) -> TopicId {
         self.topic
     }
 
-    /// The positions, by ascending partition, each partition once.
+    /// Returns the positions, sorted by partition.
     #[must_use]
     pub fn positions(&self) -> &[(PartitionIndex, Offset)] {
         &self.positions
     }
 
-    /// The position in one partition, if the cursor has one: a topic may have grown since.
+    /// Returns the position in one partition. Partitions that were added after the cursor was created have none.
     #[must_use]
     pub fn position(&self, partition: PartitionIndex) -> Option<Offset> {
         let found = self
@@ -109,7 +105,7 @@ impl Cursor {
             .map(|(_, offset)| *offset)
     }
 
-    /// Moves the position in one partition, which the cursor need not have had.
+    /// Sets or inserts the position in one partition.
     pub fn set(&mut self, partition: PartitionIndex, offset: Offset) {
         let found = self
             .positions
@@ -124,7 +120,7 @@ impl Cursor {
         }
     }
 
-    /// The text; `parse` reads it back.
+    /// Encodes the cursor as a string that `parse` accepts.
     #[must_use]
     pub fn encode(&self) -> String {
         let text = self.encode_as(VERSION);
@@ -148,14 +144,12 @@ impl Cursor {
     }
 }
 
-/// Writes what [`Cursor::encode`] gives.
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.encode())
     }
 }
 
-/// Reads what [`Cursor::encode`] wrote.
 impl FromStr for Cursor {
     type Err = CursorError;
 
@@ -231,19 +225,15 @@ fn read_positions(reader: &mut Reader<'_>) -> Result<Vec<(PartitionIndex, Offset
     Ok(positions)
 }
 
-/// Why a text is not a cursor. All are the fault of who gave it; none helps to retry.
+/// An invalid cursor. This is always the client's fault, so retrying does not help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum CursorError {
-    /// Not text that a cursor could be.
     #[error("this is not a cursor")]
     NotACursor,
-    /// It was one, and something has changed it.
     #[error("the cursor is damaged: it must be given back exactly as it was received")]
     Damaged,
-    /// Longer than [`CURSOR_TEXT_BYTES_MAX`].
     #[error("a cursor has at most {CURSOR_TEXT_BYTES_MAX} characters")]
     TooLong,
-    /// Made by a version that this one cannot read.
     #[error("the cursor has version {0}, only those up to {VERSION_DENSE} are supported")]
     Version(u8),
 }

@@ -1,11 +1,11 @@
-//! How an epoch of an origin log begins: with a control batch, which readers pass over.
+//! The control batch that starts an epoch of an origin log. Readers skip it.
 //!
-//! Its one record has the key 0, 100 (two u16) and this value:
+//! Its single record has the key 0, 100 (two u16) and this value:
 //!
 //! | bytes | field | |
 //! |---|---|---|
-//! | 0 | version | 1; later ones append fields |
-//! | 1..9 | previous end | u64, where the log ended before: nothing was written between there and this batch |
+//! | 0 | version | 1; later versions append fields |
+//! | 1..9 | previous end | u64, the previous log end offset; no records exist between it and this batch |
 
 use alloc::vec::Vec;
 
@@ -14,20 +14,20 @@ use model::{Offset, Record, Timestamp};
 
 use crate::{Batch, BatchBuilder};
 
-/// Version and type of the record, as Kafka's control records have them; none of its types is so high.
+/// The version and type of the control record. The type is above all of Kafka's.
 const KEY: [u8; 4] = [0, 0, 0, 100];
 const VERSION: u8 = 1;
 const VALUE_BYTES: usize = 9;
 
-/// What the first batch of an epoch says.
+/// The contents of the first batch of an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochStart {
-    /// Where the log ended before.
+    /// The log end offset before this epoch.
     pub previous_end: Offset,
 }
 
 impl EpochStart {
-    /// The batch that says so.
+    /// Encodes this value as a control batch.
     #[must_use]
     pub fn into_batch(self, now: Timestamp) -> Option<Batch> {
         let mut value = Vec::with_capacity(VALUE_BYTES);
@@ -43,7 +43,7 @@ impl EpochStart {
         builder.build().map(Batch::into_control)
     }
 
-    /// What a batch says, if it begins an epoch.
+    /// Decodes a batch. Returns `None` if it does not start an epoch.
     #[must_use]
     pub fn read(batch: &Batch) -> Option<Self> {
         let header = batch.header();

@@ -1,8 +1,7 @@
-//! Offsets whose records compaction has removed: in their place stands one control batch, which readers pass
-//! over.
+//! The control batch that replaces a range of offsets removed by compaction. Readers skip it.
 //!
-//! Its one record has the key 0, 101 (two u16) and no value. Its last offset delta says how many offsets there
-//! are; in no other batch does that differ from the number of records.
+//! Its single record has the key 0, 101 (two u16) and no value. Its last offset delta spans the whole range. It is the
+//! only batch that covers more offsets than it has records.
 
 use core::ops::Range;
 
@@ -10,23 +9,22 @@ use model::{LeaderEpoch, Offset, Record, Timestamp};
 
 use crate::{Batch, BatchBuilder, Compression};
 
-/// Version and type of the record, as Kafka's control records have them; none of its types is so high.
+/// The version and type of the control record. The type is above all of Kafka's.
 const KEY: [u8; 4] = [0, 0, 0, 101];
 
-/// What such a batch says.
+/// A range of offsets whose records were removed by compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gap {
-    /// The offsets without records.
     pub offsets: Range<Offset>,
-    /// The leader epoch in which all of them were written.
+    /// The leader epoch in which all removed records were written.
     pub epoch: LeaderEpoch,
 }
 
 impl Gap {
-    /// Most offsets that one batch can stand for.
+    /// The maximum number of offsets that one batch can span.
     pub const OFFSETS_MAX: u64 = 1 << 31;
 
-    /// The batch that says so; `None` without offsets, or with too many.
+    /// Encodes the gap as a control batch. Returns `None` if the range is empty or too long.
     #[must_use]
     pub fn to_batch(&self) -> Option<Batch> {
         let Range { start, end } = self.offsets;
@@ -36,14 +34,14 @@ impl Gap {
             key: Some(KEY.to_vec().into()),
             ..Record::default()
         };
-        // The oldest of all times, so that nobody finds it by time.
+        // Use timestamp 0, so that a search by time skips the batch.
         let mut builder = BatchBuilder::new(Timestamp::default());
         builder.push(&record).ok()?;
         let batch = builder.build()?.into_control().spanning(more);
         Some(batch.placed_at(start, self.epoch))
     }
 
-    /// What a batch says, if it is one of these.
+    /// Decodes a batch. Returns `None` if it is not a gap.
     #[must_use]
     pub fn read(batch: &Batch) -> Option<Self> {
         let header = batch.header();
@@ -58,8 +56,8 @@ impl Gap {
         })
     }
 
-    /// A batch as it continues a log that ends at `from`: of a gap, what is left of it. Copies were compacted at
-    /// different times, so a log may end where another one has a gap.
+    /// Trims a gap that straddles `from` so that it starts there, and returns other batches unchanged. Replicas compact
+    /// independently, so one replica's log may end inside another's gap.
     #[must_use]
     pub fn rest(batch: Batch, from: Offset) -> Batch {
         if batch.header().base_offset >= from {
@@ -102,7 +100,7 @@ mod tests {
             assert_eq!(Gap::read(&parsed), Some(gap(from, to)));
             assert_eq!(parsed.header().last_offset, offset(to - 1));
         }
-        // As the first release with them wrote it.
+        // The encoding must match that of the first release with gaps.
         let bytes = gap(5, 9).to_batch().unwrap().bytes().clone();
         let hex: alloc::string::String = bytes
             .iter()
@@ -114,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_of_a_gap_continues_a_log_inside_it() {
+    fn a_gap_is_trimmed_to_the_log_end() {
         let batch = gap(5, 9).to_batch().unwrap();
         for (from, left) in [(3, 5), (5, 5), (6, 6), (8, 8), (9, 5)] {
             let rest = Gap::rest(batch.clone(), offset(from));

@@ -1,15 +1,15 @@
-//! Entries of the sparse index beside a segment: where an offset is, and where a time is.
+//! Entries of a segment's sparse index, which maps offsets and timestamps to file positions.
 //!
-//! An index file is entries back to back, ascending, and nothing else. Every entry has its own
-//! checksum, so damage is noticed; an index is then thrown away and made again from the segment.
+//! An index file is a plain sequence of ascending entries. Each entry has its own checksum. A corrupt index is
+//! discarded and rebuilt from the segment.
 //!
-//! One entry, 24 bytes, integers big-endian:
+//! An entry has 24 bytes, with big-endian integers:
 //!
 //! | bytes | field | |
 //! |---|---|---|
-//! | 0..8 | timestamp | i64, the largest of any record in the segment up to and with this batch |
-//! | 8..16 | offset | i64, first offset of a batch |
-//! | 16..20 | position | u32, where in the segment file that batch begins |
+//! | 0..8 | timestamp | i64, the largest record timestamp in the segment up to and including this batch |
+//! | 8..16 | offset | i64, the base offset of the batch |
+//! | 16..20 | position | u32, the position of the batch in the segment file |
 //! | 20..24 | checksum | u32, CRC-32C of bytes 0..20 |
 
 use alloc::vec::Vec;
@@ -20,25 +20,23 @@ use thiserror::Error;
 
 use crate::segment::SEGMENT_HEADER_BYTES;
 
-/// Bytes of one [`IndexEntry`].
 pub const INDEX_ENTRY_BYTES: usize = 24;
 
 const CHECKSUM_BYTES: usize = 4;
 
-/// Where a batch stands in its segment file, and how late the records up to it are.
+/// The index entry of one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexEntry {
-    /// The largest timestamp of any record in the segment up to and with this batch. So the first
-    /// batch that reaches a time stands after the last entry below that time.
+    /// The largest record timestamp in the segment up to and including this batch. A search by time can therefore start
+    /// at the last entry below that time.
     pub timestamp: Timestamp,
-    /// First offset of the batch.
+    /// The base offset of the batch.
     pub offset: Offset,
-    /// Its first byte, counted from the beginning of the file.
+    /// The byte position of the batch in the segment file.
     pub position: u32,
 }
 
 impl IndexEntry {
-    /// The bytes of the entry.
     #[must_use]
     pub fn encode(&self) -> [u8; INDEX_ENTRY_BYTES] {
         let mut bytes = [0; INDEX_ENTRY_BYTES];
@@ -60,7 +58,7 @@ impl IndexEntry {
         })
     }
 
-    /// Reads a whole index, which must ascend in offset and position, and never go back in time.
+    /// Decodes a whole index. Offsets and positions must increase, and timestamps must not decrease.
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<Self>, IndexError> {
         let (entries, rest) = bytes.as_chunks();
         if !rest.is_empty() {
@@ -84,16 +82,14 @@ impl IndexEntry {
     }
 }
 
-/// Why bytes are not an index. What helps is always to make the index again.
+/// An invalid index. Rebuilding the index always fixes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum IndexError {
-    /// Not a whole number of entries: the last write was cut short.
+    /// The last write was torn.
     #[error("the index ends inside an entry")]
     Truncated,
-    /// The bytes are not what was written.
     #[error("the index is damaged")]
     Damaged,
-    /// The entries do not ascend.
     #[error("the entries of the index are out of order")]
     OutOfOrder,
 }
@@ -104,7 +100,7 @@ fn put_checksum(entry: &mut [u8]) {
     }
 }
 
-/// The entry without its checksum, which was compared.
+/// Verifies the checksum, and returns the entry without it.
 fn checked(entry: &[u8]) -> Result<&[u8], IndexError> {
     match entry.split_last_chunk::<CHECKSUM_BYTES>() {
         Some((content, stored)) if crc32c::crc32c(content) == u32::from_be_bytes(*stored) => {
@@ -118,7 +114,7 @@ fn offset(wire: i64) -> Result<Offset, IndexError> {
     Offset::from_wire(wire).ok_or(IndexError::Damaged)
 }
 
-/// No batch begins inside the segment's header.
+/// Rejects positions inside the segment header.
 const fn position(position: u32) -> Result<u32, IndexError> {
     if (position as usize) < SEGMENT_HEADER_BYTES {
         return Err(IndexError::Damaged);

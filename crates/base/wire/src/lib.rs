@@ -1,10 +1,10 @@
-//! Hark's bytes: record batches, segment headers, index entries, cursors, and the [`codec`] of messages.
+//! Hark's binary formats: record batches, segment headers, index entries, cursors, and the [`codec`] of messages.
 //!
-//! Everything here turns bytes into checked types and back. Nothing here touches a file, decides a
-//! policy or decompresses (`compress` does). Every length found in the input is compared with the
-//! bytes that remain before anything is allocated for it, and no input can cause a panic.
+//! This crate converts between bytes and validated types. It does no I/O, sets no policy, and leaves decompression to
+//! `compress`. Every length in the input is checked against the remaining bytes before anything is allocated, and no
+//! input can cause a panic.
 //!
-//! Where to start: [`batch`] is the unit of append, storage, replication and fetch.
+//! Start with [`batch`], the unit of append, storage, replication and fetch.
 
 #![no_std]
 

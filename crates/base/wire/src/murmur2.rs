@@ -7,10 +7,10 @@ const SEED: u32 = 0x9747_b28c;
 const MULTIPLIER: u32 = 0x5bd1_e995;
 const SHIFT: u32 = 24;
 
-/// The hash of `bytes`, signed as Kafka's Java client has it.
+/// Hashes `bytes`. The result is signed, as in Kafka's Java client.
 #[must_use]
 pub fn murmur2(bytes: &[u8]) -> i32 {
-    // Longer keys than 4 GiB do not exist; only the low half of the length would count anyway.
+    // Keys are far shorter than 4 GiB, and the algorithm uses only the low 32 bits of the length.
     let mut hash = SEED ^ bytes.len() as u32;
     let (words, rest) = bytes.as_chunks::<4>();
     for word in words {
@@ -29,7 +29,7 @@ pub fn murmur2(bytes: &[u8]) -> i32 {
     (hash ^ (hash >> 15)).cast_signed()
 }
 
-/// The partition of a key in a topic of `partitions` partitions; partition 0 if there are none.
+/// Returns the partition for a key, or partition 0 if `partitions` is 0.
 #[must_use]
 pub fn partition_for_key(key: &[u8], partitions: u32) -> PartitionIndex {
     let positive = murmur2(key).cast_unsigned() & 0x7fff_ffff;
@@ -40,7 +40,7 @@ pub fn partition_for_key(key: &[u8], partitions: u32) -> PartitionIndex {
 mod tests {
     use super::*;
 
-    /// The values that Kafka's own tests hold its clients to.
+    /// The test vectors are Kafka's.
     #[test]
     fn known_hashes() {
         let rows: &[(&str, i32)] = &[

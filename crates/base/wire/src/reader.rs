@@ -2,21 +2,19 @@
 
 use core::ops::Range;
 
-/// A place in some bytes, and the end that must not be passed.
+/// A bounds-checked read position in a byte slice.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-/// Why nothing could be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadFault {
-    /// The bytes end before the value does.
     Short,
-    /// A variable-length integer that goes on past its type's width.
+    /// A varint overflows its type.
     Varint,
-    /// A length that is negative where none may be, or beyond what remains.
+    /// A length is negative or exceeds the remaining bytes.
     Length,
 }
 
@@ -26,7 +24,7 @@ impl<'a> Reader<'a> {
         Self { bytes, at }
     }
 
-    /// Index of the next byte, counted from the beginning of the bytes given to [`Reader::new`].
+    /// Returns the index of the next byte in the slice given to [`Reader::new`].
     pub(crate) const fn position(&self) -> usize {
         self.at
     }
@@ -48,24 +46,23 @@ impl<'a> Reader<'a> {
         Ok(array)
     }
 
-    /// A zigzag integer of at most five bytes.
+    /// Reads a zigzag varint of at most five bytes.
     pub(crate) fn varint(&mut self) -> Result<i32, ReadFault> {
         let raw = self.base128(u32::BITS)?;
         i32::try_from(unzigzag(raw)).map_err(|_| ReadFault::Varint)
     }
 
-    /// A zigzag integer of at most ten bytes.
+    /// Reads a zigzag varint of at most ten bytes.
     pub(crate) fn varlong(&mut self) -> Result<i64, ReadFault> {
         self.base128(u64::BITS).map(unzigzag)
     }
 
-    /// An integer without a sign, of at most ten bytes.
+    /// Reads an unsigned varint of at most ten bytes.
     pub(crate) fn unsigned(&mut self) -> Result<u64, ReadFault> {
         self.base128(u64::BITS)
     }
 
-    /// Seven bits a byte, the lowest first; the high bit says that more follow. The value has at
-    /// most `width` bits.
+    /// Reads an unsigned LEB128 value of at most `width` bits.
     fn base128(&mut self, width: u32) -> Result<u64, ReadFault> {
         let mut value = 0;
         for shift in (0..width).step_by(7) {
@@ -83,7 +80,7 @@ impl<'a> Reader<'a> {
         Err(ReadFault::Varint)
     }
 
-    /// The place of `length` bytes; they are skipped.
+    /// Consumes `length` bytes and returns their range.
     pub(crate) fn take(&mut self, length: usize) -> Result<Range<usize>, ReadFault> {
         if length > self.remaining() {
             return Err(ReadFault::Length);
@@ -93,13 +90,13 @@ impl<'a> Reader<'a> {
         Ok(start..self.at)
     }
 
-    /// The place of bytes that a varint length goes before.
+    /// Consumes a varint length and that many bytes, and returns the range of the bytes.
     pub(crate) fn sized(&mut self) -> Result<Range<usize>, ReadFault> {
         let length = usize::try_from(self.varint()?).map_err(|_| ReadFault::Length)?;
         self.take(length)
     }
 
-    /// Like [`Reader::sized`]; a length of −1 stands for no bytes at all.
+    /// Like [`Reader::sized`], but returns `None` for a length of −1.
     pub(crate) fn nullable(&mut self) -> Result<Option<Range<usize>>, ReadFault> {
         match self.varint()? {
             -1 => Ok(None),
@@ -110,7 +107,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A reader of the next bytes alone, with positions as in this one; they are skipped here.
+    /// Consumes a length-prefixed field and returns a reader limited to it. Both readers use the same positions.
     pub(crate) fn part(&mut self) -> Result<Self, ReadFault> {
         let place = self.sized()?;
         let bytes = self.bytes.get(..place.end).ok_or(ReadFault::Length)?;

@@ -18,7 +18,6 @@ use bytes::{Buf, BufMut};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 use thiserror::Error;
 
-/// Bytes before the first batch.
 pub const SEGMENT_HEADER_BYTES: usize = 64;
 
 const MAGIC: &[u8; 8] = b"HARKSEG1";
@@ -27,31 +26,26 @@ const SEALED_BIT: u16 = 1;
 const RESERVED_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 4;
 
-/// Which batches a segment file holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentHeader {
-    /// Whose batches.
     pub partition: PartitionId,
     /// Offset of the first record that the segment may hold.
     pub base_offset: Offset,
-    /// How they are stored.
     pub seal: Seal,
 }
 
-/// How the batches of a segment are stored.
+/// The encryption of a segment's batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Seal {
-    /// As they are.
     Plain,
-    /// Encrypted; every envelope names its own key.
+    /// Encrypted. Each batch's envelope names its own key.
     Sealed {
-        /// The newest key when the segment was begun.
+        /// The newest key when the segment was created.
         key_id: u32,
     },
 }
 
 impl SegmentHeader {
-    /// The bytes at the front of the file.
     #[must_use]
     pub fn encode(&self) -> [u8; SEGMENT_HEADER_BYTES] {
         let (flags, key_id) = match self.seal {
@@ -94,7 +88,7 @@ impl SegmentHeader {
     }
 }
 
-/// The array is as long as all the fields together, so no read below can be short.
+/// Decodes the fields. The array holds all of them, so no read can fail.
 fn decode_content(head: &[u8; SEGMENT_HEADER_BYTES]) -> Result<SegmentHeader, SegmentHeaderError> {
     let mut input = head.as_slice();
     input.advance(MAGIC.len());
@@ -127,22 +121,18 @@ fn decode_content(head: &[u8; SEGMENT_HEADER_BYTES]) -> Result<SegmentHeader, Se
     })
 }
 
-/// Why bytes are not the header of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum SegmentHeaderError {
-    /// Fewer bytes than a header has: perhaps the making of the file was cut short.
+    /// The file's creation may have been interrupted.
     #[error("a segment header has {SEGMENT_HEADER_BYTES} bytes, there are {0}")]
     Truncated(usize),
-    /// Another kind of file.
     #[error("this is not a segment file")]
     NotASegment,
-    /// The bytes are not what was written.
     #[error("the segment header is damaged")]
     Damaged,
-    /// Made by a version that this one cannot read.
     #[error("the segment has format version {0}, only {VERSION} is supported")]
     Version(u16),
-    /// The checksum is right, but a field means nothing here: made by a newer version.
+    /// The checksum is valid but a field is not, so a newer release probably wrote the header.
     #[error("the segment header has a value that this version does not know")]
     Content,
 }

@@ -1,14 +1,13 @@
-//! Partitions of records without a key.
+//! The partitioner for records without a key.
 
 use model::PartitionIndex;
 
-/// One run takes this part of what each partition has got so far.
+/// A run is limited to the average bytes per partition so far, divided by this.
 const RUNS: usize = 8;
-/// The longest run.
 const RUN_BYTES_MAX: usize = 512 * 1024;
 
-/// Spreads records over the partitions of a topic. A few records go to the partitions one by one, so that
-/// readers share them evenly; many records go in runs, so that their batches are large.
+/// A round-robin partitioner that gets stickier with volume. The first records rotate one by one, so that readers share
+/// them evenly. Later records go to a partition in runs, which yields large batches.
 #[derive(Debug, Clone)]
 pub struct Spread {
     partitions: u32,
@@ -18,7 +17,7 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Spreads over this many partitions, beginning with partition `first` modulo their number.
+    /// Creates a partitioner that starts at partition `first % partitions`.
     #[must_use]
     pub fn new(partitions: u32, first: u64) -> Self {
         let partitions = partitions.max(1);
@@ -30,7 +29,7 @@ impl Spread {
         }
     }
 
-    /// The partition of the next record, which has this size.
+    /// Returns the partition for the next record, whose size is `bytes`.
     pub fn place(&mut self, bytes: usize) -> PartitionIndex {
         let each = self.total_bytes / usize::try_from(self.partitions).unwrap_or(usize::MAX);
         let longest = (each / RUNS).min(RUN_BYTES_MAX);
@@ -44,7 +43,7 @@ impl Spread {
         PartitionIndex(self.current)
     }
 
-    /// Goes on with the next partition, which is returned: the current one takes nothing now.
+    /// Advances to the next partition and returns it, for example because the current partition is unavailable.
     pub fn skip(&mut self) -> PartitionIndex {
         self.run_bytes = 0;
         self.current = (self.current + 1) % self.partitions;

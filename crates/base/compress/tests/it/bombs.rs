@@ -1,4 +1,4 @@
-//! A few bytes that expand to many: refused, and without the memory they ask for.
+//! Decompression bombs are rejected without allocating their full size.
 
 use std::io::{self, Read, Write};
 
@@ -10,7 +10,7 @@ use wire::{BatchBuilder, Compression};
 
 use crate::CAP;
 
-/// What each bomb expands to.
+/// The decompressed size of each bomb.
 const BOMB_BYTES: usize = 192 << 20;
 
 fn zeros() -> impl Read {
@@ -35,7 +35,7 @@ fn zstd_bomb() -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// By hand: what it expands to, one zero byte, then copies of 64 bytes from one byte before.
+/// Encodes a raw block: the decompressed length, one zero byte, then 64-byte copies at distance 1.
 fn raw_snappy_bomb(bytes: u32) -> Vec<u8> {
     let mut block = Vec::new();
     let mut stated = bytes;
@@ -51,7 +51,7 @@ fn raw_snappy_bomb(bytes: u32) -> Vec<u8> {
     block
 }
 
-/// Blocks that are good one by one, and too much together.
+/// Returns blocks that are each below the limit, and together above it.
 fn framed_snappy_bomb() -> Vec<u8> {
     let block = raw_snappy_bomb((1 << 20) + 1);
     let mut frame = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01".to_vec();
@@ -62,8 +62,7 @@ fn framed_snappy_bomb() -> Vec<u8> {
     frame
 }
 
-/// The most memory that this process has had so far. Other tests run in it at the same time, so
-/// none of them may take much.
+/// Returns the peak resident memory of this process. Tests share the process, so no other test may use much memory.
 fn peak_bytes() -> Option<usize> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status
@@ -73,7 +72,7 @@ fn peak_bytes() -> Option<usize> {
     Some(kib * 1024)
 }
 
-/// A batch whose header is valid, around a payload that its publisher made as he liked.
+/// Wraps an arbitrary payload in a valid batch header.
 fn batch_around(codec: Compression, payload: Vec<u8>) -> wire::Batch {
     let mut builder = BatchBuilder::new(Timestamp::default());
     let value = Some(Bytes::from(vec![0; payload.len() + 1]));
@@ -112,7 +111,7 @@ fn bombs_are_stopped_at_the_cap() {
     }
     if let (Some(before), Some(after)) = (before, peak_bytes()) {
         let grown = after - before;
-        // The cap, and as much again for what the tests beside this one take.
+        // Allow the limit itself, and the same again for concurrent tests.
         assert!(
             grown < 2 * BATCH_DECOMPRESSED_BYTES_MAX,
             "memory grew by {grown} bytes"
@@ -121,8 +120,8 @@ fn bombs_are_stopped_at_the_cap() {
 }
 
 #[test]
-fn stated_lengths_are_not_believed() {
-    // Twelve bytes that state four gigabytes, then a size that fits the cap but not the input.
+fn stated_lengths_are_not_trusted() {
+    // Twelve bytes that claim 4 GB, then a length that is below the limit but impossible for the input.
     let huge = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0, 0, 0, 0, 0];
     let refused = decompress(Compression::Snappy, &huge, CAP);
     assert!(
@@ -148,7 +147,7 @@ fn stated_lengths_are_not_believed() {
 }
 
 #[test]
-fn output_that_nobody_wants_is_not_made() {
+fn decompression_stops_at_a_small_limit() {
     let mut writer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     writer.write_all(&vec![7; 4 << 20]).unwrap();
     let refused = decompress(Compression::Gzip, &writer.finish().unwrap(), 10);

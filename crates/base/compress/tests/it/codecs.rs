@@ -51,7 +51,7 @@ fn a_compressed_batch_holds_the_same_records() {
 }
 
 #[test]
-fn what_does_not_get_smaller_stays_as_it_is() {
+fn incompressible_batches_stay_uncompressed() {
     for codec in REAL {
         let batch = compress::build(builder(1), codec).unwrap();
         assert_eq!(batch.header().compression, Compression::None, "{codec:?}");
@@ -82,7 +82,7 @@ fn the_first_bytes_are_those_of_the_format() {
     );
 }
 
-/// By hand: a raw block that states 5 bytes and has them as one literal.
+/// The raw block states a length of 5 and holds one literal.
 #[test]
 fn snappy_is_read_raw_and_framed() {
     let raw = b"\x05\x10hello";
@@ -105,7 +105,7 @@ fn snappy_is_read_raw_and_framed() {
 
 #[test]
 fn streams_of_unknown_length_are_read() {
-    // The window that the highest level asks for, without the memory that its search takes.
+    // Use the window of the highest level, without that level's memory cost.
     let mut zstd = zstd::Encoder::new(Vec::new(), 1).unwrap();
     zstd.window_log(27).unwrap();
     zstd.write_all(&text()).unwrap();
@@ -156,8 +156,7 @@ fn truncated_empty_and_followed_input_is_refused() {
             .chain([compressed.len() - 1])
         {
             let cut = decompress(codec, &compressed[..length], CAP);
-            // The framing of snappy has no end mark: a cut between blocks is noticed only when
-            // records are missing.
+            // Snappy framing has no end marker, so truncation between blocks shows only as missing records.
             let whole_blocks = codec == Compression::Snappy && cut.is_ok();
             assert!(whole_blocks || cut.is_err(), "{codec:?} cut at {length}");
         }
@@ -172,7 +171,7 @@ fn truncated_empty_and_followed_input_is_refused() {
 
 proptest! {
     #[test]
-    fn every_codec_gives_back_what_it_took(input in vec(any::<u8>(), 1..5000), repeat in 1..20_usize) {
+    fn every_codec_round_trips(input in vec(any::<u8>(), 1..5000), repeat in 1..20_usize) {
         let input = input.repeat(repeat);
         for codec in Compression::ALL {
             let compressed = compress(codec, &input);

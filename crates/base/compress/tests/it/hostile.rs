@@ -1,4 +1,4 @@
-//! Bytes that nobody compressed: no codec may panic, hang, or give more than the cap.
+//! Arbitrary input: no codec may panic, hang, or exceed the output limit.
 
 use compress::{DecompressError, compress, decompress};
 use proptest::collection::vec;
@@ -26,7 +26,7 @@ fn try_all(input: &[u8]) {
     }
 }
 
-/// What each format begins with, so that random bytes get past the first check.
+/// Generates the magic bytes of a format, so that random input passes the first check.
 fn any_magic() -> impl Strategy<Value = &'static [u8]> {
     prop_oneof![
         Just(&b"\x1f\x8b\x08\0\0\0\0\0\0\xff"[..]),

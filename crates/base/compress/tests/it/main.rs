@@ -1,4 +1,4 @@
-//! The codecs from outside: round trips, what Kafka's clients write, bombs, and damaged input.
+//! Codec tests: round trips, the formats of Kafka clients, decompression bombs and corrupt input.
 
 #![expect(
     clippy::unwrap_used,
@@ -11,7 +11,7 @@ mod hostile;
 
 use wire::Compression;
 
-/// The codecs that change anything.
+/// All codecs except `None`.
 const REAL: [Compression; 4] = [
     Compression::Gzip,
     Compression::Snappy,
@@ -19,5 +19,5 @@ const REAL: [Compression; 4] = [
     Compression::Zstd,
 ];
 
-/// Far more than any test but a bomb needs.
+/// An output limit that only bombs reach.
 const CAP: usize = 1 << 20;

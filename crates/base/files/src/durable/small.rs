@@ -1,4 +1,4 @@
-//! Small files, written whole or not at all.
+//! Atomic writes of small files.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -9,24 +9,23 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-/// Puts `bytes` in the place of a file, or makes it, with these permission bits. After an error the file is as it was,
-/// or has the new bytes if only the sync of its directory has failed.
+/// Atomically replaces or creates a file, with the permission bits `mode`. After an error the file is unchanged, unless
+/// only the directory sync failed.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    let new = beside(path)?;
+    let new = temporary_path(path)?;
     let written = write_new(&new, bytes, mode).and_then(|()| fs::rename(&new, path));
     finish(path, &new, written)
 }
 
-/// Makes a file with these bytes and permission bits; `AlreadyExists` when there is one. An empty file counts as none:
-/// a full disk may have left it, when it was written by other means.
+/// Atomically creates a file with the permission bits `mode`, or fails with `AlreadyExists`. An empty file is
+/// overwritten, because a non-atomic write on a full disk may have left it.
 pub fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    let new = beside(path)?;
+    let new = temporary_path(path)?;
     let written = write_new(&new, bytes, mode).and_then(|()| name(&new, path));
     finish(path, &new, written)
 }
 
-/// The bytes of a small file. `None` when there is no file, or nothing was ever written to it: it is empty, or a power cut
-/// has left zeros.
+/// Reads a small file. Returns `None` if the file is missing, empty, or all zeros, as after a power cut.
 pub fn read_unless_empty(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => Ok(None),
@@ -36,8 +35,8 @@ pub fn read_unless_empty(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Where the new bytes wait for the name.
-fn beside(path: &Path) -> io::Result<PathBuf> {
+/// Returns the path of the temporary file, `NAME.new`.
+fn temporary_path(path: &Path) -> io::Result<PathBuf> {
     let name = path.file_name().ok_or(ErrorKind::InvalidInput)?;
     let mut new = OsString::from(name);
     new.push(".new");
@@ -45,20 +44,20 @@ fn beside(path: &Path) -> io::Result<PathBuf> {
 }
 
 fn write_new(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    // What a crash has left may have other permissions.
-    absent_is_fine(fs::remove_file(path))?;
+    // A temporary file left by a crash may have other permissions.
+    ignore_not_found(fs::remove_file(path))?;
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create_new(true).mode(mode).open(path)?;
     file.write_all(bytes)?;
     file.sync_all()
 }
 
-/// Gives a new file its name, unless another one has it.
+/// Renames `new` to `path`, unless a non-empty file exists there.
 fn name(new: &Path, path: &Path) -> io::Result<()> {
     let renamed = || renameat_with(CWD, new, CWD, path, RenameFlags::NOREPLACE);
     match renamed() {
         Err(Errno::EXIST) if fs::symlink_metadata(path)?.len() == 0 => fs::rename(new, path),
-        // A file system without that flag.
+        // The file system does not support `RENAME_NOREPLACE`.
         Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => match read_unless_empty(path)? {
             None => fs::rename(new, path),
             Some(_) => Err(ErrorKind::AlreadyExists.into()),
@@ -67,24 +66,24 @@ fn name(new: &Path, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes the name durable, or removes what never got it.
+/// Syncs the directory after a successful write, or removes the temporary file after a failed one.
 fn finish(path: &Path, new: &Path, written: io::Result<()>) -> io::Result<()> {
     if written.is_err() {
-        // The error that is told is the first one.
+        // Report the write error, not the cleanup error.
         let _ = fs::remove_file(new);
         return written;
     }
     sync_directory_of(path)
 }
 
-/// Makes the names in the directory of a file durable.
+/// Syncs the directory that contains `path`.
 pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {
     let parent = path.parent();
     let parent = parent.filter(|parent| !parent.as_os_str().is_empty());
     File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
-fn absent_is_fine(done: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(done: io::Result<()>) -> io::Result<()> {
     match done {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         done => done,
@@ -102,7 +101,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         for (bytes, mode) in [(b"old".as_slice(), 0o600), (b"newer", 0o400), (b"", 0o600)] {
-            // A crash has left something.
+            // Simulate a temporary file left by a crash.
             fs::write(dir.path().join("file.new"), "half").unwrap();
             replace(&path, bytes, mode).unwrap();
             assert_eq!(fs::read(&path).unwrap(), bytes);
@@ -113,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_empty_file_gives_way_to_a_new_one() {
+    fn create_overwrites_only_an_empty_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         for before in [None, Some("")] {
@@ -132,9 +131,9 @@ mod tests {
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
-    /// A directory in its place cannot be renamed over, as a full disk cannot be written to.
+    /// A rename onto a directory fails, which stands in for a full disk.
     #[test]
-    fn what_fails_leaves_no_trace() {
+    fn a_failed_write_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("taken");
         fs::create_dir(&path).unwrap();

@@ -1,10 +1,10 @@
-//! Whether a disk is full, which the system says in several ways.
+//! Detects a full disk, and reserves and frees disk space.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-/// Whether something was not written for want of space: the disk is full, or this user's or directory's share of it.
+/// Returns true if the error means a full disk or an exceeded quota.
 #[must_use]
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
@@ -13,21 +13,21 @@ pub fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// Whether a file of this size could be made at `probe`, which must not exist. True as well when that fails for another
-/// reason than want of space.
+/// Probes for free space by creating a file of `bytes` bytes at `probe`, which must not exist. Returns false only if
+/// that fails for lack of space.
 #[must_use]
 pub fn has_room(probe: &Path, bytes: u64) -> bool {
     let taken = File::create(probe).and_then(|file| occupy(&file, bytes));
-    // Its space comes back, however it ends.
+    // Remove the probe whether or not it succeeded.
     let _ = free(probe);
     !taken.is_err_and(|error| is_full(&error))
 }
 
-/// What can still be written to the disk of a file, which need not exist.
+/// Returns the available bytes on the file system of `file`, which need not exist.
 pub fn free_bytes(file: &Path) -> io::Result<u64> {
     let directory = file.parent().filter(|it| *it != Path::new(""));
     let disk = rustix::fs::statvfs(directory.unwrap_or_else(|| Path::new(".")))?;
-    // Some network file systems have no sizes at all.
+    // Some network file systems report no sizes.
     let is_known = disk.f_blocks > 0;
     Ok(if is_known {
         disk.f_bavail * disk.f_frsize
@@ -36,15 +36,15 @@ pub fn free_bytes(file: &Path) -> io::Result<u64> {
     })
 }
 
-/// Removes a file whose space is needed at once. xfs frees the blocks of a removed file later, but those of an emptied
-/// one immediately.
+/// Removes a file and frees its space immediately. XFS frees the blocks of an unlinked file lazily, so the file is
+/// truncated first.
 pub fn free(path: &Path) -> io::Result<()> {
     let emptied = File::options().write(true).open(path);
     let emptied = emptied.and_then(|file| file.set_len(0));
     fs::remove_file(path).and(emptied)
 }
 
-/// Gives a file its blocks up to this size, and leaves its length. Does nothing on a file system that cannot.
+/// Preallocates `bytes` bytes without changing the file's length. Does nothing if the file system lacks support.
 pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
     system::os::NATIVE.allocate(file, 0, bytes)
 }
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_looked_for_without_a_trace() {
+    fn the_space_probe_is_removed() {
         let dir = tempfile::tempdir().unwrap();
         assert!(has_room(&dir.path().join("probe"), 4096));
         assert!(has_room(&dir.path().join("nowhere/probe"), 4096));

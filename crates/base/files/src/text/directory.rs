@@ -1,4 +1,4 @@
-//! Who may look into a directory of secrets.
+//! Permissions of directories that hold secrets.
 
 use std::fs::{self, Metadata, Permissions};
 use std::io;
@@ -8,23 +8,22 @@ use std::path::Path;
 use rustix::process::geteuid;
 use thiserror::Error;
 
-/// What others than the owner may do.
+/// The permission bits of other users.
 const OTHERS: u32 = 0o007;
-/// What the group and others may do.
+/// The permission bits of the group and of other users.
 const ALL_BUT_OWNER: u32 = 0o077;
 
-/// Other users can look into a directory that is to hold secrets.
+/// A warning that all users can access a directory meant for secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
     "every user of this machine may use this directory (mode {mode:04o}): run chmod 700 on it, unless you want that"
 )]
 pub struct OpenDirectory {
-    /// The permission bits.
     pub mode: u32,
 }
 
-/// Closes a directory to other users before secrets are in it. One that holds something already is left as it is, for
-/// others may need what is there; whether they can use it is said instead.
+/// Removes group and world permissions from a world-accessible directory, if it is empty and owned by this user.
+/// Otherwise other users may depend on the directory, so a warning is returned instead.
 pub fn close_to_others(path: &Path) -> io::Result<Option<OpenDirectory>> {
     let metadata = fs::metadata(path)?;
     let mode = metadata.mode() & 0o7777;
@@ -49,7 +48,7 @@ mod tests {
     #[test]
     fn an_empty_directory_is_closed_and_another_one_is_reported() {
         let cases = [
-            // The mode, whether it is empty; the mode afterwards, whether it is reported.
+            // Columns: mode, is empty, expected mode, expects a warning.
             (0o755, true, 0o700, false),
             (0o777, true, 0o700, false),
             (0o750, true, 0o750, false),

@@ -1,43 +1,41 @@
-//! How text that people write is encoded.
+//! Detects and decodes text encodings.
 //!
-//! Editors put a byte order mark before UTF-8, and some programs on Windows write UTF-16, with a mark or
-//! without.
+//! Some editors start UTF-8 with a byte order mark (BOM), and some Windows programs write UTF-16, with or without a
+//! BOM.
 
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-/// Unicode's byte order mark. In UTF-8 it says nothing.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// How the two bytes of a character of UTF-16 are ordered.
+/// The byte order of UTF-16.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Utf16 {
     Little,
     Big,
 }
 
-/// UTF-16 where only UTF-8 is read.
+/// The error for UTF-16 input where only UTF-8 is accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IsUtf16;
 
-/// Bytes that are no text.
+/// The error for bytes that are neither valid UTF-8 nor valid UTF-16.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NotText {
-    /// Probably an old code page.
+    /// Probably a legacy code page.
     #[error("byte {0} is not UTF-8: save the file as UTF-8")]
     Utf8(usize),
-    /// Half a character.
     #[error("the file looks like UTF-16 and is not: save it as UTF-8")]
     Utf16,
 }
 
-/// The text without the byte order mark that an editor may have put before it.
+/// Strips one leading byte order mark.
 #[must_use]
 pub fn without_byte_order_mark(text: &str) -> &str {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }
 
-/// The same for bytes, which need not be a text at all.
+/// Strips a UTF-8 byte order mark, and rejects UTF-16. Does not check that the bytes are valid UTF-8.
 pub fn utf_8_text(bytes: &[u8]) -> Result<&[u8], IsUtf16> {
     match bytes {
         [0xef, 0xbb, 0xbf, text @ ..] => Ok(text),
@@ -46,7 +44,7 @@ pub fn utf_8_text(bytes: &[u8]) -> Result<&[u8], IsUtf16> {
     }
 }
 
-/// The text of a file, from UTF-8 or UTF-16. Makes one allocation, which never grows.
+/// Decodes UTF-8 or UTF-16 into a single allocation that never grows.
 pub fn decoded(bytes: &[u8]) -> Result<String, NotText> {
     let Some(order) = Utf16::of(bytes) else {
         let text = std::str::from_utf8(bytes);
@@ -57,7 +55,7 @@ pub fn decoded(bytes: &[u8]) -> Result<String, NotText> {
         return Err(NotText::Utf16);
     }
     let units = bytes.chunks_exact(2).map(|pair| order.unit(pair));
-    // No character takes more than three bytes of UTF-8 for two of UTF-16.
+    // Two bytes of UTF-16 become at most three bytes of UTF-8.
     let mut text = String::with_capacity(bytes.len() / 2 * 3);
     for character in char::decode_utf16(units) {
         text.push(character.map_err(|_| NotText::Utf16)?);
@@ -80,8 +78,8 @@ pub fn ascii(bytes: &[u8]) -> Zeroizing<String> {
 }
 
 impl Utf16 {
-    /// UTF-16 by its mark, or by its first two characters, which are Latin in settings, keys and JSON
-    /// (RFC 4627, section 3): every other byte is then zero.
+    /// Detects UTF-16 by its byte order mark, or by the zero bytes in its first two characters, which are Latin in
+    /// settings, keys and JSON (RFC 4627, section 3).
     pub(crate) const fn of(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0xff, 0xfe, ..] => Some(Self::Little),
@@ -92,7 +90,7 @@ impl Utf16 {
         }
     }
 
-    /// One unit from its two bytes.
+    /// Combines two bytes into a code unit.
     pub(crate) const fn unit(self, pair: &[u8]) -> u16 {
         match (self, pair) {
             (Self::Little, [low, high]) | (Self::Big, [high, low]) => {
@@ -108,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_mark_at_the_beginning_means_nothing() {
+    fn one_leading_bom_is_stripped() {
         let cases = [
             ("", ""),
             ("a", "a"),
@@ -123,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_told_by_their_marks() {
+    fn the_encoding_is_detected_from_the_first_bytes() {
         assert_eq!(
             utf_8_text("\u{feff}a\u{feff}".as_bytes()),
             Ok("a\u{feff}".as_bytes())
@@ -155,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn other_encodings_are_named_with_the_place() {
+    fn invalid_text_is_reported_with_its_position() {
         assert_eq!(decoded(b"ab\xfc"), Err(NotText::Utf8(3)));
         assert_eq!(decoded(b"\xff\xfe\0\xd8"), Err(NotText::Utf16));
     }

@@ -1,5 +1,5 @@
-//! Checks who may read a secret: its owner, the user of the process, and the groups of the process, with which Kubernetes
-//! mounts secrets.
+//! Checks the permissions of a secret file. Access is allowed for the file's owner, and for the user and groups of this
+//! process. Kubernetes mounts secrets with group access.
 
 use std::fs::{File, Metadata};
 use std::os::unix::fs::MetadataExt as _;
@@ -15,10 +15,10 @@ const ACL_ATTRIBUTE: &str = "system.posix_acl_access";
 const ACL_USER: u16 = 2;
 const ACL_OWNING_GROUP: u16 = 4;
 const ACL_GROUP: u16 = 8;
-/// Room for 127 entries. A longer list is treated like none.
+/// Enough for 127 entries. A longer ACL is ignored.
 const ACL_BYTES_MAX: usize = 1024;
 
-/// The users to whom a secret is exposed.
+/// The error for a secret file that other users can access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Exposed {
     /// Every user of the machine.
@@ -27,7 +27,6 @@ pub enum Exposed {
          for a Kubernetes secret set defaultMode to 0440"
     )]
     ToAll {
-        /// The permission bits.
         mode: u32,
     },
     /// A group that the process does not belong to.
@@ -36,9 +35,7 @@ pub enum Exposed {
          group: run chmod 600 on it; for a Kubernetes secret set fsGroup"
     )]
     ToGroup {
-        /// The permission bits.
         mode: u32,
-        /// The number of the group.
         group: u32,
     },
     /// A user or a group in the file's ACL.
@@ -50,34 +47,33 @@ pub enum Exposed {
     ByAcl {
         /// `user` or `group`.
         kind: &'static str,
-        /// Its number.
         id: u32,
-        /// Whether it is the group of the file, whose entry has no number.
+        /// True for the file's owning group, whose ACL entry has no id.
         is_owning_group: bool,
     },
 }
 
-/// Refuses a file that other users than those of the process can read or change.
+/// Rejects a file that users or groups other than those of this process can access.
 pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), Exposed> {
     let is_own = |group| {
         let others = getgroups().unwrap_or_default();
         getegid().as_raw() == group || others.iter().any(|own| own.as_raw() == group)
     };
     let (mode, group) = (metadata.mode() & 0o7777, metadata.gid());
-    let verdict = judge(mode, group, is_own);
+    let verdict = check_mode(mode, group, is_own);
     let mut acl = [0; ACL_BYTES_MAX];
     if let Err(Exposed::ToGroup { .. }) = verdict
         && let Ok(length) = rustix::fs::fgetxattr(file, ACL_ATTRIBUTE, &mut acl[..])
         && let Some(entries) = acl.get(4..length)
     {
         let users = [0, metadata.uid(), geteuid().as_raw()];
-        return judge_acl(entries, (mode, group), &users, is_own);
+        return check_acl(entries, (mode, group), &users, is_own);
     }
     verdict
 }
 
 /// Checks the entries of an ACL. With an ACL, the group bits of the mode are only a mask for its entries.
-fn judge_acl(
+fn check_acl(
     entries: &[u8],
     (mode, group): (u32, u32),
     users: &[u32],
@@ -102,7 +98,7 @@ fn judge_acl(
     Ok(())
 }
 
-fn judge(mode: u32, group: u32, is_own: impl FnOnce(u32) -> bool) -> Result<(), Exposed> {
+fn check_mode(mode: u32, group: u32, is_own: impl FnOnce(u32) -> bool) -> Result<(), Exposed> {
     if mode & OTHERS != 0 {
         Err(Exposed::ToAll { mode })
     } else if mode & GROUP != 0 && !is_own(group) {
@@ -129,7 +125,7 @@ mod tests {
             (0o602, 7, false),
         ];
         for (mode, group, expected) in cases {
-            let judged = judge(mode, group, |group| group == 7);
+            let judged = check_mode(mode, group, |group| group == 7);
             assert_eq!(judged.is_ok(), expected, "{mode:o} of group {group}");
         }
     }
@@ -148,7 +144,7 @@ mod tests {
         ];
         for (mode, tag, rights, id, advice) in rows {
             let entry = [&tag.to_le_bytes()[..], &[rights, 0], &id.to_le_bytes()].concat();
-            match (judge_acl(&entry, (mode, 5), &[3], |it| it == 7), advice) {
+            match (check_acl(&entry, (mode, 5), &[3], |it| it == 7), advice) {
                 (Ok(()), None) => {}
                 (Err(error), Some(advice)) if error.to_string().contains(advice) => {}
                 (verdict, _) => panic!("{entry:?}: {verdict:?}"),
@@ -158,7 +154,7 @@ mod tests {
 
     #[test]
     fn the_refusal_says_what_to_change() {
-        let said = |mode, group| judge(mode, group, |_| false).unwrap_err().to_string();
+        let said = |mode, group| check_mode(mode, group, |_| false).unwrap_err().to_string();
         assert!(said(0o644, 5).contains("mode 0644"), "{}", said(0o644, 5));
         let group = said(0o640, 5);
         assert!(

@@ -1,36 +1,33 @@
-//! A text of any length, read as UTF-8.
+//! Streaming conversion of text to UTF-8.
 
 use std::io::{self, ErrorKind, Read};
 
 use super::encoding::Utf16;
 
-/// How much UTF-16 is decoded at once.
+/// Bytes of UTF-16 that are decoded per read.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// Reads a text as UTF-8, whether it is that or UTF-16. What is neither passes as it is.
+/// A reader that converts UTF-16 to UTF-8, and passes all other input through unchanged.
 #[derive(Debug)]
 pub struct Utf8Reader<R> {
     input: R,
-    /// What is read before the input: the bytes that told the encoding, or decoded text.
+    /// Bytes to return before reading more input: the prefix used to detect the encoding, or decoded text.
     ready: Vec<u8>,
-    given: usize,
+    consumed: usize,
     utf_16: Option<Decoder>,
 }
 
 #[derive(Debug)]
 struct Decoder {
     order: Utf16,
-    /// Half a character: at most three bytes.
-    begun: Vec<u8>,
-    /// Nothing was decoded yet, and a byte order mark may come.
+    /// The incomplete character at the end of the last read: at most three bytes.
+    partial: Vec<u8>,
+    /// True until the first character, which may be a byte order mark, is decoded.
     is_at_start: bool,
 }
 
 impl<R: Read> Utf8Reader<R> {
-    /// Reads just enough to tell the encoding.
-    ///
-    /// # Errors
-    /// When nothing can be read, or the text is UTF-32.
+    /// Reads just enough to detect the encoding. Fails on UTF-32.
     pub fn new(mut input: R) -> io::Result<Self> {
         let mut head = vec![0; 4];
         let mut filled = 0;
@@ -48,18 +45,17 @@ impl<R: Read> Utf8Reader<R> {
         }
         let utf_16 = Utf16::of(&head).map(|order| Decoder {
             order,
-            begun: std::mem::take(&mut head),
+            partial: std::mem::take(&mut head),
             is_at_start: true,
         });
         Ok(Self {
             input,
             ready: head,
-            given: 0,
+            consumed: 0,
             utf_16,
         })
     }
 
-    /// Whether the text is UTF-16.
     #[must_use]
     pub const fn is_utf_16(&self) -> bool {
         self.utf_16.is_some()
@@ -69,16 +65,16 @@ impl<R: Read> Utf8Reader<R> {
 impl<R: Read> Read for Utf8Reader<R> {
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
         loop {
-            let ready = self.ready.get(self.given..).unwrap_or_default();
+            let ready = self.ready.get(self.consumed..).unwrap_or_default();
             if !ready.is_empty() {
                 let count = ready.len().min(room.len());
                 for (to, from) in room.iter_mut().zip(ready) {
                     *to = *from;
                 }
-                self.given += count;
+                self.consumed += count;
                 return Ok(count);
             }
-            self.given = 0;
+            self.consumed = 0;
             self.ready.clear();
             let Some(decoder) = &mut self.utf_16 else {
                 return self.input.read(room);
@@ -91,30 +87,30 @@ impl<R: Read> Read for Utf8Reader<R> {
 }
 
 impl Decoder {
-    /// Decodes what one read brings. `false` at the end.
+    /// Reads once and appends the decoded text. Returns false at the end of the input.
     fn decode(&mut self, input: &mut impl Read, text: &mut Vec<u8>) -> io::Result<bool> {
-        let mut bytes = std::mem::take(&mut self.begun);
-        let begun = bytes.len();
-        bytes.resize(begun + BLOCK_BYTES, 0);
-        let read = read_some(input, bytes.get_mut(begun..).unwrap_or_default())?;
-        bytes.truncate(begun + read);
+        let mut bytes = std::mem::take(&mut self.partial);
+        let partial = bytes.len();
+        bytes.resize(partial + BLOCK_BYTES, 0);
+        let read = read_some(input, bytes.get_mut(partial..).unwrap_or_default())?;
+        bytes.truncate(partial + read);
         let whole = bytes.len() - bytes.len() % 2;
         let (pairs, odd) = bytes.split_at(whole);
         let mut units: Vec<u16> = pairs
             .chunks_exact(2)
             .map(|it| self.order.unit(it))
             .collect();
-        self.begun = odd.to_vec();
-        // The second half of a character may come with the next read.
+        self.partial = odd.to_vec();
+        // Keep a trailing high surrogate for the next read.
         if read > 0
             && units
                 .last()
                 .is_some_and(|unit| (0xd800..0xdc00).contains(unit))
         {
             units.pop();
-            self.begun = bytes.split_off(whole - 2);
+            self.partial = bytes.split_off(whole - 2);
         }
-        if read == 0 && !self.begun.is_empty() {
+        if read == 0 && !self.partial.is_empty() {
             return Err(broken());
         }
         let mut buffer = [0; 4];
@@ -129,7 +125,7 @@ impl Decoder {
     }
 }
 
-/// Whether more bytes may turn what looks like UTF-8 into something else.
+/// Returns true if more bytes are needed to detect the encoding.
 const fn is_undecided(head: &[u8]) -> bool {
     match head {
         [b'\n'] => false,
@@ -159,7 +155,7 @@ fn read_some(input: &mut impl Read, room: &mut [u8]) -> io::Result<usize> {
 mod tests {
     use super::*;
 
-    /// Gives at most this many bytes with each read.
+    /// A reader that returns a limited number of bytes per call.
     struct Slow<'a>(&'a [u8], usize);
 
     impl Read for Slow<'_> {

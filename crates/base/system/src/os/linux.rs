@@ -54,7 +54,7 @@ impl Platform for Linux {
     }
 
     fn open_direct(&self, file: &File) -> io::Result<File> {
-        // Not by its path, which may be another file's by now.
+        // Reopen through the descriptor, because the path may name another file by now.
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         let direct = OFlags::DIRECT.bits().cast_signed();
         let mut options = OpenOptions::new();

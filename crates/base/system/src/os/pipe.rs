@@ -13,7 +13,7 @@ mod linux {
 
     use rustix::fs::{MemfdFlags, memfd_create};
 
-    /// Returns a file in memory, which the command may read or not, and as often as it likes.
+    /// Returns an in-memory file with `bytes`, for use as a child's standard input. The child need not read it.
     pub fn standard_input(bytes: &[u8]) -> io::Result<OwnedFd> {
         let mut file = File::from(memfd_create("hark-message", MemfdFlags::CLOEXEC)?);
         file.write_all(bytes)?;
@@ -42,7 +42,8 @@ mod portable {
     use std::io::{self, Write as _};
     use std::os::fd::OwnedFd;
 
-    /// Returns a pipe that a thread fills. A temporary file would put opened sealed messages on the disk.
+    /// Returns a pipe that a thread fills with `bytes`. A temporary file would put decrypted sealed messages on the
+    /// disk.
     pub fn standard_input(bytes: &[u8]) -> io::Result<OwnedFd> {
         let (from, mut to) = io::pipe()?;
         let bytes = bytes.to_vec();

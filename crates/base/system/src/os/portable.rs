@@ -44,7 +44,7 @@ impl Platform for Portable {
         }
     }
 
-    /// Assumes so, which is safe everywhere and true of APFS.
+    /// Returns true, which is safe everywhere and correct for APFS.
     fn is_copy_on_write(&self, _file: &File) -> bool {
         true
     }

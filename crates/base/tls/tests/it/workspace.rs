@@ -1,4 +1,4 @@
-//! A directory in which scripts make files, and a handshake in memory that tries them.
+//! A directory in which scripts create certificate files, and an in-memory handshake that tests them.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use tls::{Identity, ServerFiles, ServerTls, Subject, TlsError, Trust};
 
 const PRELUDE: &str = include_str!("prelude.sh");
 
-/// Has the authority `ca.crt`, its copy `trusted`, and `crt` and `key` for the host `node`.
+/// A directory with the authority `ca.crt`, its copy `trusted`, and `crt` and `key` for the host `node`.
 pub(crate) struct Workspace(TempDir);
 
 /// A script that changes the files; a part of the complaint about them, or nothing if they work; and a script to run after
@@ -33,7 +33,7 @@ impl Workspace {
         let probe = format!("[[ $(openssl version) == 'OpenSSL '[3-9]* ]] && {probe}");
         if !it.succeeds(&probe) {
             assert!(std::env::var_os("HARK_TEST_ALL").is_none(), "{tool}");
-            // Past the capture of a test's output.
+            // Write directly, to bypass the test harness's output capture.
             let line = format!("skipped: this test needs {tool}\n");
             io::stderr().write_all(line.as_bytes()).unwrap();
             return None;

@@ -10,15 +10,14 @@ use super::header::{CRC_COVERS_FROM, Fields, PREFIX_BYTES};
 use super::{Batch, BatchError, Compression, HEADER_BYTES, Producer, RecordFault};
 use crate::varint;
 
-/// Builds one batch. Records are written at once into the buffer that becomes the batch, behind
-/// room for the header; building fills in the header and copies nothing.
+/// A builder for one batch. Records are encoded directly into the final buffer, so building only fills in the header.
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     /// Space for the header, then the records.
     bytes: Vec<u8>,
     now: Timestamp,
     record_count: u32,
-    /// Of the first record.
+    /// The timestamp of the first record.
     base_timestamp: Timestamp,
     max_timestamp: Timestamp,
     producer: Option<Producer>,
@@ -32,7 +31,7 @@ impl BatchBuilder {
         Self::with_capacity(now, 0, BATCH_BYTES_MAX)
     }
 
-    /// The same for at most `max` bytes, with room for `payload` bytes of records, so that the buffer need not grow.
+    /// Creates a builder for a batch of at most `max` bytes, and preallocates `payload` bytes for records.
     #[must_use]
     pub fn with_capacity(now: Timestamp, payload: usize, max: usize) -> Self {
         let bytes_max = max.min(BATCH_BYTES_MAX);
@@ -49,16 +48,15 @@ impl BatchBuilder {
         }
     }
 
-    /// Makes the batch that of an idempotent producer. An id or epoch past the end of the wire's
-    /// numbers (2⁶³ − 1, 2¹⁵ − 1) is written as the last one.
+    /// Sets the idempotent producer. The id and epoch saturate at their wire maxima, 2⁶³ − 1 and 2¹⁵ − 1.
     #[must_use]
     pub const fn producer(mut self, producer: Producer) -> Self {
         self.producer = Some(producer);
         self
     }
 
-    /// Adds a record, or refuses it and stays as it was: [`BatchError::TooManyRecords`],
-    /// [`BatchError::TooLarge`], or a record with more than [`RECORD_HEADERS_MAX`] headers.
+    /// Appends a record. Fails, leaving the builder unchanged, with [`BatchError::TooManyRecords`],
+    /// [`BatchError::TooLarge`], or for more than [`RECORD_HEADERS_MAX`] headers.
     pub fn push(&mut self, record: &Record) -> Result<(), BatchError> {
         if self.record_count as usize >= BATCH_RECORDS_MAX {
             return Err(BatchError::TooManyRecords(self.record_count + 1));
@@ -88,32 +86,30 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Bytes so far, header included.
+    /// Returns the current size in bytes, including the header.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Records so far.
     #[must_use]
     pub const fn record_count(&self) -> u32 {
         self.record_count
     }
 
-    /// Whether there are no records yet.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.record_count == 0
     }
 
-    /// The batch, uncompressed, at offset 0 and epoch 0. `None` when empty.
+    /// Returns the uncompressed batch with offset 0 and epoch 0, or `None` if there are no records.
     #[must_use]
     pub fn build(self) -> Option<Batch> {
         self.finish(Compression::None)
     }
 
-    /// The same with the records compressed by `compress`; `None` when empty. The batch stays
-    /// uncompressed when that does not make it smaller.
+    /// Like [`Self::build`], but compresses the records with `compress`. The batch stays uncompressed if that does not
+    /// shrink it.
     #[must_use]
     pub fn build_with(
         mut self,
@@ -163,7 +159,7 @@ impl BatchBuilder {
         Some(Batch::trusted(Bytes::from(self.bytes), header.ok()?))
     }
 
-    /// `None` without records. The checksum is still to come.
+    /// Returns the header fields without the checksum, or `None` if there are no records.
     fn fields(&self, compression: Compression) -> Option<Fields> {
         let record_count = i32::try_from(self.record_count)
             .ok()
@@ -189,14 +185,14 @@ impl BatchBuilder {
     }
 }
 
-/// Where a record stands in its batch.
+/// A record's timestamp and offset, relative to its batch.
 struct Deltas {
     timestamp_delta: i64,
     offset_delta: i64,
 }
 
 impl Deltas {
-    /// Bytes after the length field.
+    /// Returns the record's encoded size without its length field.
     fn body_size(&self, record: &Record) -> usize {
         let headers: usize = record
             .headers
@@ -244,7 +240,7 @@ const fn signed_size(value: i64) -> usize {
     varint::size(varint::zigzag(value))
 }
 
-/// No slice is longer than `isize::MAX`, so nothing wraps.
+/// Cannot wrap, because no slice is longer than `isize::MAX`.
 const fn signed(length: usize) -> i64 {
     (length as u64).cast_signed()
 }

@@ -2,10 +2,10 @@
 
 use super::BatchError;
 
-/// How the records of a batch are compressed: the low three attribute bits.
+/// The compression codec of a batch, stored in the low three attribute bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Compression {
-    /// 0: as they are.
+    /// 0: uncompressed.
     #[default]
     None,
     /// 1: gzip, RFC 1952.
@@ -19,10 +19,9 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// Every codec.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The word for it in settings and options.
+    /// Returns the name used in settings and options.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! The 61 bytes before the records.
+//! The 61-byte batch header.
 
 use bytes::{Buf, BufMut};
 use model::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
@@ -6,11 +6,10 @@ use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp}
 
 use super::{BatchError, Compression};
 
-/// Bytes before the records.
 pub const HEADER_BYTES: usize = 61;
-/// Offset and length fields, which the length does not count.
+/// The size of the offset and length fields, which the length does not include.
 pub(super) const PREFIX_BYTES: usize = 12;
-/// Where the bytes that the checksum covers begin.
+/// The position of the first byte that the checksum covers.
 pub(super) const CRC_COVERS_FROM: usize = 21;
 
 const MAGIC_AT: usize = 16;
@@ -20,77 +19,68 @@ const CODEC_BITS: u16 = 0b0000_0111;
 pub(super) const APPEND_TIME_BIT: u16 = 0b0000_1000;
 const TRANSACTIONAL_BIT: u16 = 0b0001_0000;
 pub(super) const CONTROL_BIT: u16 = 0b0010_0000;
-/// Kafka has no such bit: a signed batch is for nodes only.
+/// Hark's extension to Kafka's attributes. Only nodes see signed batches.
 pub(super) const SIGNED_BIT: u16 = 0b1000_0000_0000_0000;
 const KNOWN_BITS: u16 = CODEC_BITS | APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT | SIGNED_BIT;
-/// Bytes behind the records of a signed batch.
+/// The size of the signature that follows the records of a signed batch.
 pub const SIGNATURE_BYTES: usize = 64;
 
-/// The decoded header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record.
     pub base_offset: Offset,
-    /// Offset of the last record.
     pub last_offset: Offset,
-    /// The leader epoch in which the batch was appended. Clients, who do not know it, write −1, which
-    /// reads as 0.
+    /// The leader epoch in which the batch was appended. Clients write −1, which is read as 0.
     pub leader_epoch: LeaderEpoch,
-    /// How the records are compressed.
     pub compression: Compression,
-    /// What the timestamps of the records mean.
     pub timestamp_type: TimestampType,
-    /// Whether the batch belongs to a transaction.
     pub is_transactional: bool,
-    /// Whether the records are marks, such as that of a transaction's end, and not messages. Readers pass over them.
+    /// True if the batch holds control records, such as transaction markers. Readers skip these.
     pub is_control: bool,
-    /// Whether a [signature](super::Batch::signature) follows the records. Never taken from a client.
+    /// True if a [signature](super::Batch::signature) follows the records. Never accepted from a client.
     pub is_signed: bool,
     /// Records in the batch, at least 1.
     pub record_count: u32,
-    /// What the timestamps of the records are counted from; that of the first, as a rule.
+    /// The base of the records' timestamp deltas, usually the first record's timestamp.
     pub base_timestamp: Timestamp,
-    /// The largest timestamp of a record, as the builder of the batch says; the time of appending
-    /// with [`TimestampType::LogAppendTime`].
+    /// The largest record timestamp according to the producer, or the append time with
+    /// [`TimestampType::LogAppendTime`].
     pub max_timestamp: Timestamp,
-    /// The idempotent producer, if it was one.
     pub producer: Option<Producer>,
     /// Bytes of the whole batch, header included.
     pub size: usize,
 }
 
-/// What the timestamps of a batch mean: attribute bit 3.
+/// The meaning of a batch's timestamps, stored in attribute bit 3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum TimestampType {
     /// Each record has the time its publisher gave it.
     #[default]
     CreateTime,
-    /// All records have the time at which the log took the batch.
+    /// All records have the time at which the batch was appended.
     LogAppendTime,
 }
 
-/// The idempotent producer of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {
-    /// Who; at most 2⁶³ − 1 on the wire.
+    /// At most 2⁶³ − 1 on the wire.
     pub id: ProducerId,
-    /// Its incarnation; at most 2¹⁵ − 1 on the wire.
+    /// At most 2¹⁵ − 1 on the wire.
     pub epoch: ProducerEpoch,
     /// Sequence of the first record.
     pub base_sequence: Sequence,
 }
 
 impl BatchHeader {
-    /// Reads the header at the front of `bytes` and checks its fields, but neither the checksum nor
-    /// that the records are there: for looking along a file. Only [`super::Batch::parse`] proves.
+    /// Decodes and validates the header at the start of `bytes`, for scanning a file. Unlike [`super::Batch::parse`],
+    /// it checks neither the checksum nor that the records are present.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         size_of_first(bytes)?;
         Fields::read(head_of(bytes)?).check()
     }
 }
 
-/// How long the batch at the front of `bytes` is, whether or not all of it is there: at least
-/// [`HEADER_BYTES`] and at most [`BATCH_BYTES_MAX`]. Needs the first 17 bytes.
+/// Returns the size of the first batch in `bytes`, from [`HEADER_BYTES`] to [`BATCH_BYTES_MAX`]. Only the first 17
+/// bytes need to be present.
 pub fn size_of_first(bytes: &[u8]) -> Result<usize, BatchError> {
     let short = BatchError::Truncated {
         needed: HEADER_BYTES,
@@ -119,7 +109,6 @@ pub fn size_of_first(bytes: &[u8]) -> Result<usize, BatchError> {
     }
 }
 
-/// The header's bytes.
 pub(super) fn head_of(bytes: &[u8]) -> Result<&[u8; HEADER_BYTES], BatchError> {
     let found = bytes.len();
     bytes.first_chunk().ok_or(BatchError::Truncated {
@@ -162,7 +151,7 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// The magic byte is passed over: [`size_of_first`] has looked at it.
+    /// Skips the magic byte, which [`size_of_first`] has checked.
     pub(super) fn read(head: &[u8; HEADER_BYTES]) -> Self {
         let mut head = head.as_slice();
         Self {
@@ -201,7 +190,7 @@ impl Fields {
         head.put_i32(self.record_count);
     }
 
-    /// The header that these fields make, if they can be one. The length was checked before.
+    /// Validates the fields and converts them to a header. The caller has checked the length.
     pub(super) fn check(&self) -> Result<BatchHeader, BatchError> {
         let compression = self.checked_compression()?;
         let size = usize::try_from(self.length).unwrap_or(0) + PREFIX_BYTES;
@@ -213,7 +202,7 @@ impl Fields {
         let Some(base_offset) = Offset::from_wire(self.base_offset) else {
             return Err(bad_offset);
         };
-        // At least `record_count` − 1, which is not below 0.
+        // `checked_count` has ensured that the delta is not negative.
         let last_offset = base_offset
             .checked_add(u64::from(self.last_offset_delta.unsigned_abs()))
             .ok_or(bad_offset)?;
@@ -275,15 +264,14 @@ impl Fields {
         }
     }
 
-    /// An id or epoch past the end of the wire's numbers stays at the last.
+    /// The id and epoch saturate at their wire maxima.
     pub(super) fn set_producer(&mut self, producer: Producer) {
         self.producer_id = i64::try_from(producer.id.0).unwrap_or(i64::MAX);
         self.producer_epoch = i16::try_from(producer.epoch.0).unwrap_or(i16::MAX);
         self.base_sequence = producer.base_sequence.to_wire();
     }
 
-    /// Without a producer id, Kafka does not look at epoch and sequence, and clients differ in what
-    /// they write there.
+    /// Ignores the epoch and sequence if there is no producer id, as Kafka does. Clients write various values there.
     fn checked_producer(&self) -> Result<Option<Producer>, BatchError> {
         let Self {
             producer_id,
@@ -310,7 +298,7 @@ impl Fields {
     }
 }
 
-/// The epoch as the wire writes it; past the end of its numbers it stays at the last.
+/// Converts an epoch to the wire format, saturating.
 pub(super) fn wire_epoch(epoch: LeaderEpoch) -> i32 {
     i32::try_from(epoch.0).unwrap_or(i32::MAX)
 }

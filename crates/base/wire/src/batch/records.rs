@@ -11,7 +11,7 @@ use model::{Header, Offset, Record, Timestamp};
 use super::{BatchError, BatchHeader, RecordFault, TimestampType};
 use crate::reader::Reader;
 
-/// The fewest bytes that a header takes: two lengths.
+/// The minimum size of a record header: two lengths.
 const HEADER_BYTES_MIN: usize = 2;
 
 /// Iterator over `Result<(Offset, Record), BatchError>`. Keys, values and headers are slices of the
@@ -34,9 +34,9 @@ const HEADER_BYTES_MIN: usize = 2;
 pub struct Records {
     header: BatchHeader,
     payload: Bytes,
-    /// Where in the payload the next record begins.
+    /// The position of the next record in the payload.
     at: usize,
-    /// Which record that is.
+    /// The index of the next record.
     index: u32,
     ended: bool,
 }
@@ -52,19 +52,19 @@ impl Records {
         }
     }
 
-    /// Bytes of the payload, all of which every record of it keeps in memory.
+    /// Returns the size of the payload. Each record is a slice that keeps the whole payload in memory.
     #[must_use]
     pub const fn payload_len(&self) -> usize {
         self.payload.len()
     }
 
-    /// Passes over the records before an offset: only their lengths are read.
+    /// Skips the records before `offset`, reading only their lengths.
     pub fn skip_to(&mut self, offset: Offset) {
         let wanted = offset.since(self.header.base_offset);
         let wanted = wanted.min(u64::from(self.header.record_count));
         while !self.ended && u64::from(self.index) < wanted {
             let mut reader = Reader::new(&self.payload, self.at);
-            // What is wrong with it is told when it is read.
+            // The iterator reports the error when it reads this record.
             if reader.part().is_err() {
                 return;
             }
@@ -73,7 +73,7 @@ impl Records {
         }
     }
 
-    /// The same without the memory of the records that were passed, and of what was read with the batch.
+    /// Copies the remaining records to a new buffer, so that the original buffer can be freed.
     #[must_use]
     pub fn detached(&self) -> Self {
         let rest = self.payload.get(self.at..).unwrap_or_default();
@@ -84,7 +84,7 @@ impl Records {
         }
     }
 
-    /// The next record, and where the one after it begins.
+    /// Returns the next record and the position after it.
     fn read_record(&self) -> Result<(Record, usize), RecordFault> {
         let mut reader = Reader::new(&self.payload, self.at);
         let mut body = reader.part()?;
@@ -139,7 +139,7 @@ impl Records {
         place.map(|place| self.payload.slice(place))
     }
 
-    /// What there is to say after the last record.
+    /// Ends the iteration, with an error if bytes follow the last record.
     fn end(&mut self) -> Option<Result<(Offset, Record), BatchError>> {
         self.ended = true;
         let left = self.payload.len() - self.at;
@@ -162,7 +162,7 @@ impl Iterator for Records {
             Ok((record, next)) => {
                 self.at = next;
                 self.index += 1;
-                // The header was checked: no offset of the batch is past the last.
+                // Header validation ensures that this does not saturate.
                 Some(Ok((
                     self.header.base_offset.saturating_add(u64::from(index)),
                     record,
@@ -177,7 +177,7 @@ impl Iterator for Records {
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         let left = self.header.record_count.saturating_sub(self.index) as usize;
-        // At least one more item, a record or an error, unless ended; and at most one error more.
+        // Each remaining record yields a record or an error, and trailing bytes add one error.
         if self.ended {
             (0, Some(0))
         } else {

@@ -1,28 +1,27 @@
-//! Signatures of batches: 64 bytes behind the records, which only nodes see.
+//! Batch signatures: 64 bytes after the records, which only nodes see.
 //!
-//! A signature covers the batch at its place in the log, so that nobody who hands it on can change, move or leave out
-//! anything. Length and checksum, which follow from the rest, are not covered.
+//! A signature also covers the base offset and leader epoch, so a node that forwards a batch cannot modify or move it,
+//! or drop records. The length and checksum are derived values and are not covered.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::header::{CRC_COVERS_FROM, PREFIX_BYTES, SIGNATURE_BYTES, SIGNED_BIT};
 use super::{Batch, rewritten, with_checksum};
 
-/// The offset, and the leader epoch with the version of the format.
+/// The byte ranges of the base offset, and of the leader epoch with the magic byte.
 const COVERED_HEAD: [core::ops::Range<usize>; 2] = [0..8, PREFIX_BYTES..17];
 
-/// What was signed, piece by piece, and the signature.
+/// A signature and the bytes that it covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Signature<'a> {
-    /// In this order.
+    /// The signed byte ranges, in order.
     pub covered: [&'a [u8]; 3],
-    /// Of them.
     pub signature: &'a [u8; SIGNATURE_BYTES],
 }
 
 impl Batch {
-    /// The same batch with a signature, which `sign` makes of the pieces that it is given. Copies. A batch that has one
-    /// already stays as it is.
+    /// Returns a copy with the signature that `sign` computes over the covered bytes. A signed batch is returned
+    /// unchanged.
     #[must_use]
     pub fn signed_by(mut self, sign: impl FnOnce([&[u8]; 3]) -> [u8; SIGNATURE_BYTES]) -> Self {
         if self.header.is_signed {
@@ -38,7 +37,6 @@ impl Batch {
         self.resized(bytes.freeze())
     }
 
-    /// The signature, if there is one.
     #[must_use]
     pub fn signature(&self) -> Option<Signature<'_>> {
         let (records, signature) = self.bytes.split_last_chunk()?;
@@ -48,7 +46,7 @@ impl Batch {
         })
     }
 
-    /// The same batch as clients know it. Copies one that was signed.
+    /// Removes the signature, which clients do not understand. Copies the batch if it was signed.
     #[must_use]
     pub fn without_signature(mut self) -> Self {
         if !self.header.is_signed {

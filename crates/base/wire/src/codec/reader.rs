@@ -9,10 +9,10 @@ use bytes::Bytes;
 use super::{Coded, DecodeError, Fault, Format};
 use crate::{reader, varint};
 
-/// Most items for which memory is reserved before the first one is read.
+/// The maximum number of list items to preallocate.
 const RESERVE_MAX: usize = 1024;
 
-/// Takes values from the front of untrusted bytes.
+/// A decoder for untrusted bytes.
 #[derive(Debug)]
 pub struct Reader<'a, F> {
     rest: &'a [u8],
@@ -22,7 +22,7 @@ pub struct Reader<'a, F> {
 }
 
 impl<'a, F: Format> Reader<'a, F> {
-    /// A reader that copies values of type [`Bytes`].
+    /// Creates a reader that copies values of type [`Bytes`].
     #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self {
@@ -33,7 +33,7 @@ impl<'a, F: Format> Reader<'a, F> {
         }
     }
 
-    /// A reader whose values of type [`Bytes`] point into `bytes`.
+    /// Creates a reader whose values of type [`Bytes`] are slices of `bytes`.
     #[must_use]
     pub fn shared(bytes: &'a Bytes) -> Self {
         Self {
@@ -42,7 +42,7 @@ impl<'a, F: Format> Reader<'a, F> {
         }
     }
 
-    /// Skips a byte, which must be this version.
+    /// Reads one byte and checks that it equals `version`.
     pub fn version(mut self, version: u8) -> Result<Self, DecodeError> {
         let at = self.position();
         let found = self.u8()?;
@@ -52,18 +52,17 @@ impl<'a, F: Format> Reader<'a, F> {
             .ok_or(DecodeError { at, fault })
     }
 
-    /// Reads a value.
     pub fn get<T: Coded<F>>(&mut self) -> Result<T, DecodeError> {
         T::read(self)
     }
 
-    /// Reads a value that nothing may follow.
+    /// Reads a value and checks that no bytes remain.
     pub fn last<T: Coded<F>>(mut self) -> Result<T, DecodeError> {
         let value = self.get()?;
         self.finish().map(|()| value)
     }
 
-    /// Checks that nothing is left.
+    /// Checks that no bytes remain.
     pub const fn finish(self) -> Result<(), DecodeError> {
         match self.rest.len() {
             0 => Ok(()),
@@ -71,23 +70,21 @@ impl<'a, F: Format> Reader<'a, F> {
         }
     }
 
-    /// Reads one byte, such as a tag.
     pub fn u8(&mut self) -> Result<u8, DecodeError> {
         self.array().map(|[byte]| byte)
     }
 
-    /// Reads `length` bytes.
     pub fn raw(&mut self, length: usize) -> Result<&'a [u8], DecodeError> {
         let taken = self.rest.split_off(..length);
         taken.ok_or_else(|| self.error(Fault::Truncated))
     }
 
-    /// Reads `length` bytes to keep.
+    /// Reads `length` bytes as an owned value.
     pub fn bytes(&mut self, length: usize) -> Result<Bytes, DecodeError> {
         self.raw(length).map(|taken| self.keep(taken))
     }
 
-    /// Reads all that is left.
+    /// Reads all remaining bytes.
     pub fn rest(&mut self) -> Bytes {
         let rest = core::mem::take(&mut self.rest);
         self.keep(rest)
@@ -99,12 +96,12 @@ impl<'a, F: Format> Reader<'a, F> {
         self.raw(length)
     }
 
-    /// Reads a text.
+    /// Reads a length-prefixed UTF-8 string.
     pub fn text(&mut self) -> Result<&'a str, DecodeError> {
         str::from_utf8(self.sized()?).map_err(|_| self.invalid("text"))
     }
 
-    /// Reads a text and parses it.
+    /// Reads a string and parses it.
     pub fn name<T: FromStr>(&mut self) -> Result<T, DecodeError> {
         self.text()?.parse().map_err(|_| self.invalid("name"))
     }
@@ -127,19 +124,18 @@ impl<'a, F: Format> Reader<'a, F> {
         Ok(items)
     }
 
-    /// The bytes that are not read yet.
     #[must_use]
     pub const fn remaining(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// How many bytes were read.
+    /// Returns the number of bytes read so far.
     #[must_use]
     pub const fn position(&self) -> usize {
         self.length - self.rest.len()
     }
 
-    /// Refuses the `what` that was just read, unless it is valid.
+    /// Fails with "invalid `what`" unless `is_valid`.
     pub const fn check(&self, is_valid: bool, what: &'static str) -> Result<(), DecodeError> {
         if is_valid {
             Ok(())
@@ -148,13 +144,13 @@ impl<'a, F: Format> Reader<'a, F> {
         }
     }
 
-    /// The error for an invalid `what` at this position.
+    /// Returns the error for an invalid `what` at the current position.
     #[must_use]
     pub const fn invalid(&self, what: &'static str) -> DecodeError {
         self.error(Fault::Invalid(what))
     }
 
-    /// The error for an unknown variant of `what` at this position.
+    /// Returns the error for an unknown variant of `what` at the current position.
     #[must_use]
     pub const fn unknown(&self, what: &'static str, tag: u8) -> DecodeError {
         self.error(Fault::Tag(what, tag))

@@ -1,4 +1,4 @@
-//! Encodings written as tables.
+//! The macro that derives an encoding from a list of fields.
 
 /// Implements [`Coded`](crate::codec::Coded) in one format. Fields are encoded in the order listed here.
 ///

@@ -82,7 +82,7 @@ macro_rules! id {
 }
 id! { BootId, ClusterId, StorageId, TopicId }
 
-/// A type that is encoded as a number, of which it allows only some values.
+/// Implements the codec for types that are encoded as a number with a restricted range.
 macro_rules! checked {
     ($($name:ty as $number:ty: $get:expr, $new:expr;)+) => { $(
         impl<F: Format> Coded<F> for $name {

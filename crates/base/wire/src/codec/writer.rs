@@ -6,7 +6,7 @@ use core::marker::PhantomData;
 use super::{Coded, Format};
 use crate::varint;
 
-/// Appends values to a buffer.
+/// An encoder that appends to a buffer.
 #[derive(Debug)]
 pub struct Writer<F>(Vec<u8>, PhantomData<F>);
 
@@ -17,29 +17,26 @@ impl<F> Default for Writer<F> {
 }
 
 impl<F: Format> Writer<F> {
-    /// The bytes of one value.
+    /// Encodes one value.
     pub fn encode(value: &impl Coded<F>) -> Vec<u8> {
         Self::default().put(value).finish()
     }
 
-    /// A writer that takes `bytes` without growing.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self(Vec::with_capacity(bytes), PhantomData)
     }
 
-    /// Takes out all that was written.
+    /// Returns the encoded bytes and leaves the writer empty.
     pub fn finish(&mut self) -> Vec<u8> {
         core::mem::take(&mut self.0)
     }
 
-    /// Appends a value.
     pub fn put(&mut self, value: &impl Coded<F>) -> &mut Self {
         value.write(self);
         self
     }
 
-    /// Appends one byte, such as a tag or a version.
     pub fn u8(&mut self, byte: u8) -> &mut Self {
         self.0.push(byte);
         self
@@ -59,7 +56,7 @@ impl<F: Format> Writer<F> {
     /// Appends a length or a count.
     ///
     /// # Panics
-    /// From 2³² on. All limits are far below that.
+    /// If `count` is 2³² or more. All limits are far below that.
     pub fn count(&mut self, count: usize) -> &mut Self {
         assert!(u32::try_from(count).is_ok(), "a length is over 4 GiB");
         self.put(&(count as u32))

@@ -1,12 +1,12 @@
-//! Positions of very many partitions in few bytes: version 2 of a cursor.
+//! Version 2 of the cursor format, a compact encoding for very many partitions.
 //!
 //! | field | |
 //! |---|---|
-//! | runs | varint, how many runs of partitions without a number left out between |
-//! | each run | varint, how many numbers were left out before it; varint, how many partitions beyond the first |
-//! | the offset of each | zigzag varint, what it has more than the one before, which is 0 at first; after a 0 a varint, how many more partitions have the same offset |
+//! | runs | varint, the number of runs of consecutive partition indexes |
+//! | each run | varint, the number of indexes skipped before the run; varint, the run's length minus 1 |
+//! | each offset | zigzag varint, the delta from the previous offset (initially 0); a zero delta is followed by a varint, the number of further partitions with the same offset |
 //!
-//! Partitions of a topic mostly have about as many records each, so the differences are short.
+//! The partitions of a topic usually have similar end offsets, so the deltas are short.
 
 use alloc::vec::Vec;
 
@@ -16,7 +16,6 @@ use model::{Offset, PartitionIndex};
 use crate::reader::{ReadFault, Reader};
 use crate::varint;
 
-/// The fewest bytes of a run.
 const RUN_BYTES_MIN: usize = 2;
 
 pub(super) fn put(out: &mut Vec<u8>, positions: &[(PartitionIndex, Offset)]) {
@@ -69,7 +68,8 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<Vec<(PartitionIndex, Offse
     }
 }
 
-/// Never more than a topic can have, however few bytes say so.
+/// Decodes the runs. A short input can describe huge runs, so they are checked against the partition limit before they
+/// are expanded.
 fn read_indexes(reader: &mut Reader<'_>) -> Result<Vec<PartitionIndex>, ReadFault> {
     let runs = reader.unsigned()?;
     if runs > (reader.remaining() / RUN_BYTES_MIN) as u64 {

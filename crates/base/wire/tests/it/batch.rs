@@ -1,4 +1,4 @@
-//! Whole batches: their bytes, and what is refused.
+//! The encoding and validation of whole batches.
 
 use bytes::Bytes;
 use expect_test::expect;
@@ -9,7 +9,7 @@ use wire::{Batch, BatchHeader};
 
 use crate::sample::{at, batch_of, changed, small_batch, text, with_crc};
 
-/// Sixteen bytes a line, so that positions are easy to count.
+/// Formats a hex dump with 16 bytes per line.
 fn dump(bytes: &[u8]) -> String {
     let line = |chunk: &[u8]| {
         let hex: Vec<_> = chunk.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -39,7 +39,7 @@ fn set(position: usize, field: impl AsRef<[u8]>) -> Bytes {
 }
 
 #[test]
-fn fields_that_cannot_be() {
+fn invalid_header_fields_are_rejected() {
     let count = |records, last_offset_delta| BatchError::Count {
         records,
         last_offset_delta,
@@ -103,7 +103,7 @@ fn fields_that_cannot_be() {
 }
 
 #[test]
-fn fields_that_may_be() {
+fn unusual_header_fields_are_accepted() {
     let of_client = Batch::parse(set(12, (-1_i32).to_be_bytes())).unwrap();
     assert_eq!(of_client.header().leader_epoch, LeaderEpoch(0));
     let careless = Batch::parse(set(51, [0; 6])).unwrap();
@@ -116,7 +116,7 @@ fn fields_that_may_be() {
 }
 
 #[test]
-fn records_of_a_client_without_timestamps_have_that_of_their_arrival() {
+fn missing_timestamps_become_the_append_time() {
     let now = at(5_000);
     for none in [set(27, [0xff; 16]), set(35, [0xff; 8])] {
         let batch = Batch::parse_of_client(none, now).unwrap();
@@ -201,7 +201,7 @@ fn every_flipped_bit_is_noticed() {
         let mut bytes = good.to_vec();
         bytes[bit / 8] ^= 1 << (bit % 8);
         let parsed = Batch::parse(bytes.clone().into());
-        // The place in the log is outside the checksum; the code that places batches checks it.
+        // The checksum does not cover the base offset and leader epoch. The log validates those.
         let is_place = matches!(bit / 8, 0..8 | 12..16);
         match parsed {
             Ok(batch) => {
@@ -235,7 +235,7 @@ fn a_batch_is_placed_without_a_copy_when_nobody_shares_it() {
 }
 
 #[test]
-fn a_place_past_the_end_of_the_numbers_stays_valid() {
+fn an_overflowing_offset_and_epoch_saturate() {
     let placed = small_batch().placed_at(Offset::MAX, LeaderEpoch(u32::MAX));
     assert_eq!(placed.header().last_offset, Offset::MAX);
     assert_eq!(placed.header().leader_epoch, LeaderEpoch(i32::MAX as u32));

@@ -1,4 +1,4 @@
-//! Building batches: what they say, what they hold, and where the limits are.
+//! The batch builder and its limits.
 
 use bytes::Bytes;
 use model::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX};
@@ -10,7 +10,7 @@ use wire::{Batch, BatchBuilder, BatchHeader, Compression};
 use crate::sample::{any_producer, any_record, at, text};
 
 #[test]
-fn a_header_says_what_was_built() {
+fn the_header_describes_the_records() {
     let producer = Producer {
         id: ProducerId(5),
         epoch: ProducerEpoch(6),
@@ -136,7 +136,7 @@ fn a_builder_counts_to_the_limit() {
 
 proptest! {
     #[test]
-    fn what_was_built_is_read_back(
+    fn built_batches_round_trip(
         records in proptest::collection::vec(any_record(), 1..12),
         producer in proptest::option::of(any_producer()),
         base in 0..1_u64 << 62,

@@ -15,30 +15,30 @@ fn cursor(positions: &[(u32, u64)]) -> Cursor {
     Cursor::new(TOPIC, positions.iter().map(typed))
 }
 
-/// Text of `content` with the right checksum.
+/// Encodes `content` with a valid checksum.
 fn text_of(content: &[u8]) -> String {
     let checksum = crc32c::crc32c(content).to_be_bytes();
     URL_SAFE_NO_PAD.encode([content, &checksum].concat())
 }
 
-/// Version 1, the topic, then `rest`.
+/// Encodes a version 1 cursor with `rest` after the topic id.
 fn text_with(rest: &[u8]) -> String {
     text_of(&[&[1], &TOPIC.as_bytes()[..], rest].concat())
 }
 
-/// Version 2, the topic, then `rest`.
+/// Encodes a version 2 cursor with `rest` after the topic id.
 fn dense_with(rest: &[u8]) -> String {
     text_of(&[&[2], &TOPIC.as_bytes()[..], rest].concat())
 }
 
-/// Of a topic with as many partitions as there may be, with about this many records in each.
+/// Returns a cursor with the maximum number of partitions, each at an offset near `records`.
 fn of_all_partitions(records: u64, spread: u64) -> Cursor {
     let offset = |index| records + u64::from(index) * 7919 % (spread + 1);
     let positions = (0..PARTITIONS_PER_TOPIC_MAX).map(|index| (index, offset(index)));
     cursor(&positions.collect::<Vec<_>>())
 }
 
-/// Nodes and clients of earlier releases read a cursor as long as it fits into a request there.
+/// Earlier releases must be able to read every cursor that fits into a request head.
 #[test]
 fn only_cursors_that_were_too_long_are_written_in_version_2() {
     let short = cursor(&(0..5000).map(|index| (index, 100)).collect::<Vec<_>>()).encode();
@@ -53,7 +53,7 @@ fn only_cursors_that_were_too_long_are_written_in_version_2() {
 
 #[test]
 fn golden_text_of_version_2() {
-    // By hand: two runs, of three partitions and after a gap of two; 5, the same once more, 4; 4 again.
+    // Two runs: partitions 0 to 2, and 5. Offsets: 5, repeated once; 4, repeated once.
     let text = dense_with(&[2, 0, 2, 2, 0, 10, 0, 0, 1, 0, 0]);
     let expected = cursor(&[(0, 5), (1, 5), (2, 4), (5, 4)]);
     assert_eq!(text.parse(), Ok(expected));
@@ -63,7 +63,7 @@ fn golden_text_of_version_2() {
 fn golden_text() {
     let cursor = cursor(&[(0, 5), (1, 300), (4, 0)]);
     expect!["AQcHBwcHBwcHBwcHBwcHBwcDAAUArAICAAwwZ18"].assert_eq(&cursor.encode());
-    // By hand: three positions; nothing left out, 5; nothing, 300; two left out, 0.
+    // Three positions as (skipped partitions, offset): (0, 5), (0, 300), (2, 0).
     assert_eq!(cursor.encode(), text_with(&[3, 0, 5, 0, 0xac, 0x02, 2, 0]));
     assert_eq!(cursor.to_string(), cursor.encode());
 }
@@ -100,7 +100,7 @@ fn positions_are_sorted_and_the_later_of_two_counts() {
 }
 
 #[test]
-fn texts_that_are_no_cursor() {
+fn invalid_cursors_are_rejected() {
     let good = cursor(&[(0, 1), (1, 2), (2, 3)]).encode();
     let largest = PARTITIONS_PER_TOPIC_MAX;
     assert_eq!(largest, 10_000, "the varint 0x90 0x4e below");
@@ -118,7 +118,7 @@ fn texts_that_are_no_cursor() {
         (good[..36].to_owned(), CursorError::Damaged),
         (text_of(&[1; 5]), CursorError::NotACursor),
         (text_of(&[3; 40]), CursorError::Version(3)),
-        // Two runs and bytes for one; a run past the last partition; fewer offsets, and more, than partitions.
+        // A missing run, a run past the partition limit, too few offsets, too many offsets, and a negative offset.
         (dense_with(&[2, 0, 0]), CursorError::Damaged),
         (dense_with(&[1, 0x90, 0x4e, 0, 2]), CursorError::Damaged),
         (dense_with(&[1, 0, 1, 2]), CursorError::Damaged),

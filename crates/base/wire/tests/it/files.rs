@@ -24,7 +24,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The sealed header with one byte changed and the checksum made right again.
+/// Returns an encrypted segment's header with one byte changed and the checksum recomputed.
 fn header_with(position: usize, byte: u8) -> [u8; SEGMENT_HEADER_BYTES] {
     let mut bytes = header(Seal::Sealed { key_id: 5 }).encode();
     bytes[position] = byte;
@@ -45,7 +45,7 @@ fn segment_headers_that_are_refused() {
         (header_with(9, 2), SegmentHeaderError::Version(2)),
         (header_with(8, 1), SegmentHeaderError::Version(0x0101)),
         (header_with(11, 2), SegmentHeaderError::Content),
-        // A key, but not sealed.
+        // A key id without the sealed flag.
         (header_with(11, 0), SegmentHeaderError::Content),
         (header_with(32, 0x80), SegmentHeaderError::Content),
         (header_with(44, 1), SegmentHeaderError::Content),

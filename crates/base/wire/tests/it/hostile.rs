@@ -1,4 +1,4 @@
-//! Bytes that nobody wrote: no decoder may panic, hang, or take them for something they are not.
+//! Arbitrary input: no decoder may panic, hang, or return inconsistent results.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -10,7 +10,7 @@ use wire::{Batch, BatchHeader, Cursor};
 
 use crate::sample::{any_record, around, batch_of, with_crc};
 
-/// Whatever is accepted must be consistent with itself.
+/// Parses `bytes`, and checks that an accepted batch is self-consistent.
 fn read_batch(bytes: &Bytes) {
     let _ = BatchHeader::decode(bytes);
     let first = Batch::parse_first(bytes);
@@ -53,13 +53,13 @@ proptest! {
         read_records(&around(&payload, count));
     }
 
-    /// Small numbers make lengths that fit more often than random bytes do.
+    /// Small byte values yield valid lengths more often than uniformly random bytes.
     #[test]
     fn nearly_records(payload in vec(0..12_u8, 0..200), count in 1..20_i32) {
         read_records(&around(&payload, count));
     }
 
-    /// Changes of a good batch, with the checksum made right so that they reach every check.
+    /// Mutates a valid batch. Recomputing the checksum lets the mutations reach the later checks.
     #[test]
     fn mutated_batches(
         records in vec(any_record(), 1..6),

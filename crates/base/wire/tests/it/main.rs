@@ -1,4 +1,4 @@
-//! The formats from outside: golden bytes, refusals, round trips, and bytes that nobody wrote.
+//! Format tests: golden bytes, invalid input, round trips and arbitrary input.
 
 #![expect(
     clippy::unwrap_used,

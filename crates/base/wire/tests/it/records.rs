@@ -7,19 +7,19 @@ use wire::batch::RecordFault;
 
 use crate::sample::{around, at, small_batch};
 
-/// Zigzag of one byte: −64 to 63.
+/// Zigzag-encodes a value from −64 to 63 in one byte.
 fn z(value: i8) -> u8 {
     ((value << 1) ^ (value >> 7)).cast_unsigned()
 }
 
-/// A record from its body, with the length before it.
+/// Prefixes a record body with its length.
 fn sized(body: &[u8]) -> Vec<u8> {
     let mut record = vec![z(i8::try_from(body.len()).unwrap())];
     record.extend_from_slice(body);
     record
 }
 
-/// Attributes, time delta 0, offset delta, no key, no value, no headers.
+/// Encodes a record with timestamp delta 0 and no key, value or headers.
 fn empty_record(offset_delta: i8) -> Vec<u8> {
     sized(&[0, 0, z(offset_delta), z(-1), z(-1), 0])
 }
@@ -106,7 +106,7 @@ fn malformed_records() {
 
 #[test]
 fn timestamps_stay_in_range() {
-    // Base timestamp 1000; deltas of −1001, and of the largest number there is.
+    // The base timestamp is 1000. The deltas are −1001 and `i64::MAX`.
     let below: &[u8] = &[0xd1, 0x0f];
     let above: &[u8] = &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
     for delta in [below, above] {

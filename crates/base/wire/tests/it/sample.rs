@@ -1,4 +1,4 @@
-//! Records and batches to test with, made by hand or by chance.
+//! Sample records and batches, and proptest strategies.
 
 use bytes::Bytes;
 use model::{Header, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
@@ -16,7 +16,7 @@ pub(crate) fn text(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-/// Two records, the second without a key and with a header.
+/// Returns a batch of two records. The second has a header and no key.
 pub(crate) fn small_batch() -> Batch {
     let first = Record {
         key: Some(text("k")),
@@ -44,7 +44,7 @@ pub(crate) fn batch_of(records: &[Record]) -> Batch {
     builder.build().unwrap()
 }
 
-/// The bytes of [`small_batch`] after `change`, with the checksum and the length made right again.
+/// Returns the bytes of [`small_batch`] after `change`, with the checksum and length recomputed.
 pub(crate) fn changed(change: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let mut bytes = small_batch().bytes().to_vec();
     change(&mut bytes);
@@ -59,7 +59,7 @@ pub(crate) fn with_crc(mut bytes: Vec<u8>) -> Bytes {
     bytes.into()
 }
 
-/// A batch whose header is right and says `count`, around any payload.
+/// Wraps an arbitrary payload in a valid header that states `count` records.
 pub(crate) fn around(payload: &[u8], count: i32) -> Batch {
     let bytes = changed(|bytes| {
         bytes.truncate(HEADER_BYTES);

@@ -7,7 +7,7 @@ use wire::batch::SIGNATURE_BYTES;
 
 use crate::sample::small_batch;
 
-/// No signature, but as long as one and another for other bytes.
+/// Computes a fake signature, which is a simple checksum of the right length.
 fn sign(pieces: [&[u8]; 3]) -> [u8; SIGNATURE_BYTES] {
     let mut sum = [0_u8; SIGNATURE_BYTES];
     for (at, byte) in pieces.concat().iter().enumerate() {
@@ -42,7 +42,7 @@ fn a_signed_batch_is_read_like_another() {
 }
 
 #[test]
-fn whatever_is_changed_is_found() {
+fn any_change_invalidates_the_signature() {
     let signed = small_batch().signed_by(sign);
     let moved = signed
         .clone()

@@ -11,7 +11,7 @@ pub(super) fn memory_limit(root: &Path) -> Option<u64> {
         let (_, line) = line.split_once(':')?;
         let (controllers, group) = line.split_once(':')?;
         let has_memory = controllers.split(',').any(|it| it == "memory");
-        // The second version has one tree for everything, which names no controllers.
+        // cgroup v2 has one unified hierarchy, whose line names no controllers.
         let is_unified = controllers.is_empty();
         let mount = mounts
             .lines()
@@ -32,14 +32,14 @@ fn unified(root: &Path, mount: &Mount<'_>, group: &str) -> Option<u64> {
     let top = mount.folder(root, mount.root);
     let folder = mount.folder(root, group);
     let groups = folder.ancestors().take_while(|it| it.starts_with(&top));
-    // Above `high` the system slows the process down until it has given memory back.
+    // Above `memory.high` the kernel throttles the process until it releases memory.
     let files = groups.flat_map(|group| [group.join("memory.max"), group.join("memory.high")]);
     // "max" stands for no limit.
     let limits = files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
     limits.min()
 }
 
-/// Here the system works out itself what holds with the groups around it.
+/// Reads the cgroup v1 limit, which the kernel has already combined with the limits of all ancestors.
 fn first_version(folder: &Path) -> Option<u64> {
     let text = fs::read_to_string(folder.join("memory.stat")).ok()?;
     let mut lines = text.lines();
@@ -49,7 +49,7 @@ fn first_version(folder: &Path) -> Option<u64> {
 
 /// A line of `mountinfo`, see proc(5).
 struct Mount<'a> {
-    /// The group that is seen at `point`.
+    /// The cgroup that is mounted at `point`.
     root: &'a str,
     point: &'a str,
     kind: &'a str,
@@ -71,7 +71,7 @@ impl<'a> Mount<'a> {
         })
     }
 
-    /// Where a group is seen. A container may see only its own, under another name.
+    /// Returns the directory of a cgroup. A container may see only its own cgroup, at the mount point.
     fn folder(&self, root: &Path, group: &str) -> PathBuf {
         let below = group.strip_prefix(self.root.trim_end_matches('/'));
         let point = root.join(self.point.trim_start_matches('/'));

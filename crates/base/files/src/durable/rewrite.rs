@@ -1,4 +1,4 @@
-//! Writing again what a process that has ended left in the system's cache.
+//! Makes durable the data that a previous process left in the page cache.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -7,14 +7,14 @@ use std::path::Path;
 
 use super::small::sync_directory_of;
 
-/// Bytes that are written before each sync: a file system that puts them in new places needs room for only that much.
-const PIECE_BYTES: usize = 1 << 20;
+/// Bytes written per sync, which bounds the extra space that a copy-on-write file system needs.
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// Writes a file once more as it is read now, and syncs it and its name.
+/// Rewrites a file with its current contents, then syncs it and its directory. A missing file is not an error.
 ///
-/// After a failed sync the system's cache may hold what the disk does not, for as long as nobody writes it again. A
-/// process that trusted what it reads there would build on something that is gone after the next power cut. The bytes are
-/// the same, so a crash in the middle harms nothing. An absent file is fine.
+/// After a failed sync, the page cache may hold data that is marked clean but never reached the disk. Such data can be
+/// read, and vanishes in the next power cut. Rewriting marks the pages dirty again. The bytes do not change, so a crash
+/// during the rewrite is harmless.
 pub fn write_again(path: &Path) -> io::Result<()> {
     let file = match OpenOptions::new().read(true).write(true).open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -27,14 +27,14 @@ pub fn write_again(path: &Path) -> io::Result<()> {
     sync_directory_of(path)
 }
 
-/// What this needs of a file.
-trait Pieces {
+/// The file operations of the rewrite, which tests replace.
+trait PositionedIo {
     fn read(&self, buf: &mut [u8], position: u64) -> io::Result<()>;
     fn write(&self, bytes: &[u8], position: u64) -> io::Result<()>;
     fn sync(&self) -> io::Result<()>;
 }
 
-impl Pieces for File {
+impl PositionedIo for File {
     fn read(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         self.read_exact_at(buf, position)
     }
@@ -48,8 +48,8 @@ impl Pieces for File {
     }
 }
 
-fn copy_onto_itself(file: &impl Pieces, len: u64) -> io::Result<()> {
-    let mut buffer = vec![0; usize::try_from(len).map_or(PIECE_BYTES, |len| len.min(PIECE_BYTES))];
+fn copy_onto_itself(file: &impl PositionedIo, len: u64) -> io::Result<()> {
+    let mut buffer = vec![0; usize::try_from(len).map_or(CHUNK_BYTES, |len| len.min(CHUNK_BYTES))];
     let mut at = 0;
     while at < len {
         let left = usize::try_from(len - at).unwrap_or(usize::MAX);
@@ -68,14 +68,14 @@ mod tests {
 
     use super::*;
 
-    /// A file whose last sync has failed: the system believes that the disk has what it has not.
-    struct Doubtful {
+    /// A file after a failed sync: its cached pages are marked clean, but are not on the disk.
+    struct FailedSyncFile {
         cache: RefCell<Vec<u8>>,
         dirty: RefCell<Vec<bool>>,
         disk: RefCell<Vec<u8>>,
     }
 
-    impl Pieces for Doubtful {
+    impl PositionedIo for FailedSyncFile {
         fn read(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
             let from = usize::try_from(position).unwrap();
             buf.copy_from_slice(&self.cache.borrow()[from..from + buf.len()]);
@@ -101,10 +101,10 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_has_afterwards_what_was_read() {
-        for len in [1, PIECE_BYTES - 1, PIECE_BYTES, 2 * PIECE_BYTES + 7] {
+    fn cached_data_reaches_the_disk() {
+        for len in [1, CHUNK_BYTES - 1, CHUNK_BYTES, 2 * CHUNK_BYTES + 7] {
             let cache: Vec<u8> = (0..len).map(|at| (at % 251 + 1) as u8).collect();
-            let file = Doubtful {
+            let file = FailedSyncFile {
                 dirty: RefCell::new(vec![false; len]),
                 disk: RefCell::new(vec![0; len]),
                 cache: RefCell::new(cache.clone()),

@@ -1,57 +1,57 @@
-//! Values that their owner can make again, and that are forgotten when others need the memory.
+//! Cached values that are evicted under memory pressure, and that their owner can recompute.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::pool::{GiveBack, Hold, Pool};
+use crate::pool::{Reclaimable, Hold, Pool};
 
-/// A value that may be gone when it is needed again.
+/// A value that its pool may evict.
 #[derive(Debug)]
-pub struct Kept<T> {
+pub struct Evictable<T> {
     value: Arc<Mutex<Option<(T, Hold)>>>,
     entry: Option<Entry>,
 }
 
-/// Counts among the pool's keepers until this is dropped.
+/// The registration of an evictable value with its pool, removed on drop.
 #[derive(Debug)]
 struct Entry {
     pool: Pool,
-    /// Its number among the holders, if it got memory.
+    /// The holder id; `None` if the value got no memory.
     number: Option<u64>,
 }
 
-impl<T: Send> GiveBack for Mutex<Option<(T, Hold)>> {
-    fn give_back(&self) {
+impl<T: Send> Reclaimable for Mutex<Option<(T, Hold)>> {
+    fn reclaim(&self) {
         let value = self.lock().take();
         drop(value);
     }
 
-    fn coming(&self) -> usize {
+    fn pending_bytes(&self) -> usize {
         0
     }
 }
 
 impl Pool {
-    /// Keeps a value that takes this memory for at least `tenure`, and then until others need it.
-    pub fn keep<T: Send + 'static>(&self, value: T, memory: Hold, tenure: Duration) -> Kept<T> {
+    /// Stores a value with its reservation. The value may be evicted once `tenure` has passed.
+    pub fn keep<T: Send + 'static>(&self, value: T, memory: Hold, tenure: Duration) -> Evictable<T> {
         let value = Arc::new(Mutex::new(Some((value, memory))));
-        let memory = Arc::clone(&value) as Arc<dyn GiveBack>;
+        let memory = Arc::clone(&value) as Arc<dyn Reclaimable>;
         let number = self.enter(memory, tenure);
-        Kept {
+        Evictable {
             value,
             entry: Some(Entry::new(self, Some(number))),
         }
     }
 
-    /// The same for a value that takes `bytes`. It is gone at once if it does not fit.
-    pub fn keep_now<T: Send + 'static>(&self, value: T, bytes: usize, tenure: Duration) -> Kept<T> {
+    /// Like [`Self::keep`], but reserves `bytes` itself. The value is evicted immediately if the reservation fails.
+    pub fn keep_now<T: Send + 'static>(&self, value: T, bytes: usize, tenure: Duration) -> Evictable<T> {
         match self.take_now(bytes) {
             Some(memory) => self.keep(value, memory, tenure),
             None => {
                 self.count_taken_back();
-                Kept {
+                Evictable {
                     value: Arc::default(),
                     entry: Some(Entry::new(self, None)),
                 }
@@ -60,8 +60,8 @@ impl Pool {
     }
 }
 
-impl<T> Kept<T> {
-    /// A value that is gone already.
+impl<T> Evictable<T> {
+    /// Creates an already evicted value.
     #[must_use]
     pub fn gone() -> Self {
         Self {
@@ -70,7 +70,7 @@ impl<T> Kept<T> {
         }
     }
 
-    /// A value that takes too little memory to be counted, and stays.
+    /// Wraps a value that is too small to count and is never evicted.
     pub fn small(value: T) -> Self {
         Self {
             value: Arc::new(Mutex::new(Some((value, Hold::default())))),
@@ -78,7 +78,7 @@ impl<T> Kept<T> {
         }
     }
 
-    /// Keeps it for another moment.
+    /// Restarts the period during which the value cannot be evicted.
     pub fn renew(&self) {
         if let Some(Entry {
             pool,
@@ -89,7 +89,7 @@ impl<T> Kept<T> {
         }
     }
 
-    /// Works with the value, unless it is gone.
+    /// Calls `work` with the value. Returns `None` if the value was evicted.
     pub fn with<R>(&self, work: impl FnOnce(&mut T) -> R) -> Option<R> {
         self.value.lock().as_mut().map(|(value, _)| work(value))
     }
@@ -120,12 +120,12 @@ mod tests {
 
     const KEPT: usize = 100_000;
 
-    fn left<T: Copy>(kept: &Kept<T>) -> Option<T> {
+    fn left<T: Copy>(kept: &Evictable<T>) -> Option<T> {
         kept.with(|value| *value)
     }
 
     #[test]
-    fn who_has_had_memory_longest_loses_it() {
+    fn the_oldest_holder_is_evicted() {
         let pool = Pool::new(3 * KEPT);
         let keep = |value: i32, bytes| pool.keep_now(value, bytes, Duration::ZERO);
         let [first, second, third] = [1, 2, 3].map(|value| keep(value, KEPT));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_holder_keeps_its_memory_for_a_moment() {
+    async fn no_holder_is_evicted_during_its_tenure() {
         let pool = Pool::new(KEPT);
         let hour = Duration::from_secs(3600);
         let first = pool.keep_now(1, KEPT, hour);
