@@ -77,7 +77,7 @@ fn parse_line(line: &str) -> Option<(KeyId, Xaes)> {
         }
         None => {
             let key = parse_key(line)?;
-            Some((KeyId(key.fingerprint()), key))
+            Some((KeyId(key.fingerprint), key))
         }
     }
 }

@@ -1,55 +1,43 @@
 //! XAES-256-GCM: AES-256-GCM with 192-bit nonces (c2sp.org/XAES-256-GCM).
-//!
-//! The first half of the nonce derives a key of its own (NIST SP 800-108r1 in counter mode with
-//! CMAC), under which the second half is the ordinary 96-bit nonce.
 
-use aes_gcm::aead::AeadInOut;
-use aes_gcm::aead::array::Array;
-use aes_gcm::aes::Aes256;
-use aes_gcm::aes::cipher::BlockCipherEncrypt;
-use aes_gcm::{Aes256Gcm, KeyInit};
-use zeroize::{Zeroize, Zeroizing};
+use xaes_256_gcm::Xaes256Gcm;
+use xaes_256_gcm::aead::{AeadInOut, KeyInit};
+use xaes_256_gcm::aes::cipher::BlockCipherEncrypt;
+use xaes_256_gcm::aes::{Aes256, Block};
+use zeroize::Zeroize;
 
-/// Bytes of a key.
 pub(super) const KEY_BYTES: usize = 32;
-/// Bytes of a nonce.
 pub(super) const NONCE_BYTES: usize = 24;
-/// Bytes by which a sealed text is longer than the plain one.
 pub(super) const TAG_BYTES: usize = 16;
 
-const BLOCK_BYTES: usize = 16;
-/// Bytes of the nonce that derive the key; the rest goes to AES-GCM.
-const CONTEXT_BYTES: usize = 12;
-type Block = [u8; BLOCK_BYTES];
-
-/// One key, ready for use. Wiped when dropped.
+/// An expanded key, which is wiped on drop.
 pub(super) struct Xaes {
-    /// Wipes itself.
-    aes: Aes256,
-    /// CMAC's K1.
-    subkey: Block,
+    cipher: Xaes256Gcm,
+    /// The id of a key that was configured without one.
+    pub(super) fingerprint: u32,
 }
 
 impl Xaes {
     pub(super) fn new(key: &[u8; KEY_BYTES]) -> Self {
-        let aes = Aes256::new(key.into());
-        let subkey = cmac_subkey(&encrypt(&aes, [0; BLOCK_BYTES]));
-        Self { aes, subkey }
+        Self {
+            cipher: Xaes256Gcm::new(key.into()),
+            fingerprint: fingerprint(key),
+        }
     }
 
-    /// Encrypts `text` in place and gives the tag over it and `associated`.
+    /// Encrypts `text` in place, and returns the tag over it and `associated`.
     pub(super) fn seal(
         &self,
         nonce: &[u8; NONCE_BYTES],
         associated: &[u8],
         text: &mut [u8],
     ) -> Option<[u8; TAG_BYTES]> {
-        let (cipher, rest) = self.cipher(nonce)?;
-        let tag = cipher.encrypt_inout_detached(&Array::from(rest), associated, text.into());
+        let cipher = &self.cipher;
+        let tag = cipher.encrypt_inout_detached(nonce.into(), associated, text.into());
         tag.ok().map(Into::into)
     }
 
-    /// Decrypts `text` in place; `None`, with the text untouched, when anything was changed.
+    /// Decrypts `text` in place. Returns `None`, leaving the text unchanged, if authentication fails.
     pub(super) fn open(
         &self,
         nonce: &[u8; NONCE_BYTES],
@@ -57,65 +45,34 @@ impl Xaes {
         text: &mut [u8],
         tag: [u8; TAG_BYTES],
     ) -> Option<()> {
-        let (cipher, rest) = self.cipher(nonce)?;
-        let (rest, tag) = (Array::from(rest), Array::from(tag));
-        cipher
-            .decrypt_inout_detached(&rest, associated, text.into(), &tag)
+        self.cipher
+            .decrypt_inout_detached(nonce.into(), associated, text.into(), &tag.into())
             .ok()
     }
-
-    /// A number that tells keys apart and says nothing else about them: it comes from the same
-    /// derivation, with a counter that no nonce ever uses.
-    pub(super) fn fingerprint(&self) -> u32 {
-        let block = Zeroizing::new(self.derive(3, b"hark key id."));
-        block
-            .first_chunk()
-            .map_or(0, |bytes| u32::from_be_bytes(*bytes))
-    }
-
-    fn cipher(&self, nonce: &[u8; NONCE_BYTES]) -> Option<(Aes256Gcm, [u8; 12])> {
-        let (context, rest) = nonce.split_first_chunk::<CONTEXT_BYTES>()?;
-        let mut key = Zeroizing::new([0; KEY_BYTES]);
-        let (first, second) = key.split_at_mut(BLOCK_BYTES);
-        first.copy_from_slice(&self.derive(1, context));
-        second.copy_from_slice(&self.derive(2, context));
-        Some((Aes256Gcm::new((&*key).into()), rest.try_into().ok()?))
-    }
-
-    fn derive(&self, counter: u8, context: &[u8; CONTEXT_BYTES]) -> Block {
-        let mut block = self.subkey;
-        let label = [0, counter, b'X', 0];
-        for (byte, message) in block.iter_mut().zip(label.iter().chain(context)) {
-            *byte ^= message;
-        }
-        encrypt(&self.aes, block)
-    }
 }
 
-impl Drop for Xaes {
-    fn drop(&mut self) {
-        self.subkey.zeroize();
-    }
-}
-
-/// CMAC's K1: the block doubled in GF(2¹²⁸).
-fn cmac_subkey(block: &Block) -> Block {
-    let number = u128::from_be_bytes(*block);
-    let carry = if number >> 127 == 1 { 0x87 } else { 0 };
-    ((number << 1) ^ carry).to_be_bytes()
-}
-
-fn encrypt(aes: &Aes256, block: Block) -> Block {
-    let mut block = Array::from(block);
+/// Derives a number that identifies a key without revealing it. Stored batches contain it, so it must never change.
+///
+/// It is the first 32 bits of a one-block AES-CMAC, like XAES's key derivation but with counter 3, which XAES never uses.
+fn fingerprint(key: &[u8; KEY_BYTES]) -> u32 {
+    let (aes, mut block) = (Aes256::new(key.into()), Block::default());
     aes.encrypt_block(&mut block);
-    block.into()
+    // CMAC's subkey K1 is the encrypted zero block, doubled in GF(2¹²⁸).
+    let mut zero = u128::from_be_bytes(block.0);
+    let mut subkey = (zero << 1) ^ ((zero >> 127) * 0x87);
+    block.0 = (subkey ^ u128::from_be_bytes(*b"\0\x03X\0hark key id.")).to_be_bytes();
+    zero.zeroize();
+    subkey.zeroize();
+    aes.encrypt_block(&mut block);
+    let [a, b, c, d, ..] = block.0;
+    u32::from_be_bytes([a, b, c, d])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The two vectors of the specification; the second one takes the carry of K1.
+    /// The second vector exercises the carry in CMAC's subkey.
     #[test]
     fn vectors_of_the_specification() {
         let nonce = b"ABCDEFGHIJKLMNOPQRSTUVWX";
@@ -148,9 +105,9 @@ mod tests {
     }
 
     #[test]
-    fn fingerprints_differ() {
-        let of = |key: u8| Xaes::new(&[key; KEY_BYTES]).fingerprint();
+    fn fingerprints_differ_and_never_change() {
+        let of = |key: u8| Xaes::new(&[key; KEY_BYTES]).fingerprint;
         assert_ne!(of(1), of(2));
-        assert_eq!(of(1), of(1));
+        assert_eq!([of(1), of(3)], [0xb494_17eb, 0x6392_c821]);
     }
 }
