@@ -86,7 +86,10 @@ fn unlz4(input: &[u8], max: usize) -> Result<Bytes, ReadError> {
     });
     let out = capped::read_to_end(&mut decoder, max)?;
     match decoder.get_ref() {
-        EofDetector { read_past_end: true, .. } => Err(failed("the frame is cut off")),
+        EofDetector {
+            read_past_end: true,
+            ..
+        } => Err(failed("the frame is cut off")),
         EofDetector { rest: [], .. } => Ok(out),
         EofDetector { .. } => Err(failed("bytes follow the frame")),
     }

@@ -53,12 +53,7 @@ pub fn build(builder: BatchBuilder, compression: Compression) -> Option<Batch> {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecompressError {
     #[error("the records expand to more than {max} bytes")]
-    TooLarge {
-        max: usize,
-    },
+    TooLarge { max: usize },
     #[error("the records are not valid {codec}: {reason}", codec = codec.as_str())]
-    Corrupt {
-        codec: Compression,
-        reason: String,
-    },
+    Corrupt { codec: Compression, reason: String },
 }

@@ -112,7 +112,11 @@ mod tests {
                 output.room(part.len()).copy_from_slice(part);
                 output.advance(part.len());
             }
-            assert_eq!(matches!(output.room, Buffer::Mapped(_)), is_mapped, "{size}");
+            assert_eq!(
+                matches!(output.room, Buffer::Mapped(_)),
+                is_mapped,
+                "{size}"
+            );
             assert_eq!(output.left(), max - size);
             assert!(output.into_bytes() == given, "{size}");
         }

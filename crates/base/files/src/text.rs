@@ -91,9 +91,7 @@ pub enum TextFileError {
     #[error("this is not a regular file")]
     NotAFile,
     #[error("the file is too long: at most {max} bytes are expected here")]
-    TooLong {
-        max: usize,
-    },
+    TooLong { max: usize },
     #[error(transparent)]
     NotText(#[from] NotText),
     #[error(transparent)]

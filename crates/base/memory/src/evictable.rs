@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::pool::{Reclaimable, Hold, Pool};
+use crate::pool::{Hold, Pool, Reclaimable};
 
 /// A value that its pool may evict.
 #[derive(Debug)]
@@ -35,7 +35,12 @@ impl<T: Send> Reclaimable for Mutex<Option<(T, Hold)>> {
 
 impl Pool {
     /// Stores a value with its reservation. The value may be evicted once `tenure` has passed.
-    pub fn keep<T: Send + 'static>(&self, value: T, memory: Hold, tenure: Duration) -> Evictable<T> {
+    pub fn keep<T: Send + 'static>(
+        &self,
+        value: T,
+        memory: Hold,
+        tenure: Duration,
+    ) -> Evictable<T> {
         let value = Arc::new(Mutex::new(Some((value, memory))));
         let memory = Arc::clone(&value) as Arc<dyn Reclaimable>;
         let number = self.enter(memory, tenure);
@@ -46,7 +51,12 @@ impl Pool {
     }
 
     /// Like [`Self::keep`], but reserves `bytes` itself. The value is evicted immediately if the reservation fails.
-    pub fn keep_now<T: Send + 'static>(&self, value: T, bytes: usize, tenure: Duration) -> Evictable<T> {
+    pub fn keep_now<T: Send + 'static>(
+        &self,
+        value: T,
+        bytes: usize,
+        tenure: Duration,
+    ) -> Evictable<T> {
         match self.take_now(bytes) {
             Some(memory) => self.keep(value, memory, tenure),
             None => {

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use crate::Plan;
-use crate::pool::{Hold, PoolRegistry, Pool};
+use crate::pool::{Hold, Pool, PoolRegistry};
 
 /// The interval between attempts to reserve memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -302,7 +302,11 @@ impl Holders {
         pool: &Pool,
         own: Option<u64>,
     ) -> Option<(u64, Arc<dyn Reclaimable>)> {
-        let pending_bytes: usize = self.asked.values().map(|memory| memory.pending_bytes()).sum();
+        let pending_bytes: usize = self
+            .asked
+            .values()
+            .map(|memory| memory.pending_bytes())
+            .sum();
         let left = pool.bytes().saturating_sub(pending_bytes);
         if left.saturating_add(bytes) <= pool.bytes_max_now() {
             return None;

@@ -11,7 +11,7 @@ use system::os::NATIVE;
 
 use crate::limit::{Limit, Source};
 use crate::plan::{ALL, usable};
-use crate::pool::{PoolRegistry, Pool};
+use crate::pool::{Pool, PoolRegistry};
 
 /// The usage, in percent of the limit, at which memory pressure begins.
 const PRESSURE_PERCENT: u64 = 60;
@@ -50,7 +50,11 @@ pub fn watch(limit: Limit) {
             if is_under_pressure {
                 POOLS.all().iter().for_each(Pool::relieve);
             }
-            thread::sleep(if taken >= 50 { FAST_INTERVAL } else { SLOW_INTERVAL });
+            thread::sleep(if taken >= 50 {
+                FAST_INTERVAL
+            } else {
+                SLOW_INTERVAL
+            });
         }
     };
     // If the thread cannot start, the pools still enforce their own limits.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::pool::{Full, Reclaimable, Hold, Pool, SMALL_BYTES};
+use crate::pool::{Full, Hold, Pool, Reclaimable, SMALL_BYTES};
 
 /// The reservation of an upload in progress. When the pool runs out, the owner is asked to abort the upload.
 #[derive(Debug)]

@@ -35,4 +35,4 @@ pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::{Entropy, Rng, mix};
 pub use record::{Delivered, Header, Record};
 pub use time::{Clock, Instant, Timestamp, Uptime};
-pub use topic::{PREDECESSOR_PREFIX, Mode, PartitionId, PartitionIndex, TopicName, TopicNameError};
+pub use topic::{Mode, PREDECESSOR_PREFIX, PartitionId, PartitionIndex, TopicName, TopicNameError};

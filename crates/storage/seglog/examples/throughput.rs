@@ -1,9 +1,9 @@
-//! Measures the log engine beside the disk's own limit, in one run.
+//! Benchmarks the log engine and the raw disk in one run.
 //!
-//! `cargo run --release -p seglog --example throughput -- DIR [GIGABYTES] [only PART]`
+//! `cargo run --release -p seglog --example throughput -- DIR [GIGABYTES] [PART]`
 //!
-//! The directory is made, filled and removed; put it on the disk to be measured. Parts: `disk`,
-//! `one`, `many`, `small`, `latency`, `read`, `start`.
+//! The directory is created, filled and removed; put it on the disk to be measured. Parts: `disk`, `one`, `many`,
+//! `small`, `latency`, `read`, `start`.
 #![expect(
     clippy::print_stdout,
     clippy::unwrap_used,
@@ -65,7 +65,7 @@ fn clean(dir: &Path) {
     let _ = std::fs::remove_dir_all(dir);
 }
 
-/// What the disk gives without any log: prewritten file, write and `fdatasync` in turn.
+/// Measures the raw disk: alternating write and `fdatasync` on a preallocated file.
 fn measure_disk(dir: &Path) {
     clean(dir);
     let disk = RealDisk::open(dir).unwrap();
@@ -118,7 +118,7 @@ fn partition(index: u32) -> PartitionId {
     }
 }
 
-/// A batch of `kib` records of 1 KiB.
+/// Builds a batch of `kib` records of 1 KiB.
 fn batch(kib: usize) -> Batch {
     let mut builder = BatchBuilder::new(Timestamp::default());
     let value: Vec<u8> = (0..1012).map(|n| (n * 7) as u8).collect();
@@ -134,22 +134,22 @@ fn batch(kib: usize) -> Batch {
     builder.build().unwrap()
 }
 
-/// The same bytes in a buffer of its own, as a door would hand it in.
+/// Copies the batch to a new buffer, as a door would deliver it.
 fn copy_at(batch: &Batch, base: u64) -> Batch {
     batch
         .clone()
         .placed_at(Offset::new(base).unwrap(), model::LeaderEpoch(1))
 }
 
-/// Bytes in flight, and room for more.
+/// A semaphore that limits the bytes in flight.
 #[derive(Default)]
-struct Flight {
+struct InFlight {
     bytes: Mutex<usize>,
     landed: Condvar,
 }
 
-impl Flight {
-    fn board(&self, bytes: usize) {
+impl InFlight {
+    fn acquire(&self, bytes: usize) {
         let mut flying = self.bytes.lock();
         while *flying + bytes > IN_FLIGHT_MAX {
             self.landed.wait(&mut flying);
@@ -157,7 +157,7 @@ impl Flight {
         *flying += bytes;
     }
 
-    fn land(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         *self.bytes.lock() -= bytes;
         self.landed.notify_one();
     }
@@ -191,19 +191,19 @@ fn fill(
     total: usize,
     mut tick: impl FnMut(usize),
 ) {
-    let flight = Arc::new(Flight::default());
+    let flight = Arc::new(InFlight::default());
     let (size, records) = (batch.header().size, u64::from(batch.header().record_count));
     let end = |index| store.bounds(partition(index)).unwrap().end.get();
     let mut ends: Vec<u64> = (0..partitions).map(end).collect();
     let mut sent = 0;
     while sent < total {
         for (index, end) in (0..).zip(&mut ends) {
-            flight.board(size);
+            flight.acquire(size);
             let (landing, base) = (Arc::clone(&flight), *end);
             *end += records;
             let done = Box::new(move |result: Result<(), _>| {
                 result.unwrap();
-                landing.land(size);
+                landing.release(size);
             });
             store
                 .append(partition(index), copy_at(batch, base), done)
@@ -219,7 +219,7 @@ fn produce(dir: &Path, what: &str, partitions: u32, kib: usize, total: usize) {
     clean(dir);
     let store = open(dir, partitions);
     let batch = batch(kib);
-    // Makes the files, which is not what is to be measured.
+    // Create the files before the measurement starts.
     fill(&store, partitions, &batch, 1, |_| {});
     while store.stats().unflushed_bytes > 0 {
         std::thread::sleep(Duration::from_millis(5));
@@ -304,17 +304,17 @@ fn read_all(store: &LogStore, max_bytes: usize, from: Offset) -> usize {
     }
 }
 
-/// Follows the end while it is written, and counts what is handed out there.
+/// Measures reads of freshly appended batches.
 fn tail(store: &LogStore, batch: &Batch) {
     let (size, records) = (batch.header().size, u64::from(batch.header().record_count));
     let (mut bytes, mut time) = (0, Duration::ZERO);
     for _ in 0..200 {
         let start = store.bounds(partition(0)).unwrap().end;
-        let flight = Arc::new(Flight::default());
+        let flight = Arc::new(InFlight::default());
         for n in 0..64 {
-            flight.board(size);
+            flight.acquire(size);
             let landing = Arc::clone(&flight);
-            let done = Box::new(move |_| landing.land(size));
+            let done = Box::new(move |_| landing.release(size));
             store
                 .append(
                     partition(0),
@@ -331,7 +331,7 @@ fn tail(store: &LogStore, batch: &Batch) {
     println!("read: tail, just written: {:.0} MB/s", rate(bytes, time));
 }
 
-/// Fills a log in another process, which ends without closing it, and opens what it left.
+/// Measures recovery: a child process fills a log and exits without closing it.
 fn start(dir: &Path, bytes: usize) {
     clean(dir);
     let program = std::env::current_exe().unwrap();

@@ -1,4 +1,4 @@
-//! The data directory: its lock, and the [`Disk`] of this machine.
+//! The data directory lock, and the [`Disk`] implementation for real file systems.
 
 mod real;
 
@@ -9,10 +9,10 @@ pub use system::{Disk, DiskFile, DiskSpace};
 
 use crate::StoreError;
 
-/// The lock file of a data directory, whatever engine has its files there.
+/// The lock file of a data directory, shared by both engines.
 pub const LOCK_FILE: &str = "LOCK";
 
-/// Takes the data directory for this process, for the life of the disk.
+/// Locks the data directory until `disk` is dropped.
 pub fn lock_directory(disk: &dyn Disk) -> Result<(), StoreError> {
     disk.lock(LOCK_FILE).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => StoreError::Locked(disk.name()),
@@ -23,8 +23,8 @@ pub fn lock_directory(disk: &dyn Disk) -> Result<(), StoreError> {
     })
 }
 
-/// What the other engines say of a directory that holds a log of `engine`.
-pub(crate) fn made_by(disk: &dyn Disk, engine: &str) -> StoreError {
+/// Returns the error for a directory that was created by another engine, named `engine`.
+pub(crate) fn wrong_engine(disk: &dyn Disk, engine: &str) -> StoreError {
     StoreError::Format(format!(
         "{} holds a log made with --store {engine}; start with that, or choose another --data \
          directory",

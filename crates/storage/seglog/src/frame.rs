@@ -1,8 +1,7 @@
-//! What is stored for one batch: the batch itself, or its sealed envelope.
+//! Frames: the stored form of a batch, which is either the plain batch or its encrypted envelope.
 //!
-//! Journal, segments and SQLite rows hold frames and need not know which kind. Both kinds begin
-//! alike (base offset, length, epoch, magic), carry a checksum, and tell offsets and the largest
-//! timestamp without a key.
+//! The journal, segments and SQLite rows treat both kinds alike. Both start with the same fields (base offset, length,
+//! epoch, magic), have a checksum, and expose their offsets and largest timestamp without a key.
 
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
@@ -12,13 +11,13 @@ use wire::{Batch, BatchError};
 
 use crate::seal::{self, Envelope, KeyId, OpenError, SealError, Sealer};
 
-/// As many bytes of a frame as [`FrameHead::peek`] needs.
+/// The number of bytes that [`FrameHead::peek`] needs.
 pub const FRAME_HEAD_BYTES: usize = seal::ENVELOPE_HEAD_BYTES;
 
 const MAGIC_AT: usize = 16;
 const BATCH_MAGIC: u8 = 2;
 
-/// One stored batch whose size and checksum are right.
+/// A stored batch whose size and checksum have been verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
     head: FrameHead,
@@ -31,25 +30,20 @@ enum Body {
     Sealed(Envelope),
 }
 
-/// What a frame says about itself, key or no key.
+/// The fields of a frame that are readable without a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FrameHead {
-    /// Offset of the first record.
     pub base_offset: Offset,
-    /// Offset of the last record.
     pub last_offset: Offset,
-    /// Largest timestamp of any record.
     pub max_timestamp: Timestamp,
-    /// Bytes of the whole frame.
     pub size: usize,
-    /// Whether it is encrypted.
+    /// True if the frame is encrypted.
     pub sealed: bool,
 }
 
 impl Frame {
-    /// What to store for `batch`: sealed when there is a sealer, otherwise as it is. The batch must
-    /// have its final offset and epoch. Costs one pass of encryption; call it where that can run in
-    /// parallel.
+    /// Converts a batch to a frame, encrypting it if there is a sealer. The batch must have its final offset and epoch.
+    /// Encryption is costly, so call this outside locks.
     pub fn store(
         partition: PartitionId,
         batch: Batch,
@@ -61,8 +55,8 @@ impl Frame {
         }
     }
 
-    /// The batch that was stored. A store that encrypts accepts nothing in clear, so nobody can
-    /// slip a batch of their own among sealed ones.
+    /// Returns the batch, decrypting it if necessary. An encrypted store rejects plain frames, so that an attacker
+    /// cannot insert batches.
     pub fn batch(
         self,
         partition: PartitionId,
@@ -76,7 +70,7 @@ impl Frame {
         }
     }
 
-    /// The frame at the front of `bytes`, its checksum compared. Does not copy.
+    /// Parses the first frame in `bytes` and verifies its checksum. Does not copy.
     pub fn first(bytes: &Bytes) -> Result<Self, FrameError> {
         match magic(bytes)? {
             BATCH_MAGIC => Batch::parse_first(bytes)
@@ -87,7 +81,7 @@ impl Frame {
         }
     }
 
-    /// Checks `bytes`, which must be exactly one frame. Does not copy.
+    /// Parses `bytes`, which must be exactly one frame. Does not copy.
     pub fn parse(bytes: &Bytes) -> Result<Self, FrameError> {
         let frame = Self::first(bytes)?;
         if frame.head.size == bytes.len() {
@@ -97,13 +91,12 @@ impl Frame {
         }
     }
 
-    /// What the frame says about itself.
     #[must_use]
     pub const fn head(&self) -> &FrameHead {
         &self.head
     }
 
-    /// The key that it is encrypted with.
+    /// Returns the id of the encryption key, or `None` for a plain frame.
     pub(crate) const fn key_id(&self) -> Option<KeyId> {
         match &self.body {
             Body::Plain(_) => None,
@@ -111,7 +104,6 @@ impl Frame {
         }
     }
 
-    /// The bytes to store.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         match &self.body {
@@ -148,8 +140,7 @@ impl From<Envelope> for Frame {
 }
 
 impl FrameHead {
-    /// Reads the head at the front of `bytes`, of which at least [`FRAME_HEAD_BYTES`] are needed,
-    /// without any checksum: for walking over frames that are checked later or not at all.
+    /// Reads the head from the first [`FRAME_HEAD_BYTES`] bytes without verifying a checksum, for skipping over frames.
     pub fn peek(bytes: &[u8]) -> Result<Self, FrameError> {
         match magic(bytes)? {
             BATCH_MAGIC => Self::peek_batch(bytes),
@@ -158,7 +149,7 @@ impl FrameHead {
         }
     }
 
-    /// One past the last record.
+    /// Returns the offset after the last record.
     #[must_use]
     pub const fn next_offset(&self) -> Offset {
         self.last_offset.saturating_add(1)
@@ -200,25 +191,18 @@ impl From<&seal::Head> for FrameHead {
     }
 }
 
-/// Why bytes are not a frame.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FrameError {
-    /// The bytes end before the frame does.
     #[error("the bytes end inside a frame")]
     Short,
-    /// Neither a batch nor an envelope.
     #[error("magic byte {0:#04x} is neither a batch nor an encrypted one")]
     Magic(u8),
-    /// A length that no frame has.
     #[error("a length that no frame has")]
     Size,
-    /// A value that cannot be.
     #[error("impossible {0}")]
     Field(&'static str),
-    /// The envelope's bytes are not those that were written.
     #[error("wrong checksum")]
     Checksum,
-    /// Not a valid batch.
     #[error(transparent)]
     Batch(BatchError),
 }

@@ -1,9 +1,9 @@
-//! The durable log: one shared journal, segments behind it, and SQLite as a second engine.
+//! The storage engines: a log with a shared write-ahead journal and per-partition segments, and SQLite.
 //!
-//! Synchronous; no async runtime in this crate. Every byte that goes to a disk goes through
-//! [`Disk`], so that the simulator can lose, tear and refuse what it likes.
+//! The crate is synchronous and has no async runtime. The log does all I/O through [`Disk`], so that the simulator can
+//! drop, tear and fail writes.
 //!
-//! Where to start: [`Store`] is the contract; [`log`] is the engine that the simulator torments.
+//! Start with [`Store`], the contract of both engines, and [`log`], the default engine.
 
 pub mod disk;
 mod frame;
@@ -18,6 +18,6 @@ pub use log::{Log, LogOptions, LogStore, Progress};
 pub use seal::Sealer;
 pub use sqlite::{SqliteOptions, SqliteStore};
 pub use store::{
-    Aged, AppendError, Appender, Bounds, Done, Health, Part, PartitionSettings, ReadError, Reader,
-    Store, StoreError, Wait, Waits,
+    AppendError, Appender, Bounds, Done, FinishedPart, Health, PartitionSettings, ReadError,
+    Reader, RetentionCutoff, Store, StoreError, Wait, Waits,
 };

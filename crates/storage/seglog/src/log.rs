@@ -1,22 +1,21 @@
-//! The log engine: one shared journal, segments flushed behind it.
+//! The log engine: a write-ahead journal shared by all partitions, and segments that are written later.
 //!
-//! Three steps carry every batch, each one function here, run by a thread each in [`LogStore`] and
-//! in seeded order by the simulator:
+//! Every batch passes through three steps. [`LogStore`] runs each step on its own thread, and the simulator calls them
+//! in seeded order:
 //!
-//! 1. [`Log::commit_step`]: what is queued becomes one group in the journal, one sync makes it
-//!    durable, then it is readable and its `done`s are called.
-//! 2. [`Log::flush_step`]: committed batches are written to their partitions' segments.
-//! 3. [`Log::checkpoint_step`]: segments are synced, a checkpoint says what they hold, and the
-//!    journal files that it covers are used again.
+//! 1. [`Log::commit_step`] writes the queued changes to the journal as one *group* and syncs it. Then the batches
+//!    become readable and their `done` callbacks run.
+//! 2. [`Log::flush_step`] writes committed batches to their partitions' segments, without syncing.
+//! 3. [`Log::checkpoint_step`] syncs the segments and records their ends in a checkpoint. The journal files that the
+//!    checkpoint covers can then be reused.
 //!
-//! A fourth, [`Log::make_journal_step`], makes the ring of journal files larger before it is too small.
+//! A fourth step, [`Log::make_journal_step`], adds files to the journal's ring ahead of need.
 //!
-//! Locks, in the order in which they may be taken: `checkpointing`, `flushing`, `making`, `journal`, `queue`,
-//! `partitions`, then one partition's state, then `garbage` or one segment's state. The first four
-//! are held across disk I/O, and no reader and no `append` ever takes them.
+//! Lock order: `checkpointing`, `flushing`, `making`, `journal`, `queue`, `partitions`, one partition's state, then
+//! `garbage` or one segment's state. The first four are held across disk I/O, so readers and `append` never take them.
 //!
-//! Where to start: `commit.rs`, `flush.rs`, `checkpoint.rs` are the steps; `recover.rs` is what a
-//! start makes of what they left; `group.rs` and `stored.rs` say what the bytes mean.
+//! Start with the steps in `commit.rs`, `flush.rs` and `checkpoint.rs`. `recover.rs` is crash recovery; `group.rs` and
+//! `stored.rs` define the formats.
 
 mod backlog;
 mod checkpoint;
@@ -59,10 +58,10 @@ use parking_lot::{Mutex, RwLock};
 use crate::{AppendError, Bounds, Disk, Health, ReadError, Sealer, StoreError};
 
 use self::backlog::Backlog;
-use self::checkpoint::Checkpointing;
+use self::checkpoint::CheckpointState;
 use self::files::Files;
-use self::flush::Flushing;
-use self::journal::{Journal, Making};
+use self::flush::FlushState;
+use self::journal::{Journal, Preallocation};
 use self::partition::Partition;
 use self::poison::Poison;
 use self::queue::Queue;
@@ -71,56 +70,55 @@ use self::waits::WaitCounts;
 use self::wake::Wakes;
 
 pub use options::LogOptions;
-pub(crate) use read::from_here;
+pub(crate) use read::trim_leading_gap;
 pub use stats::Stats;
 pub use threads::LogStore;
 
-/// What a step found to do.
+/// The outcome of one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
-    /// It did something; there may be more.
+    /// The step did some work, and there may be more.
     Worked,
     /// There was nothing to do, or the log has stopped.
     Idle,
-    /// There is something to do, but another step has to make room first, or the disk is full.
+    /// Work is pending, but another step must free space first, or the disk is full.
     Blocked,
 }
 
-/// The log without threads: its owner calls the steps. Errors poison it inside; see
-/// [`Log::health`].
+/// The log engine without threads: the owner calls the steps. An I/O error poisons the log; see [`Log::health`].
 pub struct Log {
     disk: Arc<dyn Disk>,
     options: LogOptions,
     sealer: Option<Arc<Sealer>>,
     partitions: RwLock<BTreeMap<PartitionId, Arc<Partition>>>,
     queue: Mutex<Queue>,
-    /// The next journal file, while it is being made.
-    making: Mutex<Option<Making>>,
+    /// The next journal file, while it is being preallocated.
+    making: Mutex<Option<Preallocation>>,
     journal: Mutex<Journal>,
     backlog: Mutex<Backlog>,
-    flushing: Mutex<Flushing>,
-    checkpointing: Mutex<Checkpointing>,
+    flushing: Mutex<FlushState>,
+    checkpointing: Mutex<CheckpointState>,
     garbage: Mutex<Garbage>,
     files: Files,
     /// Groups with a smaller sequence number are covered by the checkpoint.
     covered: AtomicU64,
-    /// Changes are taken once a checkpoint covers the groups up to this one, which a start leaves out.
+    /// The journal accepts writes once `covered` reaches this sequence number, the first one after recovery.
     begins_at: AtomicU64,
     poison: Poison,
-    /// The reserve file is gone, and some of its space perhaps still free.
-    reserve_given_up: AtomicBool,
+    /// True after the reserve file was deleted. Some of its space may still be free.
+    reserve_released: AtomicBool,
     closed: AtomicBool,
     waits: WaitCounts,
     wakes: Wakes,
 }
 
 impl Log {
-    /// Opens the log on a disk, makes an empty one if there is none, and brings it to the state in
-    /// which every acknowledged change is there and the journal is empty.
+    /// Opens or creates the log and recovers it. Afterwards every acknowledged change is present and the journal is
+    /// empty.
     ///
     /// # Errors
-    /// [`StoreError::Locked`], [`StoreError::Key`], [`StoreError::Damaged`] and
-    /// [`StoreError::Format`] leave everything as it was found.
+    /// [`StoreError::Locked`], [`StoreError::Key`], [`StoreError::Damaged`] and [`StoreError::Format`] leave the
+    /// directory unchanged.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: LogOptions,
@@ -129,7 +127,7 @@ impl Log {
         recover::open(disk, options.checked(), sealer)
     }
 
-    /// The first batch that reaches `timestamp`; see [`crate::Store::find_time`].
+    /// See [`crate::Store::find_time`].
     pub fn find_time(
         &self,
         partition: PartitionId,
@@ -138,7 +136,7 @@ impl Log {
         time::find(self, &*self.readable(partition)?, timestamp)
     }
 
-    /// When records were stored, by the times of the segments' files; see [`crate::Store::written`].
+    /// Implements [`crate::Store::written`] with the modification times of the segment files.
     #[must_use]
     pub fn written(&self, partition: PartitionId) -> Vec<(Offset, Timestamp)> {
         let Some(known) = self.partition(partition) else {
@@ -153,23 +151,22 @@ impl Log {
         written.collect()
     }
 
-    /// The first offset kept and the first not yet durable.
+    /// See [`crate::Store::bounds`].
     pub fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError> {
         Ok(self.readable(partition)?.state.lock().bounds())
     }
 
-    /// Bytes of one partition in segments and in memory before them.
+    /// Returns the bytes of a partition, both flushed and unflushed.
     pub fn size(&self, partition: PartitionId) -> Result<u64, ReadError> {
         Ok(self.readable(partition)?.state.lock().size())
     }
 
-    /// Every partition that exists, in order.
+    /// Returns the ids of all partitions, sorted.
     #[must_use]
     pub fn partitions(&self) -> Vec<PartitionId> {
         self.partitions.read().keys().copied().collect()
     }
 
-    /// Whether appends are taken.
     #[must_use]
     pub fn health(&self) -> Health {
         if let Some(reason) = self.poison.reason() {
@@ -182,12 +179,12 @@ impl Log {
         }
     }
 
-    /// Sequence of the first group that the checkpoint does not cover.
+    /// Returns the sequence number of the first group that the checkpoint does not cover.
     fn covered(&self) -> u64 {
         self.covered.load(Ordering::Acquire)
     }
 
-    /// Whether the journal may be written to.
+    /// Returns true once recovery allows writes to the journal.
     fn has_begun(&self) -> bool {
         self.covered() >= self.begins_at.load(Ordering::Acquire)
     }
@@ -200,7 +197,7 @@ impl Log {
         self.partition(id).ok_or(ReadError::NoPartition)
     }
 
-    /// Every partition, without holding the map.
+    /// Returns a snapshot of all partitions, so that the caller need not hold the map's lock.
     fn all_partitions(&self) -> Vec<Arc<Partition>> {
         self.partitions.read().values().cloned().collect()
     }

@@ -1,28 +1,25 @@
-//! Encryption at rest: AES-256-GCM over each batch.
+//! Encryption at rest: each batch is encrypted ("sealed") with XAES-256-GCM.
 //!
-//! # What is protected
-//! Keys, values, headers and timestamps of records, producer ids and sequence numbers: the whole
-//! batch is ciphertext, in the journal, in segments and in the SQLite file. A changed envelope is
-//! refused, and so is one that was moved to another partition or another offset.
+//! # Protected
+//! The whole batch is ciphertext in the journal, in segments and in the SQLite file: record keys, values, headers and
+//! timestamps, producer ids and sequence numbers. An envelope that was modified, or moved to another partition or
+//! offset, is rejected.
 //!
-//! # What is not
-//! - Topic ids, partition numbers, offsets, leader epochs, sizes, how many records a batch holds
-//!   and its largest timestamp stand in clear, because recovery and retention work without keys.
-//! - A batch that was compressed before it was sealed shows how well it compressed.
-//! - Anyone who can write the disk can bring back an old copy of the whole directory, or cut off the
-//!   newest records: nothing outside the disk remembers what was there.
-//! - Memory and network: this is about stolen disks, snapshots and backups.
+//! # Not protected
+//! - Topic ids, partition numbers, offsets, leader epochs, sizes, record counts and each batch's largest timestamp are
+//!   plaintext, because recovery and retention work without keys.
+//! - The size of a compressed batch reveals its compression ratio.
+//! - An attacker with write access to the disk can roll back the whole directory or truncate the log, because no state
+//!   is kept elsewhere.
+//! - Memory and network. The threat model is stolen disks, snapshots and backups.
 //!
 //! # Keys and nonces
-//! An envelope names its key by number, so a key ring may hold several: the first seals, all open.
-//! A key is replaced by putting a new one in front; the old one stays behind it for as long as
-//! something sealed with it may be read.
+//! An envelope names its key by id, so a key ring may hold several keys. The first key encrypts, and all keys decrypt.
+//! To rotate, put a new key first, and keep the old one for as long as its records are retained.
 //!
-//! Each batch has its own random nonce of 192 bits and, derived from it as XAES-256-GCM does, its
-//! own AES key. The 96 bits of plain AES-GCM would allow 2³² batches for one key before two nonces
-//! may meet (NIST SP 800-38D), which a busy node writes in a day; a counter would have to survive
-//! power cuts and copied directories. With 192 random bits 2⁸⁰ batches are safe, and nothing needs
-//! to be remembered.
+//! Each batch has a random 192-bit nonce, from which XAES derives a separate AES key. The 96-bit nonces of plain
+//! AES-GCM allow only 2³² batches per key (NIST SP 800-38D), which a busy node writes in a day. A counter would have to
+//! survive power cuts and copied directories. Random 192-bit nonces are safe for 2⁸⁰ batches and need no state.
 
 mod check;
 mod envelope;
@@ -44,27 +41,27 @@ pub(crate) use envelope::{Envelope, Head, MAGIC};
 pub use keys::{KeyId, KeyRingError};
 use xaes::{NONCE_BYTES, TAG_BYTES, Xaes};
 
-/// A ring of keys: seals with the first, opens with all. Its `Debug` shows key numbers only, and
-/// the keys are wiped from memory when it is dropped.
+/// A key ring that encrypts with its first key and decrypts with any. `Debug` shows only key ids, and the keys are
+/// wiped on drop.
 pub struct Sealer {
     current: KeyId,
     keys: BTreeMap<KeyId, Xaes>,
 }
 
 impl Sealer {
-    /// The number of the key that seals.
+    /// Returns the id of the key that encrypts.
     #[must_use]
     pub const fn current(&self) -> KeyId {
         self.current
     }
 
-    /// The numbers of all keys, smallest first.
+    /// Returns the ids of all keys, sorted.
     pub fn key_ids(&self) -> impl Iterator<Item = KeyId> + '_ {
         self.keys.keys().copied()
     }
 
-    /// Seals a batch for its place in `partition`; the batch must have its final offset and epoch.
-    /// Fails only when the system has no randomness or the batch is impossibly large.
+    /// Encrypts a batch for `partition`. The batch must have its final offset and epoch. Fails only if the system has
+    /// no randomness or the batch is impossibly large.
     pub(crate) fn seal(
         &self,
         partition: PartitionId,
@@ -74,7 +71,7 @@ impl Sealer {
         envelope::seal(partition, batch, self.current, key)
     }
 
-    /// The batch in an envelope of `partition`.
+    /// Decrypts and authenticates an envelope of `partition`.
     pub(crate) fn open(
         &self,
         partition: PartitionId,
@@ -84,7 +81,7 @@ impl Sealer {
         let key = self.keys.get(&id).ok_or(OpenError::NoKey(id))?;
         let plain = envelope::open(partition, envelope, key).ok_or(OpenError::Forged)?;
         let batch = Batch::parse(Bytes::from(plain)).map_err(|_| OpenError::Forged)?;
-        // The head is authentic, so a difference means a faulty writer; it must not get through.
+        // The head is authenticated, so a mismatch means a bug in the writer. Reject the batch anyway.
         if envelope.describes(&batch) {
             Ok(batch)
         } else {
@@ -97,7 +94,7 @@ impl Sealer {
     }
 }
 
-/// Compares these keys with the `KEY_CHECK` of a directory without records, as a store does when it opens.
+/// Checks the keys against the `KEY_CHECK` file of a directory without records, as a store does on open.
 #[cfg(feature = "testing")]
 pub fn check_keys(
     disk: &dyn crate::Disk,
@@ -116,21 +113,18 @@ impl fmt::Debug for Sealer {
     }
 }
 
-/// A batch could not be sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("the system gave no random bytes to encrypt with")]
 pub struct SealError;
 
-/// Why a stored frame does not give a batch.
+/// A failure to decrypt a stored frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum OpenError {
-    /// Sealed with a key that the ring does not hold.
     #[error("encrypted with key {0}, which was not given")]
     NoKey(KeyId),
-    /// Changed, moved from another place, or sealed with another key of the same number.
     #[error("the encrypted batch was changed, moved, or sealed with another key")]
     Forged,
-    /// Stored in clear where everything is encrypted: not written by this store.
+    /// An encrypted store never writes plain batches.
     #[error("a batch in clear among encrypted ones")]
     Clear,
 }

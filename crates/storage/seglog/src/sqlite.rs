@@ -1,27 +1,23 @@
-//! The second engine: all batches in one SQLite file, easy to copy and to replicate with existing
-//! tools.
+//! The SQLite engine: all batches in one database file, which existing tools can copy and replicate.
 //!
 //! # Durability
-//! The database runs in WAL mode with `synchronous = FULL`: a commit appends the changed pages to
-//! `hark-log.sqlite-wal` and returns after that file is synced; only then do readers see it, and
-//! only then is anything acknowledged. A *checkpoint* copies pages from the WAL into the database
-//! file, syncs that, and starts the WAL over. It runs on the writer's thread, so that its errors
-//! are seen: one that fails leaves every commit in the WAL, and stops the store like any other
-//! failed sync. A power cut loses what was not committed, never what was; the next start writes the
-//! WAL again before it relies on it: after a failed sync the system may give back what the disk does
-//! not hold.
+//! The database runs in WAL mode with `synchronous = FULL`. A commit appends the changed pages to `hark-log.sqlite-wal`
+//! and syncs it. Only then is the data visible and acknowledged.
 //!
-//! To copy a running store, use SQLite's own means (`VACUUM INTO`, the backup API, a replicator);
-//! copying the one file without its WAL loses what was not checkpointed.
+//! A *checkpoint* copies the WAL into the database file, syncs that, and restarts the WAL. It runs on the writer
+//! thread, so that its errors are noticed. A failed checkpoint leaves all commits in the WAL, and stops the store like
+//! any other failed sync. Startup rewrites the WAL before relying on it, because after a failed sync the page cache may
+//! hold data that is not on disk.
 //!
-//! # Damage
-//! Every row carries a checksum of its batch, compared on every read, and offsets must follow each
-//! other without a gap. SQLite has no checksum for its own pages: a flipped bit there is found when
-//! a page makes no sense or a row is missing between two others. `PRAGMA integrity_check` finds
-//! more, but reads the whole file, so the start does not run it.
+//! To copy a running store, use `VACUUM INTO`, the backup API or a replication tool. Copying the database file without
+//! its WAL loses everything since the last checkpoint.
 //!
-//! # Where to start
-//! `schema` for the tables, `writer` for the one thread that changes them, `read` for the rest.
+//! # Corruption
+//! Every read verifies each row's checksum, and that offsets are contiguous. SQLite has no page checksums, so a flipped
+//! bit in its own structures shows only as a malformed page or a missing row. `PRAGMA integrity_check` finds more, but
+//! reads the whole file, so startup does not run it.
+//!
+//! Start with `schema` for the tables, `writer` for the only thread that changes them, and `read`.
 
 mod change;
 mod fault;
@@ -49,42 +45,40 @@ use parking_lot::Mutex;
 use rusqlite::Connection;
 use wire::Batch;
 
-use crate::disk::{lock_directory, made_by};
-use crate::log::from_here;
+use crate::disk::{lock_directory, wrong_engine};
+use crate::log::trim_leading_gap;
 use crate::seal::{self, Sealer};
 use crate::{
-    Aged, AppendError, Appender, Bounds, Disk, DiskFile, DiskSpace, Done, Frame, Health, Part,
-    PartitionSettings, ReadError, Reader, Store, StoreError, Waits,
+    AppendError, Appender, Bounds, Disk, DiskFile, DiskSpace, Done, FinishedPart, Frame, Health,
+    PartitionSettings, ReadError, Reader, RetentionCutoff, Store, StoreError, Waits,
 };
-use change::{Change, Move};
+use change::{Change, NewStart};
 use fault::Fault;
-use growth::Growth;
+use growth::Preallocator;
 use read::Readers;
 use reserve::Reserve;
 use sharing::Sharing;
-use state::Shared;
+use state::SharedState;
 use writer::Writer;
 
 pub use schema::DATABASE_FILE;
 
-/// Parts are not larger, because all of one is written with one transaction.
+/// The size limit of a compaction part, because each part is rewritten in one transaction.
 const PART_BYTES_MAX: u64 = 8 << 20;
-/// What the log engine has in its data directories.
+/// The directory that identifies a data directory of the log engine.
 const LOG_ENGINE_DIR: &str = "journal";
 
-/// How the engine runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SqliteOptions {
-    /// Largest size of the database file in pages of [`SqliteOptions::PAGE_BYTES`] bytes; appends
-    /// past it are refused as on a full disk. `None` for no limit but the disk's.
+    /// The maximum size of the database in pages of [`SqliteOptions::PAGE_BYTES`] bytes, or `None` for no limit.
+    /// Exceeding it acts like a full disk.
     pub pages_max: Option<u32>,
-    /// Bytes set aside on the disk, given back when it is full so that records can still be
-    /// deleted and positions stored. The WAL must fit in it, which is mostly below 24 MiB.
+    /// Disk space that is reserved so that deletions and metadata changes still work on a full disk. It must hold the
+    /// WAL, which is usually below 24 MiB.
     pub reserve_bytes: u64,
 }
 
 impl SqliteOptions {
-    /// Bytes of one page of the database file.
     pub const PAGE_BYTES: u32 = 8192;
 }
 
@@ -97,20 +91,19 @@ impl Default for SqliteOptions {
     }
 }
 
-/// The SQLite engine.
 pub struct SqliteStore {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     readers: Readers,
     sealer: Option<Arc<Sealer>>,
     writer: Mutex<Option<JoinHandle<()>>>,
     /// Holds the lock of the directory.
     disk: Arc<dyn Disk>,
-    /// Kept open as long as SQLite may have locks on it; see [`Growth`].
+    /// Kept open for as long as SQLite may hold locks on the file; see [`Preallocator`].
     _database: Arc<dyn DiskFile>,
 }
 
 impl SqliteStore {
-    /// Opens or makes the database in `directory`, which must be the one that `disk` shows.
+    /// Opens or creates the database in `directory`, which must be the root of `disk`.
     pub fn open(
         disk: Arc<dyn Disk>,
         directory: &Path,
@@ -124,11 +117,11 @@ impl SqliteStore {
         let sharing = Sharing::on(&*disk);
         let connection = open_writer(&*disk, &path, &options, sharing)?;
         let has_records = schema::has_records(&connection)?;
-        let show = |visit: seal::Visit<'_>| schema::show_some(&connection, visit);
+        let show = |visit: seal::Visit<'_>| schema::visit_samples(&connection, visit);
         seal::check_or_create(&*disk, sealer.as_deref(), has_records, show)?;
         writer::empty_wal(&connection, &*disk)?;
-        let shared = Arc::new(Shared::new(schema::load(&connection)?));
-        let growth = Growth::new(Arc::clone(&database));
+        let shared = Arc::new(SharedState::new(schema::load(&connection)?));
+        let growth = Preallocator::new(Arc::clone(&database));
         let writer = Writer::new(
             connection,
             growth,
@@ -151,7 +144,7 @@ impl SqliteStore {
         })
     }
 
-    /// Batches as they are stored.
+    /// Reads batches as stored, without trimming a leading compaction gap.
     fn read_whole(
         &self,
         partition: PartitionId,
@@ -166,12 +159,12 @@ impl SqliteStore {
         batches.map_err(|error| self.shared.explain(partition, &place, from, error))
     }
 
-    /// Hands a change to the writer and waits until it is on disk.
+    /// Submits a change to the writer thread and waits until it is durable.
     fn change(&self, change: Change) -> Result<(), StoreError> {
-        let (reply, answer) = mpsc::channel();
+        let (reply, response) = mpsc::channel();
         self.shared.submit(change, reply)?;
         let stopped = |_| StoreError::Stopped("the writer has ended".to_owned());
-        answer.recv().map_err(stopped)?
+        response.recv().map_err(stopped)?
     }
 }
 
@@ -201,7 +194,7 @@ impl Reader for SqliteStore {
         max_bytes: usize,
     ) -> Result<Vec<Batch>, ReadError> {
         let batches = self.read_whole(partition, from, max_bytes)?;
-        Ok(from_here(batches, from))
+        Ok(trim_leading_gap(batches, from))
     }
 }
 
@@ -249,7 +242,7 @@ impl Store for SqliteStore {
             )));
         }
         if before > bounds.start {
-            let change = Move {
+            let change = NewStart {
                 partition,
                 key: place.key,
                 start: before,
@@ -297,7 +290,7 @@ impl Store for SqliteStore {
         self.change(Change::Restore { partition, batches })
     }
 
-    fn finished(&self, partition: PartitionId) -> Result<Vec<Part>, ReadError> {
+    fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
         let place = self.shared.place(partition)?;
         let part_bytes = place.settings.segment_bytes.min(PART_BYTES_MAX);
         self.readers.finished(&place, part_bytes)
@@ -336,7 +329,7 @@ impl Store for SqliteStore {
         })
     }
 
-    fn retain(&self, ages: &BTreeMap<PartitionId, Aged>) -> Result<(), StoreError> {
+    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         let moves = retain::moves(&self.shared, &self.readers, ages);
         let moves = moves.map_err(|error| io_error("apply retention", io::Error::other(error)))?;
         if moves.is_empty() {
@@ -396,18 +389,18 @@ impl Drop for SqliteStore {
     }
 }
 
-/// A directory belongs to one engine: with the other one its records would seem to be gone.
+/// Fails if the directory belongs to the log engine, whose records this engine would not see.
 fn refuse_other_engine(disk: &dyn Disk) -> Result<(), StoreError> {
     let names = disk
         .list("")
         .map_err(|source| io_error("list the data directory", source))?;
     if names.iter().any(|name| name == LOG_ENGINE_DIR) {
-        return Err(made_by(disk, "log"));
+        return Err(wrong_engine(disk, "log"));
     }
     Ok(())
 }
 
-/// A start may need a little space too: for that the reserve is given up.
+/// Opens the write connection. Opening may need disk space, so on failure this deletes the reserve and retries.
 fn open_writer(
     disk: &dyn Disk,
     path: &Path,
@@ -427,7 +420,7 @@ fn open_writer(
     }
 }
 
-/// Opens the file, and makes it before SQLite does: for its owner only, and with its name on the disk.
+/// Opens the database file. Creates it before SQLite would, to give it mode 0600 and a durable directory entry.
 fn open_file(disk: &dyn Disk) -> Result<Arc<dyn DiskFile>, StoreError> {
     let opened = match disk.open(DATABASE_FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(DATABASE_FILE),

@@ -12,76 +12,71 @@ use wire::Batch;
 
 use crate::DiskSpace;
 
-/// What is called once an appended batch is on disk, or will never be.
+/// The callback that reports whether an appended batch became durable.
 ///
-/// It runs on the engine's own thread: it must not block and must not call the store.
+/// It runs on the engine's thread, so it must not block or call the store.
 pub type Done = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 
-/// A storage engine: partitions of batches, durable before they are acknowledged.
+/// A storage engine, which stores partitions of batches and acknowledges them once they are durable.
 ///
-/// Promises, for every implementation (the conformance suite holds them to it):
-/// - `done(Ok)` means that the batch survives a power cut; calls of one partition come in order.
-/// - A batch can be read from the moment `done(Ok)` is called, and never before it is durable.
-/// - When one append is refused, every append already queued for any partition is refused with it,
-///   and all their `done` have returned before a later append is taken: a caller that rolls its
-///   next offset back inside `done` is never overtaken.
-/// - A failed write or sync poisons the store: from then on every append fails and reads go on.
-/// - A full disk refuses appends with [`AppendError::Full`], keeps reads alive, and recovers by
-///   itself once there is space. Changes of partitions are taken for as long as there is room for
-///   them, because some of them make room.
+/// Every implementation gives these guarantees, which the conformance suite checks:
+/// - `done(Ok)` means that the batch survives a power cut. The callbacks of one partition run in order.
+/// - A batch is readable from the moment that `done(Ok)` is called, and never before it is durable.
+/// - If one append fails, all queued appends of all partitions fail too, and their callbacks return before another
+///   append is accepted. So a caller can safely roll back its next offset inside `done`.
+/// - A failed write or sync poisons the store: all further appends fail, but reads still work.
+/// - On a full disk, appends fail with [`AppendError::Full`] and reads still work. The store recovers by itself once
+///   there is space. Metadata changes are accepted for as long as they fit, because some free space.
 pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
-    /// Makes these partitions, durably and at one go. One that exists already only gets the settings.
+    /// Creates these partitions durably. For an existing partition, only updates the settings.
     fn create_partitions(
         &self,
         partitions: &[PartitionId],
         settings: PartitionSettings,
     ) -> Result<(), StoreError>;
 
-    /// Removes these partitions and their records permanently. Unknown ones are passed over.
+    /// Permanently removes these partitions and their records. Unknown partitions are ignored.
     fn drop_partitions(&self, partitions: &[PartitionId]) -> Result<(), StoreError>;
 
-    /// Every partition that exists.
     fn partitions(&self) -> Vec<PartitionId>;
 
-    /// The first offset kept and the first not yet durable.
+    /// Returns the log start offset and the durable end offset.
     fn bounds(&self, partition: PartitionId) -> Result<Bounds, ReadError>;
 
-    /// Offset and timestamp of the first batch that holds a record at or after `timestamp` (its
-    /// largest timestamp is at least that); `None` when there is none.
+    /// Returns the offset of the first batch with a record at or after `timestamp`, or `None` if there is none.
     fn find_time(
         &self,
         partition: PartitionId,
         timestamp: Timestamp,
     ) -> Result<Option<Offset>, ReadError>;
 
-    /// Moves the first offset kept forward, durably; later reads below it are out of range.
-    /// `before` may lie inside a batch: the batch stays whole on disk. Past the end is refused.
+    /// Durably advances the log start offset to `before`. Reads below it are then out of range. If `before` is inside a
+    /// batch, that batch stays whole on disk. Fails if `before` is past the end.
     fn delete_before(&self, partition: PartitionId, before: Offset) -> Result<Bounds, StoreError>;
 
-    /// Lets a partition end at `end`, durably: the next batch goes there. Records from `end` on are gone. One
-    /// that did not reach so far, or begins later, has no records left and begins there too.
+    /// Durably truncates a partition to `end`. If `end` is outside its bounds, the partition becomes empty and starts
+    /// at `end`.
     ///
-    /// `end` must not be inside a batch, and no append to the partition may be under way. After an error it can
-    /// be tried again with the same `end`; until it has worked, appends to the partition may be refused.
+    /// `end` must not be inside a batch, and no append to the partition may be in flight. After an error, retry with
+    /// the same `end`; until that succeeds, appends to the partition may be rejected.
     fn set_end(&self, partition: PartitionId, end: Offset) -> Result<Bounds, StoreError>;
 
-    /// The records that a read at `at` found damaged, as far as they have to be put back together.
+    /// Returns the offsets that must be restored to repair the damage that a read found at `at`.
     fn damage_around(&self, partition: PartitionId, at: Offset)
     -> Result<Range<Offset>, ReadError>;
 
-    /// Puts batches back, durably, where damage has taken them. They are those of another copy, and begin where
+    /// Durably overwrites damaged data with batches from another replica. They must start where
     /// [`Store::damage_around`] says.
     fn restore(&self, partition: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError>;
 
-    /// The finished parts of a partition, in order: nothing is appended to them any more. An engine without parts
-    /// cannot compact.
-    fn finished(&self, partition: PartitionId) -> Result<Vec<Part>, ReadError> {
+    /// Returns the parts of a partition that receive no more appends and can be compacted, in order.
+    fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
         let _ = partition;
         Ok(Vec::new())
     }
 
-    /// Puts other batches in the place of one finished part, or of several that follow each other. They stand for
-    /// exactly the same offsets. A power cut leaves either the ones or the others.
+    /// Atomically replaces one or more consecutive finished parts with compacted batches, which must cover exactly the
+    /// same offsets.
     fn replace(
         &self,
         partition: PartitionId,
@@ -96,53 +91,51 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
         Err(StoreError::Invalid(message))
     }
 
-    /// Drops what is too old, as far as `ages` says, and what is too much for the settings of each partition: whole
-    /// segments go.
-    fn retain(&self, ages: &BTreeMap<PartitionId, Aged>) -> Result<(), StoreError>;
+    /// Applies retention: by time according to `ages`, and by size according to each partition's settings. The log
+    /// engine removes only whole segments.
+    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError>;
 
-    /// When records were stored, for those of which nobody has noted it: all before each offset were there at that
-    /// time, by the clock of this machine. Nothing if the engine cannot tell.
+    /// Estimates when records were stored, for records whose age the broker has not tracked. Each pair says that all
+    /// records before the offset existed at that time. Empty if the engine cannot tell.
     fn written(&self, partition: PartitionId) -> Vec<(Offset, Timestamp)> {
         let _ = partition;
         Vec::new()
     }
 
-    /// Bytes on disk of one partition.
+    /// Returns the size of a partition on disk.
     fn size(&self, partition: PartitionId) -> Result<u64, ReadError>;
 
-    /// The word for the engine: `log` or `sqlite`.
+    /// Returns the engine's name, `log` or `sqlite`.
     fn name(&self) -> &'static str {
         "log"
     }
 
-    /// Whether appends are taken.
     fn health(&self) -> Health;
-    /// How full the disk is; `None` if that cannot be said. May wait for the disk.
+    /// Returns the disk usage, or `None` if it is unknown. May block on the disk.
     fn space(&self) -> Option<DiskSpace> {
         None
     }
 
-    /// What appends waited for since the store was opened, as far as the engine knows.
+    /// Returns the time that appends have spent waiting since the store was opened.
     fn waits(&self) -> Waits {
         Waits::default()
     }
 
-    /// Finishes what is queued, makes a clean end, and refuses everything afterwards.
+    /// Completes the queued changes and shuts down cleanly. Later changes are rejected.
     fn close(&self);
 }
 
-/// The way of records into a [`Store`].
 pub trait Appender {
-    /// Queues a batch. Its base offset must be the end of the partition counting what is queued, or a later one
-    /// where an epoch of an origin log [can begin](Offset::begins_epoch): those in between are then never used.
-    /// Returns at once; `done` is called later, in every case in which this returns `Ok`.
+    /// Queues a batch and returns immediately. If this returns `Ok`, `done` is always called later.
+    ///
+    /// The base offset must equal the partition's end offset, including queued batches, or be a later [epoch
+    /// boundary](Offset::begins_epoch) of an origin log. Skipped offsets are never used.
     fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError>;
 }
 
-/// The way of records out of a [`Store`].
 pub trait Reader {
-    /// Whole batches, from the one that holds `from` or else the next one, up to about `max_bytes` but at least one.
-    /// Empty at the end of the partition. Every batch was checked against its checksum.
+    /// Reads whole batches, starting with the one that holds `from` or else the next one. Returns about `max_bytes`,
+    /// but at least one batch, unless `from` is the end offset. All checksums are verified.
     fn read(
         &self,
         partition: PartitionId,
@@ -151,7 +144,7 @@ pub trait Reader {
     ) -> Result<Vec<Batch>, ReadError>;
 }
 
-/// Whether a batch that begins at `base` can come behind those of a partition that ends at `end`.
+/// Returns true if a batch with base offset `base` may be appended to a partition that ends at `end`.
 pub(crate) const fn follows(base: Offset, end: Offset) -> bool {
     base.get() == end.get() || base.get() > end.get() && base.begins_epoch()
 }
@@ -159,33 +152,30 @@ pub(crate) const fn follows(base: Offset, end: Offset) -> bool {
 /// The offsets that a partition holds: `start..end`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// The first offset kept.
+    /// The log start offset.
     pub start: Offset,
-    /// One past the last durable record.
+    /// The offset after the last durable record.
     pub end: Offset,
 }
 
-/// What appends waited for.
+/// The time that appends have spent waiting, by cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Waits {
-    /// For the disk: to write a group of batches, and to sync it.
+    /// Writing and syncing a group.
     pub disk: Wait,
-    /// For batches before them to reach their segments, because memory held as many as it may.
+    /// Waiting for a full flush backlog to shrink.
     pub flushing: Wait,
-    /// For a free journal file.
+    /// Waiting for a free journal file.
     pub journal: Wait,
-    /// For space on a full disk.
+    /// Waiting for space on a full disk.
     pub space: Wait,
 }
 
-/// How often and how long something was waited for.
+/// The count, total and maximum of one kind of wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Wait {
-    /// How often.
     pub count: u64,
-    /// All together.
     pub total: Duration,
-    /// The longest.
     pub longest: Duration,
 }
 
@@ -197,45 +187,42 @@ impl Wait {
     }
 }
 
-/// How old the records of a partition are, as far as it matters. The engine has no say in that: it cannot know which
-/// clock is right.
+/// The offsets at which retention by time applies to a partition. The caller computes them, because the engine cannot
+/// know which clock to trust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Aged {
-    /// Records before this offset are too old.
+pub struct RetentionCutoff {
+    /// Records before this offset have expired.
     pub too_old: Offset,
-    /// A segment that begins before this offset ends, so that its first records need not wait for many others to
-    /// become too old.
+    /// The active segment is rolled if it starts before this offset, so that its oldest records are not retained much
+    /// too long.
     pub ending: Offset,
 }
 
-/// A finished part of a partition: nothing is appended to it any more.
+/// A range of a partition that receives no more appends: the unit of compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Part {
-    /// What it holds.
+pub struct FinishedPart {
     pub offsets: Range<Offset>,
-    /// Its bytes on disk.
     pub bytes: u64,
 }
 
-/// How one partition is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionSettings {
-    /// Most bytes of a segment; see also [`Self::segment_bytes_max`].
+    /// The maximum segment size; see also [`Self::segment_bytes_max`].
     pub segment_bytes: u64,
-    /// How long records are kept; `None` forever.
+    /// The retention time, or `None` for unlimited.
     pub retention: Option<Duration>,
-    /// How many bytes are kept; `None` without end.
+    /// The retention size, or `None` for unlimited.
     pub retention_bytes: Option<u64>,
 }
 
 impl PartitionSettings {
-    /// A segment holds at most this share of the bytes that are kept.
+    /// A segment holds at most one part in this many of the retention size.
     const SEGMENT_SHARE: u64 = 4;
-    /// That alone makes no segment smaller than this, so that few bytes to keep do not mean many tiny files.
+    /// The lower bound for that rule, so that a small retention size does not create many tiny files.
     const SEGMENT_SHARE_BYTES_MIN: u64 = 1 << 20;
 
-    /// Size at which a segment ends. Only whole segments are removed, so one that is large beside
-    /// [`Self::retention_bytes`] would keep far more than that.
+    /// Returns the size at which a segment rolls. Retention removes only whole segments, so they must be small relative
+    /// to [`Self::retention_bytes`].
     #[must_use]
     pub fn segment_bytes_max(&self) -> u64 {
         let share = self.retention_bytes.map_or(u64::MAX, |bytes| {
@@ -255,39 +242,26 @@ impl Default for PartitionSettings {
     }
 }
 
-/// Whether the store takes appends.
+/// The ability of a store to accept appends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Health {
-    /// It does.
     Ok,
-    /// The disk is full; it will again once there is space.
+    /// The disk is full. The store recovers once there is space.
     Full,
     /// A write or sync failed, or the store was closed. Only a restart helps.
     Failed(String),
 }
 
-/// Why a batch was not appended.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AppendError {
-    /// The partition does not exist (any more).
     #[error("no such partition")]
     NoPartition,
-    /// The batch does not continue the partition: the caller's fault.
+    /// The batch does not continue the partition, which is a bug in the caller.
     #[error("the batch starts at {given}, the partition ends at {expected}")]
-    OutOfOrder {
-        /// Where it had to start.
-        expected: Offset,
-        /// Where it starts.
-        given: Offset,
-    },
-    /// Larger than this engine, as it is configured, can store at one go: the caller's fault.
+    OutOfOrder { expected: Offset, given: Offset },
+    /// The batch exceeds what the engine's configuration can store.
     #[error("the batch takes {bytes} bytes, at most {bytes_max} can be stored")]
-    TooLarge {
-        /// What it takes on disk.
-        bytes: usize,
-        /// What is possible.
-        bytes_max: usize,
-    },
+    TooLarge { bytes: usize, bytes_max: usize },
     /// No space left; retry later.
     #[error("the disk is full")]
     Full,
@@ -296,46 +270,29 @@ pub enum AppendError {
     Stopped(String),
 }
 
-/// Why nothing could be read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ReadError {
-    /// The partition does not exist (any more).
     #[error("no such partition")]
     NoPartition,
-    /// Below the first offset kept or past the end.
     #[error("offset {wanted} is outside {start}..{end}", start = bounds.start, end = bounds.end)]
-    OutOfRange {
-        /// What was asked for.
-        wanted: Offset,
-        /// What there is.
-        bounds: Bounds,
-    },
-    /// The bytes on disk are not what was written. They are kept as they are, never served.
+    OutOfRange { wanted: Offset, bounds: Bounds },
+    /// The stored data is corrupt. It is left on disk unchanged, and never served.
     #[error("damaged data at offset {at}; the next readable offset is {resume_at}")]
-    Damaged {
-        /// Where the damage begins.
-        at: Offset,
-        /// Where reading can go on.
-        resume_at: Offset,
-    },
-    /// The disk refused the read.
+    Damaged { at: Offset, resume_at: Offset },
     #[error("read failed: {0}")]
     Io(String),
 }
 
-/// Why a store could not be opened or changed.
 #[derive(Debug, Error)]
 pub enum StoreError {
-    /// Another process has the directory.
     #[error("{0} is in use by another process; stop it, or choose another --data directory")]
     Locked(String),
-    /// Encrypted with another key, or not encrypted while a key was given, or the reverse.
+    /// The configured encryption keys do not match the stored data.
     #[error("{0}")]
     Key(String),
-    /// Below the durable end the bytes are not what was written; nothing was changed.
+    /// Durable data is corrupt. Nothing was changed.
     #[error("damaged: {0}")]
     Damaged(String),
-    /// Made by a version that this one cannot read.
     #[error("unsupported format: {0}")]
     Format(String),
     /// No space left; retry later.
@@ -344,18 +301,15 @@ pub enum StoreError {
     /// The store is poisoned or closed.
     #[error("the store has stopped: {0}")]
     Stopped(String),
-    /// No room for more partitions.
     #[error("{0}")]
     TooMany(String),
     /// The offset is past the partition's end, or the partition does not exist.
     #[error("{0}")]
     Invalid(String),
-    /// The disk refused.
     #[error("{what}: {source}")]
     Io {
-        /// A verb phrase: what was tried.
+        /// The attempted operation, as a verb phrase.
         what: String,
-        /// What the disk said.
         source: io::Error,
     },
 }

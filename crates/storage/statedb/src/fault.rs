@@ -1,18 +1,17 @@
-//! Which errors of SQLite say that the disk is full.
+//! Recognizes the SQLite errors that mean a full disk.
 
 use std::io;
 
 use rusqlite::{Error, ErrorCode, ffi};
 
-/// Whether a change has failed because the disk is full: nothing of it was kept, and it can be tried again.
+/// Returns true if a change failed because the disk is full. The change was rolled back and can be retried.
 #[must_use]
 pub fn is_full(error: &Error) -> bool {
     error.sqlite_error_code() == Some(ErrorCode::DiskFull)
 }
 
-/// Whether a change may have failed because the disk is full. SQLite knows that a disk has no space left; where it is the
-/// user's or the directory's share that is used up, it says only that a write has failed, or that it cannot make a file.
-/// The caller checks whether [a file could be made](files::durable::has_room).
+/// Returns true if a change may have failed because of a quota, which SQLite reports only as a failed write or open.
+/// The caller should then [probe for free space](files::durable::has_room).
 #[must_use]
 pub fn may_be_full(error: &Error) -> bool {
     let code = error.sqlite_error().map(|error| error.extended_code);
@@ -22,7 +21,7 @@ pub fn may_be_full(error: &Error) -> bool {
     )
 }
 
-/// The same error, in the words of a full disk.
+/// Wraps an error as `SQLITE_FULL`.
 pub(crate) fn full(error: &Error) -> Error {
     failure(
         ffi::SQLITE_FULL,
@@ -30,7 +29,7 @@ pub(crate) fn full(error: &Error) -> Error {
     )
 }
 
-/// An error of the system, as SQLite would tell it.
+/// Converts an I/O error to the corresponding SQLite error.
 pub(crate) fn of_io(error: io::Error) -> Error {
     let code = match files::durable::is_full(&error) {
         true => ffi::SQLITE_FULL,

@@ -1,18 +1,17 @@
 //! The small SQLite databases of a node, `control.db` and `hark.db`.
 //!
-//! A node must go on voting and deleting topics when its disk is full, for that is what makes room. So
-//! a database keeps space for its next changes, in two places:
+//! A node must keep voting and deleting topics on a full disk, because that is how space is freed. So each database
+//! reserves space for future changes in two places:
 //!
-//! - **inside its files**: free pages in the database, and blocks for the whole write-ahead log, which
-//!   stay when it is closed. Writing there needs no space, and nobody else can take it.
-//! - **in a file beside it** (`NAME-reserve`), which is given up when a change finds the disk full: for
-//!   file systems that write changed blocks to new places (btrfs, and xfs after a reflink copy), and for
-//!   the write-ahead log of a node that starts on a full disk.
+//! - **Inside its files**: free pages in the database, and preallocated blocks for the write-ahead log (WAL), which
+//!   remain after closing. Writing there needs no new space.
+//! - **In a reserve file** (`NAME-reserve`), which is deleted when a change hits a full disk. It serves copy-on-write
+//!   file systems (btrfs, and XFS after a reflink copy), and the WAL of a node that starts on a full disk.
 //!
-//! One connection holds a database, in exclusive mode: SQLite then maps no shared memory, which a full
-//! disk would turn into a `SIGBUS`.
+//! Each database has one connection, in exclusive locking mode. SQLite then maps no shared memory, which could raise
+//! `SIGBUS` on a full disk.
 //!
-//! A start that finds a write-ahead log writes it again before it builds on it; see [`write_log_again`].
+//! Startup rewrites an existing WAL before relying on it; see [`write_log_again`].
 
 mod fault;
 mod reserve;
@@ -30,17 +29,17 @@ use reserve::Reserve;
 
 pub use fault::{is_full, may_be_full};
 
-/// Space for changes on a full disk, in each of its places.
+/// The space reserved in each of the database, the WAL and the reserve file.
 const ROOM_BYTES: u64 = 2 << 20;
-/// Pages in the write-ahead log from which on they are copied into the database: half of its space, so that
-/// the change that reaches them has room.
+/// The WAL is checkpointed at this many pages. That is half of its preallocated space, so the change that crosses the
+/// threshold still fits.
 const CHECKPOINT_PAGES: u32 = 256;
-/// Changes after which it is tried again to keep room, once there was none.
+/// After a failure to reserve space, the number of changes before the next attempt.
 const CHANGES_BETWEEN_TRIES: u8 = 50;
-/// How long opening waits for a process that looks at the file, such as a backup.
+/// The timeout for locks held by another process, such as a backup.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An open database. When it is dropped, one whole file is left, and the space of its log and its reserve: a start may find
+/// An open database. Dropping it checkpoints the WAL but keeps the reserved space, because the next startup may find
 /// the disk full.
 #[derive(Debug)]
 pub struct StateDb {
@@ -50,11 +49,11 @@ pub struct StateDb {
 }
 
 impl StateDb {
-    /// Opens the database, or makes an empty one for its owner only. Every commit is synced.
+    /// Opens the database, or creates it with mode 0600. Every commit is synced.
     pub fn open(path: &Path) -> rusqlite::Result<Self> {
         let reserve = Reserve::beside(path);
-        // SQLite would let all users read a new file, and gives those beside it the same mode. It is SQLite that says
-        // why a file cannot be made.
+        // Create the file first, because SQLite would make it world-readable, and copies its mode to the WAL. Any error
+        // is left for SQLite to report.
         let new = OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -65,10 +64,10 @@ impl StateDb {
         connection.busy_timeout(BUSY_TIMEOUT)?;
         // On macOS, a plain `fsync` does not flush the drive's cache. Other systems ignore this.
         connection.pragma_update(None, "fullfsync", true)?;
-        // Before anything else, or the shared memory is there already.
+        // Set this before the first read, which would create the shared memory.
         connection.pragma_update(None, "locking_mode", "EXCLUSIVE")?;
         connection.pragma_update(None, "temp_store", "MEMORY")?;
-        // Closing would remove the write-ahead log.
+        // A checkpoint on close would delete the preallocated WAL.
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         let mut database = Self {
             connection,
@@ -77,11 +76,11 @@ impl StateDb {
         };
         database.with_reserve(|connection| write_log_again(connection, path))?;
         database.with_reserve(|connection| {
-            // The answer is the mode that it got. Without a write-ahead log SQLite keeps a rollback
-            // journal, which is as durable.
+            // Ignore the resulting mode: if WAL is unavailable, SQLite uses a rollback journal, which is equally
+            // durable.
             connection.query_row("PRAGMA journal_mode = WAL", [], |_| Ok(()))
         })?;
-        // They read the database, for which its log must exist. On a full disk only what is above can create it.
+        // These pragmas read the database, which needs the WAL. On a full disk only the calls above can create it.
         let connection = &database.connection;
         connection.pragma_update(None, "cache_size", -512)?;
         connection.pragma_update(None, "synchronous", "FULL")?;
@@ -92,14 +91,14 @@ impl StateDb {
         Ok(database)
     }
 
-    /// For reading.
+    /// Returns the connection, for reads.
     #[must_use]
     pub const fn connection(&self) -> &Connection {
         &self.connection
     }
 
-    /// Makes a change, all or nothing, and returns when it is on disk. On a full disk `change` may run
-    /// twice; for an error that [`is_full`] knows, it can be tried again when there is room.
+    /// Runs `change` in a transaction, and returns once it is durable. On a full disk `change` may run twice. If
+    /// [`is_full`] holds for the error, the caller can retry when there is space.
     pub fn change<T>(
         &mut self,
         change: impl Fn(&Transaction<'_>) -> rusqlite::Result<T>,
@@ -114,7 +113,7 @@ impl StateDb {
         Ok(changed)
     }
 
-    /// Copies the write-ahead log into the database, so that the one file is whole. The log is left empty, with its space.
+    /// Checkpoints the WAL, so that the database file is complete on its own. The emptied WAL is preallocated again.
     pub fn merge_log(&mut self) -> rusqlite::Result<()> {
         let merged = self
             .connection
@@ -125,20 +124,20 @@ impl StateDb {
         merged.optional().map(drop)
     }
 
-    /// Runs `write`, and once more without the reserve if the disk is full.
+    /// Runs `write`. On a full disk, deletes the reserve and retries once.
     fn with_reserve<T>(
         &mut self,
         write: impl Fn(&mut Connection) -> rusqlite::Result<T>,
     ) -> rusqlite::Result<T> {
         let error = match write(&mut self.connection) {
-            Err(error) if self.tells_full(&error) => error,
+            Err(error) if self.is_out_of_space(&error) => error,
             done => return done,
         };
         if !self.reserve.release() {
             return Err(full(&error));
         }
         write(&mut self.connection).map_err(|error| {
-            if self.tells_full(&error) {
+            if self.is_out_of_space(&error) {
                 full(&error)
             } else {
                 error
@@ -146,12 +145,12 @@ impl StateDb {
         })
     }
 
-    /// Whether a write has failed for want of space. For an exceeded quota the reserve tells: it cannot grow either.
-    fn tells_full(&self, error: &Error) -> bool {
+    /// Returns true if a write failed for lack of space. A probe file detects an exceeded quota.
+    fn is_out_of_space(&self, error: &Error) -> bool {
         is_full(error) || may_be_full(error) && self.reserve.has_no_room_beside()
     }
 
-    /// Keeps space for the next changes. That there is too little of it is no fault of this one.
+    /// Reserves space for future changes. A failure is only logged, because the current change has committed.
     fn keep_room(&mut self) {
         if self.changes_until_try > 0 {
             self.changes_until_try -= 1;
@@ -165,7 +164,7 @@ impl StateDb {
         }
     }
 
-    /// Writes pages and frees them again, so that they exist.
+    /// Adds free pages to the database by writing and dropping a filler table.
     fn keep_free_pages(&mut self) -> rusqlite::Result<()> {
         let pragma = |name| {
             let value = self
@@ -189,25 +188,25 @@ impl StateDb {
 
 impl Drop for StateDb {
     fn drop(&mut self) {
-        // What cannot be copied stays in the log for the next start.
+        // If the checkpoint fails, the data stays in the WAL for the next startup.
         if let Err(error) = self.merge_log() {
             tracing::debug!(%error, "the log of a database is not merged");
         }
     }
 }
 
-/// Makes durable what the write-ahead log of a database holds, before anything is built on it. `connection` is the first
-/// one to the database, and has changed nothing yet.
+/// Rewrites and syncs an existing WAL. `connection` must be the first connection to the database, and must not have
+/// written yet.
 ///
-/// After a failed sync the system's cache may hold what the disk does not. A start that trusted the log as it is read
-/// would copy half of it into the database after the next power cut.
+/// After a failed sync, the page cache may hold WAL frames that are not on disk. If they were trusted, the next power
+/// cut could leave the database with only part of them.
 pub fn write_log_again(connection: &Connection, database: &Path) -> rusqlite::Result<()> {
     let log = with_suffix(database, "-wal");
-    // A clean end leaves none.
+    // A clean shutdown leaves the WAL empty.
     if !fs::metadata(&log).is_ok_and(|log| log.len() > 0) {
         return Ok(());
     }
-    // Nobody else may write to it meanwhile.
+    // The transaction excludes other writers.
     let _alone = Transaction::new_unchecked(connection, TransactionBehavior::Immediate)?;
     files::durable::write_again(&log).map_err(of_io)
 }

@@ -1,4 +1,4 @@
-//! A file that holds nothing but space.
+//! A placeholder file that reserves disk space.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -7,23 +7,23 @@ use std::path::{Path, PathBuf};
 
 use crate::{ROOM_BYTES, with_suffix};
 
-/// More than the reserve of the store, which is free for a moment when a start renews it.
+/// The free space required to create the reserve. It exceeds the store's own reserve, which is briefly free while
+/// startup recreates it.
 const AMPLE_BYTES: u64 = 64 << 20;
-/// The unit in which the system counts blocks.
+/// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-/// Space beside a database, given up when a change needs it.
+/// The reserve file of a database, which is deleted when a change needs its space.
 #[derive(Debug)]
 pub(crate) struct Reserve {
     path: PathBuf,
-    /// The write-ahead log.
     log: PathBuf,
-    /// Whether this process has taken it.
+    /// True if this process has allocated the reserve.
     is_kept: bool,
 }
 
 impl Reserve {
-    /// The reserve of a database. What an earlier process has kept is still there.
+    /// Returns the reserve of a database. A reserve file from a previous process is kept.
     pub(crate) fn beside(database: &Path) -> Self {
         Self {
             path: with_suffix(database, "-reserve"),
@@ -32,11 +32,11 @@ impl Reserve {
         }
     }
 
-    /// Takes the blocks of the write-ahead log of an open database, if need be those of the reserve.
+    /// Preallocates the WAL of an open database, deleting the reserve if the space is needed.
     pub(crate) fn keep_log(&mut self) -> io::Result<()> {
-        // SQLite's locks are on the database itself, so this file can be opened and closed.
+        // SQLite locks only the database file, so opening and closing the WAL releases no lock.
         let log = match OpenOptions::new().write(true).open(&self.log) {
-            // There is none where SQLite keeps a rollback journal.
+            // There is no WAL if SQLite uses a rollback journal.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             log => log?,
         };
@@ -46,7 +46,7 @@ impl Reserve {
         }
     }
 
-    /// Takes the space, unless it is there, or others need what is left of a disk that is nearly full.
+    /// Allocates the reserve. On a nearly full disk no new reserve is created, because other files need the space.
     pub(crate) fn keep(&mut self) -> io::Result<()> {
         if self.is_kept {
             return Ok(());
@@ -59,13 +59,13 @@ impl Reserve {
         Ok(())
     }
 
-    /// Gives the space up. False if there was none.
+    /// Deletes the reserve. Returns false if there was none.
     pub(crate) fn release(&mut self) -> bool {
         self.is_kept = false;
         files::durable::free(&self.path).is_ok()
     }
 
-    /// Whether the disk, or what this user may have of it, is full.
+    /// Returns true if the disk is full or the quota is exceeded.
     pub(crate) fn has_no_room_beside(&self) -> bool {
         !files::durable::has_room(&self.probe(), ROOM_BYTES)
     }
@@ -84,13 +84,13 @@ fn take(path: &Path) -> io::Result<()> {
         .open(path)?;
     let taken = allocate(&file, files::durable::occupy);
     if taken.is_err() {
-        // Part of a reserve is of no use, and its blocks may be what is missing.
+        // Remove a partial reserve, whose blocks the next write may need.
         fs::remove_file(path)?;
     }
     taken
 }
 
-/// Gives a file its blocks. On a full disk xfs refuses that also to a file that has them all.
+/// Allocates the file's blocks unless it has them all. On a full disk XFS would fail even then.
 fn allocate(file: &File, how: fn(&File, u64) -> io::Result<()>) -> io::Result<()> {
     match file.metadata()?.blocks() * BLOCK_BYTES {
         ROOM_BYTES.. => Ok(()),

@@ -48,16 +48,16 @@ fn room_is_kept_in_the_database_its_log_and_beside_it() {
     assert_eq!(log.len(), 0, "the database is not whole without it");
 }
 
-/// Bytes that this thread has written with system calls.
+/// Returns the bytes that this thread has written with system calls.
 fn written() -> u64 {
     let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
     let count = counts.lines().find_map(|line| line.strip_prefix("wchar: "));
     count.unwrap().parse().unwrap()
 }
 
-/// After a failed sync the system may have read from its cache what the disk does not hold.
+/// After a failed sync, the page cache may hold data that is not on disk.
 #[test]
-fn a_log_that_a_crash_left_is_written_again_before_it_is_used() {
+fn the_wal_is_rewritten_after_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let mut database = make(&dir.path().join("state.db"));
     for _ in 0..50 {
@@ -87,7 +87,7 @@ fn a_change_that_fails_changes_nothing() {
     assert_eq!(rows(&database), 0);
 }
 
-/// What `max_page_count` refuses is refused with the code of a full disk.
+/// Exceeding `max_page_count` yields the same error code as a full disk.
 #[test]
 fn a_full_database_takes_changes_again_when_there_is_room() {
     let dir = tempfile::tempdir().unwrap();

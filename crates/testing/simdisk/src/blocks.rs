@@ -1,7 +1,7 @@
-//! The space that rewriting takes on a file system that never writes over a block.
+//! Models the space that overwrites need on copy-on-write file systems.
 //!
-//! btrfs puts every rewritten block in a new place and lets the old one go at the next sync. xfs writes
-//! in place, except for blocks that a reflink copy shares: those stay with the copy.
+//! btrfs writes every modified block to a new location, and frees the old block at the next sync. XFS overwrites in
+//! place, except for blocks shared with a reflink copy.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,35 +9,33 @@ use std::io;
 use super::tree::{FileNode, Inode, Node};
 use super::world::World;
 
-/// Bytes of one block.
 pub(super) const BLOCK_BYTES: u64 = 4096;
 
-/// What a file's blocks take beside its bytes.
+/// The copy-on-write state of a file's blocks.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Blocks {
-    /// Written since the last sync: rewritten in place until then.
+    /// Blocks written since the last sync. Until the next sync they are overwritten in place.
     fresh: BTreeSet<u64>,
-    /// Old blocks that the next sync lets go.
+    /// The number of old blocks that the next sync frees.
     held: u64,
-    /// Blocks that a copy of the file has too.
+    /// Blocks shared with the reflink copy.
     shared: BTreeSet<u64>,
 }
 
 impl Blocks {
-    /// Bytes of old blocks that are still there.
+    /// Returns the size of the old blocks that are not freed yet.
     pub(super) const fn held_bytes(&self) -> u64 {
         self.held * BLOCK_BYTES
     }
 
-    /// A sync was tried; what it was to let go is free.
-    pub(super) fn let_go(&mut self) {
+    /// Frees the old blocks after a sync, even a failed one.
+    pub(super) fn free_old(&mut self) {
         self.fresh.clear();
         self.held = 0;
     }
 }
 
 impl World {
-    /// Whether every rewritten block goes to a new place.
     pub(super) fn set_copy_on_write(&mut self, copies: bool) {
         self.copies_on_write = copies;
     }
@@ -46,7 +44,7 @@ impl World {
         self.copies_on_write || self.copied_blocks > 0
     }
 
-    /// Copies all files as `cp --reflink` does: the copies take no space until one side changes.
+    /// Creates a reflink copy of all files, which takes no space until a block changes.
     pub(super) fn copy_all_files(&mut self) {
         self.forget_copies();
         for inode in self.linked_inodes() {
@@ -58,7 +56,7 @@ impl World {
         }
     }
 
-    /// Removes the copies.
+    /// Removes the reflink copy.
     pub(super) fn forget_copies(&mut self) {
         self.copied_blocks = 0;
         for node in self.nodes.values_mut() {
@@ -68,13 +66,13 @@ impl World {
         }
     }
 
-    /// Bytes that only the copies still have.
+    /// Returns the size of the blocks that only the reflink copy still references.
     pub(super) fn copied_bytes<'a>(&self, linked: impl Iterator<Item = &'a FileNode>) -> u64 {
         let shared: u64 = linked.map(|file| file.blocks.shared.len() as u64).sum();
         self.copied_blocks.saturating_sub(shared) * BLOCK_BYTES
     }
 
-    /// How many of `len` bytes written at `position` find room.
+    /// Returns how many of `len` bytes written at `position` fit on the disk.
     pub(super) fn fitting(&self, inode: Inode, position: u64, len: u64) -> io::Result<u64> {
         let end = position.saturating_add(len);
         let file = self.file(inode)?;
@@ -96,8 +94,8 @@ impl World {
         Ok(at - position)
     }
 
-    /// Whether a file can be cut to `len`: the block in which it then ends is rewritten.
-    pub(super) fn can_cut(&self, inode: Inode, len: u64) -> io::Result<bool> {
+    /// Returns true if there is space to truncate a file to `len`, which rewrites its new last block.
+    pub(super) fn can_truncate(&self, inode: Inode, len: u64) -> io::Result<bool> {
         let file = self.file(inode)?;
         let rewrites = len < file.cached.len() as u64 && !len.is_multiple_of(BLOCK_BYTES);
         let needed = if rewrites {
@@ -112,7 +110,7 @@ impl World {
                 .is_none_or(|capacity| needed <= free(capacity)))
     }
 
-    /// Notes that `len` bytes at `position` are about to be written.
+    /// Accounts for a write of `len` bytes at `position`.
     pub(super) fn rewrite(&mut self, inode: Inode, position: u64, len: u64) -> io::Result<()> {
         let copies = self.copies_on_write;
         let file = self.file_mut(inode)?;
@@ -127,7 +125,7 @@ impl World {
         Ok(())
     }
 
-    /// Notes that a file is about to be cut to `len`.
+    /// Accounts for a truncation to `len`.
     pub(super) fn cut(&mut self, inode: Inode, len: u64) -> io::Result<()> {
         if len < self.file(inode)?.cached.len() as u64 && !len.is_multiple_of(BLOCK_BYTES) {
             self.rewrite(inode, len, 1)?;
@@ -141,7 +139,7 @@ impl World {
         self.copies_on_write || !file.blocks.shared.is_empty()
     }
 
-    /// Bytes that rewriting a block takes.
+    /// Returns the extra space needed to overwrite a block.
     fn copy_bytes(&self, file: &FileNode, block: u64) -> u64 {
         let exists = block * BLOCK_BYTES < file.cached.len() as u64;
         let moves = self.copies_on_write && exists && !file.blocks.fresh.contains(&block);

@@ -1,4 +1,4 @@
-//! What the operations on open files do.
+//! Operations on open files.
 
 use std::io;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl World {
             let fits = world.fitting(inode, position, op.len)?;
             let short = fits < op.len;
             if short {
-                // Some of it still fits, as it does on a real disk.
+                // Write the part that fits, as a real disk does.
                 let fits = tree::index(fits)?;
                 op.data = Arc::from(op.data.get(..fits).unwrap_or_default());
             }
@@ -76,14 +76,14 @@ impl World {
     pub(super) fn set_len(&mut self, inode: Inode, path: &Arc<str>, len: u64) -> io::Result<()> {
         self.operate_file(OpKind::SetLen, path, inode, len, |world, _| {
             world.need_room(inode, len)?;
-            if !world.can_cut(inode, len)? {
+            if !world.can_truncate(inode, len)? {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             world.cut(inode, len)?;
             let change = Change::SetLen(tree::index(len)?);
             let file = world.file_mut(inode)?;
             if len < file.cached.len() as u64 {
-                // Cutting a file gives back what was reserved past its new end.
+                // Truncation releases the preallocated space.
                 file.reserved = 0;
             }
             file.change(change);
@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    /// Up to which length a file can grow that would like to grow to `len`.
+    /// Returns the length, at most `len`, to which a file can grow.
     pub(super) fn room_for(&self, inode: Inode, len: u64) -> io::Result<u64> {
         let allocated = self.file(inode)?.allocated();
         let Some(capacity) = self.capacity.filter(|_| len > allocated) else {

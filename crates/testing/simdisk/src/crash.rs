@@ -1,4 +1,4 @@
-//! What a power cut leaves of the changes that no sync has covered.
+//! Decides which unsynced changes survive a power cut.
 
 use std::collections::BTreeMap;
 
@@ -8,24 +8,21 @@ use super::tree::{self, Change, DirNode, FileNode, Inode, Node, ROOT};
 
 const SECTOR_BYTES: usize = 512;
 
-/// How much of what was not synced is found afterwards. What was synced is always there.
+/// The fate of unsynced changes in a power cut. Synced changes always survive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Crash {
-    /// Nothing.
     LoseAll,
-    /// Everything.
     KeepAll,
-    /// Some sectors of every write, some names.
+    /// Random sectors of each write and random directory changes survive.
     Torn,
-    /// Some whole writes, regardless of their order, some names.
+    /// Random whole writes and directory changes survive, regardless of their order.
     Reordered,
 }
 
 impl Crash {
-    /// All of them.
     pub const ALL: [Self; 4] = [Self::LoseAll, Self::KeepAll, Self::Torn, Self::Reordered];
 
-    /// The word for it on a command line.
+    /// Returns the name used on the command line.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -37,7 +34,7 @@ impl Crash {
     }
 }
 
-/// The inodes found after the cut.
+/// Returns the inodes that exist after the power cut.
 pub(super) fn survivors(
     nodes: &BTreeMap<Inode, Node>,
     crash: Crash,
@@ -47,8 +44,7 @@ pub(super) fn survivors(
     let mut found = BTreeMap::new();
     let mut open = vec![ROOT];
     while let Some(inode) = open.pop() {
-        // A name on the disk may lead to an inode seen before only if it was renamed across
-        // directories; the first way to it is as good as the second.
+        // After a rename across directories, two entries may point to one inode. Visit it only once.
         let Some(node) = nodes.get(&inode).filter(|_| !found.contains_key(&inode)) else {
             continue;
         };
@@ -64,7 +60,7 @@ pub(super) fn survivors(
     found
 }
 
-/// How likely each unsynced change is to be found.
+/// The probability that an unsynced change survives.
 struct Odds {
     percent: u64,
     by_sector: bool,
@@ -75,7 +71,7 @@ impl Odds {
         let percent = match crash {
             Crash::LoseAll => 0,
             Crash::KeepAll => 100,
-            // Mostly lost, even, or mostly kept: each finds other mistakes.
+            // Each of these survival rates exposes different bugs.
             Crash::Torn | Crash::Reordered => [15, 50, 85]
                 .get(rng.below(3) as usize)
                 .copied()
@@ -111,7 +107,7 @@ impl Odds {
 
     fn tear(&self, bytes: &mut Vec<u8>, position: usize, data: &[u8], rng: &mut Rng) {
         let end = position.saturating_add(data.len());
-        // The new length may be on the disk before any of the bytes are.
+        // The new length may reach the disk before the data.
         if bytes.len() < end && rng.chance(self.percent) {
             bytes.resize(end, 0);
         }

@@ -10,7 +10,7 @@ use system::DiskFile;
 use super::tree::Inode;
 use super::{Machine, run};
 
-/// It stays readable and writable when its name is gone, as on a real disk.
+/// An open file, which stays usable after it is unlinked, as on a real disk.
 pub(super) struct SimFile {
     machine: Arc<Machine>,
     path: Arc<str>,

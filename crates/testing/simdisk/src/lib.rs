@@ -1,22 +1,21 @@
-//! A disk in memory that keeps exactly the promises of [`Disk`] and breaks everything else.
+//! An in-memory [`Disk`] that gives the trait's guarantees and nothing more.
 //!
-//! Every file has two contents: what a reader sees (the page cache) and what a power cut leaves
-//! (the durable bytes), and between them the list of changes not yet synced. Directories work the
-//! same way, name by name. [`SimDisk::crash`] builds the disk as it would be found afterwards.
+//! Each file has its cached contents, which readers see, its durable contents, which survive a power cut, and a list of
+//! unsynced changes. Directories work the same way. [`SimDisk::crash`] returns the disk as it would be after a power
+//! cut.
 //!
-//! Nothing here is random but by seed: the same calls on the same seed give the same bytes, errors
-//! and operation log.
+//! The disk is deterministic: the same seed and calls give the same bytes, errors and operation log.
 //!
-//! | what happens | how |
+//! | fault | API |
 //! |---|---|
-//! | unsynced writes are lost, torn by sector, or reach the disk out of order | [`Crash`] |
-//! | names come or go until their directory is synced | [`Crash`] |
-//! | an operation fails once; a failed sync forgets what was dirty | [`SimDisk::fail`] |
-//! | no space left, later lifted | [`SimDisk::set_capacity`] |
-//! | rewriting takes space too | [`SimDisk::set_copy_on_write`], [`SimDisk::copy_all_files`] |
-//! | bits rot | [`SimDisk::flip_bit`] |
-//! | syncs take long | [`SimDisk::set_sync_cost`], [`SimDisk::elapsed`] |
-//! | the machine is off from some operation on | [`SimDisk::crash_at`] |
+//! | unsynced writes are lost, torn by sector, or reordered | [`Crash`] |
+//! | unsynced directory changes are lost | [`Crash`] |
+//! | an operation fails once; a failed sync marks dirty pages as clean | [`SimDisk::fail`] |
+//! | the disk is full | [`SimDisk::set_capacity`] |
+//! | overwrites need space | [`SimDisk::set_copy_on_write`], [`SimDisk::copy_all_files`] |
+//! | bit rot | [`SimDisk::flip_bit`] |
+//! | slow syncs | [`SimDisk::set_sync_cost`], [`SimDisk::elapsed`] |
+//! | a power cut at a given operation | [`SimDisk::crash_at`] |
 
 mod blocks;
 mod bytes;
@@ -41,10 +40,10 @@ pub use oplog::{Op, OpKind};
 
 use self::world::World;
 
-/// Called after every operation that changes the disk, before its caller hears of it.
+/// A callback that runs after each modifying operation, before the operation returns.
 pub type Observer = Box<dyn FnMut(&SimDisk, &Op) + Send>;
 
-/// One process's view of a simulated disk; the lock it takes is its own and ends with it.
+/// One process's handle to a simulated disk. Dropping it releases its lock.
 pub struct SimDisk {
     machine: Arc<Machine>,
     process: u64,
@@ -53,12 +52,11 @@ pub struct SimDisk {
 /// The disk itself, shared by all handles and open files.
 struct Machine {
     world: Mutex<World>,
-    // Apart from the world, so that an observer may look at the disk while it is called.
+    // The observer has its own lock, so that it can inspect the disk.
     observer: Mutex<Option<Observer>>,
 }
 
 impl SimDisk {
-    /// An empty disk.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self::from_world(World::new(seed))
@@ -75,7 +73,7 @@ impl SimDisk {
         }
     }
 
-    /// The same disk as another process sees it: everything but the lock is shared.
+    /// Returns a handle for another process, which shares everything except the lock.
     #[must_use]
     pub fn another_process(&self) -> Self {
         let process = self.machine.world.lock().next_process();
@@ -85,110 +83,107 @@ impl SimDisk {
         }
     }
 
-    /// The disk as found after the power was cut now. This one is not changed.
+    /// Returns a new disk in the state after a power cut at this moment. This disk is unchanged.
     #[must_use]
     pub fn crash(&self, crash: Crash, seed: u64) -> Self {
         Self::from_world(self.machine.world.lock().after(crash, Rng::new(seed)))
     }
 
-    /// Cuts the power during operation `number`: it reaches the cache, and it and everything after
-    /// it returns an error.
+    /// Cuts the power during operation `number`. That operation reaches the cache but returns an error, as do all later
+    /// ones.
     pub fn crash_at(&self, number: u64) {
         self.machine.world.lock().crash_at(number);
     }
 
-    /// Lets one operation of this kind fail, after `skip` of them on paths that contain `part`.
+    /// Makes one operation of this kind on a path that contains `part` fail, after `skip` such operations succeed.
     pub fn fail(&self, kind: OpKind, part: &str, skip: u64) {
         self.machine.world.lock().fail(kind, part, skip);
     }
 
-    /// Forgets the failures still to come.
+    /// Cancels all pending failures.
     pub fn heal(&self) {
         self.machine.world.lock().heal();
     }
 
-    /// Whether a failure is still to come.
     #[must_use]
     pub fn has_faults(&self) -> bool {
         self.machine.world.lock().has_faults()
     }
 
-    /// The most bytes that all files together may take; `None` lifts the limit.
+    /// Limits the total size of all files. `None` removes the limit.
     pub fn set_capacity(&self, capacity: Option<u64>) {
         self.machine.world.lock().set_capacity(capacity);
     }
 
-    /// Bytes that all files together take, reserved ones included.
+    /// Returns the total size of all files, including preallocated space.
     #[must_use]
     pub fn used(&self) -> u64 {
         self.machine.world.lock().used()
     }
 
-    /// Whether a rewritten block goes to a new place, as on btrfs: it takes space until the next sync
-    /// of its file lets the old one go.
+    /// Enables copy-on-write, as on btrfs: an overwritten block takes extra space until the file's next sync.
     pub fn set_copy_on_write(&self, copies: bool) {
         self.machine.world.lock().set_copy_on_write(copies);
     }
 
-    /// Copies all files as `cp --reflink` does. From then on the first rewrite of each block takes
-    /// space, and removing a file frees nothing that the copy has too. Replaces an earlier copy.
+    /// Creates a reflink copy of all files, replacing any earlier one. Afterwards the first overwrite of each block
+    /// takes space, and removing a file frees no shared blocks.
     pub fn copy_all_files(&self) {
         self.machine.world.lock().copy_all_files();
     }
 
-    /// Removes that copy.
+    /// Removes the reflink copy.
     pub fn forget_copies(&self) {
         self.machine.world.lock().forget_copies();
     }
 
-    /// How long a sync takes from now on.
+    /// Sets the simulated duration of a sync.
     pub fn set_sync_cost(&self, cost: Duration) {
         self.machine.world.lock().set_sync_cost(cost);
     }
 
-    /// Simulated time spent on this disk.
+    /// Returns the simulated time spent in disk operations.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.machine.world.lock().elapsed()
     }
 
-    /// Turns one bit of a file over, on the disk and in the cache; false when there is no such bit.
+    /// Flips a bit of a file, on the disk and in the cache. Returns false if the bit does not exist.
     pub fn flip_bit(&self, path: &str, byte: u64, bit: u8) -> bool {
         self.machine.world.lock().flip_bit(path, byte, bit)
     }
 
-    /// Every file with its length, in the order of the paths.
+    /// Returns the path and length of each file, sorted by path.
     #[must_use]
     pub fn files(&self) -> Vec<(String, u64)> {
         self.machine.world.lock().files()
     }
 
-    /// What a reader sees of a file.
+    /// Returns the cached contents of a file.
     #[must_use]
     pub fn contents(&self, path: &str) -> Option<Vec<u8>> {
         self.machine.world.lock().contents(path)
     }
 
-    /// How many files are open whose names end like this, each as often as it is.
+    /// Counts the open handles of files whose paths end with `suffix`.
     #[must_use]
     pub fn open_files(&self, suffix: &str) -> usize {
         self.machine.world.lock().open_files(suffix)
     }
 
-    /// How many operations there were: the number of the next one.
+    /// Returns the number of operations so far, which is also the number of the next one.
     #[must_use]
     pub fn op_count(&self) -> u64 {
         self.machine.world.lock().op_count()
     }
 
-    /// The operation log from operation `from` on.
+    /// Returns the operation log, starting at operation `from`.
     #[must_use]
     pub fn ops_since(&self, from: u64) -> Vec<Op> {
         self.machine.world.lock().ops_since(from)
     }
 
-    /// Has `observer` called after every operation that changes the disk, in place of the last one.
-    /// It may look at the disk and copy it, and must not do operations on it.
+    /// Sets or clears the observer. It may inspect or copy the disk, but must not call [`Disk`] operations on it.
     pub fn observe(&self, observer: Option<Observer>) {
         *self.machine.observer.lock() = observer;
     }
@@ -202,7 +197,7 @@ impl SimDisk {
     }
 }
 
-/// Runs one operation and shows it to the observer.
+/// Runs one operation and notifies the observer.
 fn run<T>(
     machine: &Arc<Machine>,
     operate: impl FnOnce(&mut World) -> io::Result<T>,
@@ -214,7 +209,7 @@ fn run<T>(
         (result, world.changed_since(before))
     };
     if let (Some(op), Some(observer)) = (op, machine.observer.lock().as_mut()) {
-        // A handle for the call only, as a process that can hold no lock.
+        // Use a process id that holds no lock, because dropping the handle unlocks.
         let view = SimDisk {
             machine: Arc::clone(machine),
             process: u64::MAX,

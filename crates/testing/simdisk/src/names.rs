@@ -1,4 +1,4 @@
-//! What the operations on names do.
+//! Operations on directories and paths.
 
 use std::io;
 use std::sync::Arc;

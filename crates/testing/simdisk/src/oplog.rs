@@ -1,81 +1,64 @@
-//! What was done to the disk, so that invariants can be checked by joining it with the acks.
+//! The log of disk operations, which tests compare with acknowledgements to check invariants.
 
 use std::fmt;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-/// One operation.
 #[derive(Debug, Clone)]
 pub struct Op {
     /// Counted from 0.
     pub number: u64,
-    /// What it was.
     pub kind: OpKind,
-    /// On which path; of a file, the one it was opened by.
+    /// The path. For an operation on an open file, the path by which it was opened.
     pub path: Arc<str>,
     /// The new path of a rename.
     pub to: Option<Arc<str>>,
-    /// The file or directory, whatever its name is now; 0 is the root, and of a failed look-up.
+    /// The inode, which is stable across renames. It is 0 for the root and for a failed lookup.
     pub inode: u64,
-    /// Where in the file it began; the length asked for, of a reserve or a set-length.
+    /// The file position, or the requested length for `Reserve` and `SetLen`.
     pub position: u64,
-    /// The bytes written, empty but for a write.
+    /// The written bytes; empty for other operations.
     pub data: Arc<[u8]>,
-    /// How many bytes were read or written.
+    /// The number of bytes read or written.
     pub len: u64,
-    /// The error that its caller heard of.
+    /// The error returned to the caller.
     pub error: Option<ErrorKind>,
 }
 
 impl Op {
-    /// Whether its caller heard of success.
     #[must_use]
     pub const fn ok(&self) -> bool {
         self.error.is_none()
     }
 }
 
-/// What can be done to a disk.
+/// The methods of `Disk` and `DiskFile`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OpKind {
-    /// `Disk::open`
     Open,
-    /// `Disk::create`
     Create,
-    /// `Disk::list`
     List,
-    /// `Disk::create_dir`
     CreateDir,
-    /// `Disk::remove`
     Remove,
-    /// `Disk::remove_dir`
     RemoveDir,
-    /// `Disk::rename`
     Rename,
-    /// `Disk::sync_dir`
     SyncDir,
-    /// `Disk::lock`
     Lock,
-    /// `DiskFile::read_at`
     Read,
-    /// `DiskFile::write_at`
     Write,
-    /// `DiskFile::reserve`
     Reserve,
-    /// `DiskFile::set_len`
     SetLen,
-    /// `DiskFile::sync_data`
     Sync,
 }
 
 impl OpKind {
-    /// Whether the disk is another after it.
+    /// Returns true if the operation modifies the disk.
     #[must_use]
     pub const fn changes(self) -> bool {
         !matches!(self, Self::Open | Self::List | Self::Lock | Self::Read)
     }
 
-    /// The word for it in a trace.
+    /// Returns the name used in traces.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -97,7 +80,7 @@ impl OpKind {
     }
 }
 
-/// One line of a trace, such as `12 write journal/3 4096+8192 ok`.
+/// Writes one line of a trace, such as `12 write journal/3 4096+8192 ok`.
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.number, self.kind.as_str(), self.path)?;

@@ -20,7 +20,7 @@ fn contents(disk: &SimDisk, path: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn what_is_synced_is_found_after_every_crash() {
+fn synced_data_survives_every_crash() {
     let disk = disk_with("a", b"durable");
     for crash in Crash::ALL {
         for seed in 0..20 {
@@ -113,7 +113,7 @@ fn a_failed_sync_makes_nothing_durable_even_when_tried_again() {
 }
 
 #[test]
-fn a_fault_strikes_once_where_it_was_told_to() {
+fn a_fault_fires_once_on_the_matching_path() {
     let disk = disk_with("a", b"x");
     write(&disk, "b", b"x");
     disk.fail(OpKind::Read, "b", 1);
@@ -156,7 +156,7 @@ fn a_full_disk_refuses_growth_only_and_recovers() {
 }
 
 #[test]
-fn the_lock_is_one_process_s_and_ends_with_it() {
+fn the_lock_is_exclusive_and_released_on_drop() {
     let disk = SimDisk::new(1);
     let (first, second) = (disk.another_process(), disk.another_process());
     first.lock("lock").unwrap();
@@ -169,7 +169,7 @@ fn the_lock_is_one_process_s_and_ends_with_it() {
 }
 
 #[test]
-fn after_the_power_cut_nothing_answers() {
+fn all_operations_fail_after_a_power_cut() {
     let disk = disk_with("a", b"old");
     let file = disk.open("a").unwrap();
     disk.crash_at(disk.op_count() + 1);
@@ -225,7 +225,7 @@ fn the_observer_and_the_log_see_every_change() {
 }
 
 #[test]
-fn rewriting_takes_space_until_the_next_sync_where_blocks_are_never_written_over() {
+fn copy_on_write_takes_space_until_the_next_sync() {
     let disk = disk_with("a", &[0; 8192]);
     disk.set_copy_on_write(true);
     disk.set_capacity(Some(8192 + 4096));
@@ -246,7 +246,7 @@ fn rewriting_takes_space_until_the_next_sync_where_blocks_are_never_written_over
 }
 
 #[test]
-fn what_a_copy_shares_takes_space_once_and_for_good() {
+fn overwriting_a_reflinked_block_takes_space_once() {
     let disk = disk_with("a", &[0; 8192]);
     write(&disk, "b", &[0; 4096]);
     disk.copy_all_files();

@@ -1,4 +1,4 @@
-//! Files and directories, each as a reader sees it, as a power cut leaves it, and what lies between.
+//! Files and directories, each with its cached state, its durable state and its unsynced changes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,20 +6,17 @@ use std::sync::Arc;
 
 use super::blocks::Blocks;
 
-/// A file or directory, whatever it is called.
 pub(super) type Inode = u64;
 
 /// The inode of the data directory itself.
 pub(super) const ROOT: Inode = 0;
 
-/// What an inode is.
 #[derive(Debug, Clone)]
 pub(super) enum Node {
     File(FileNode),
     Dir(DirNode),
 }
 
-/// A file's bytes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct FileNode {
     pub(super) cached: Vec<u8>,
@@ -29,7 +26,6 @@ pub(super) struct FileNode {
     pub(super) blocks: Blocks,
 }
 
-/// A directory's names.
 #[derive(Debug, Clone, Default)]
 pub(super) struct DirNode {
     pub(super) cached: BTreeMap<String, Inode>,
@@ -37,14 +33,14 @@ pub(super) struct DirNode {
     pub(super) pending: Vec<NameChange>,
 }
 
-/// One change of a file that no sync has covered.
+/// An unsynced change to a file.
 #[derive(Debug, Clone)]
 pub(super) enum Change {
     Write { position: usize, data: Arc<[u8]> },
     SetLen(usize),
 }
 
-/// One change of a directory that no sync has covered; a rename within it is both at once.
+/// An unsynced change to a directory. A rename within the directory removes and adds atomically.
 #[derive(Debug, Clone)]
 pub(super) struct NameChange {
     pub(super) removed: Option<String>,
@@ -52,7 +48,7 @@ pub(super) struct NameChange {
 }
 
 impl FileNode {
-    /// A file with these durable bytes.
+    /// Creates a file with these durable bytes.
     pub(super) fn found(durable: Vec<u8>) -> Self {
         Self {
             cached: durable.clone(),
@@ -61,12 +57,12 @@ impl FileNode {
         }
     }
 
-    /// Bytes that it takes on the disk.
+    /// Returns the disk space that the file takes.
     pub(super) fn allocated(&self) -> u64 {
         self.reserved.max(self.cached.len() as u64)
     }
 
-    /// Changes what readers see, and remembers it until the next sync.
+    /// Applies a change to the cached state, and queues it for the next sync.
     pub(super) fn change(&mut self, change: Change) {
         change.apply(&mut self.cached);
         self.pending.push(change);
@@ -74,16 +70,16 @@ impl FileNode {
 
     /// Makes every change durable.
     pub(super) fn sync(&mut self) {
-        self.blocks.let_go();
+        self.blocks.free_old();
         for change in self.pending.drain(..) {
             change.apply(&mut self.durable);
         }
     }
 
-    /// Fails as a disk does: some changes made it (`kept` says which), and all count as clean now.
-    /// With `drop_cache` readers see the disk again; without it they see what is not there.
+    /// Simulates a failed sync: the changes selected by `kept` become durable, and all are marked clean. With
+    /// `drop_cache`, readers then see the durable state; otherwise they still see the lost changes.
     pub(super) fn fail_sync(&mut self, drop_cache: bool, mut kept: impl FnMut() -> bool) {
-        self.blocks.let_go();
+        self.blocks.free_old();
         for change in self.pending.drain(..).filter(|_| kept()) {
             change.apply(&mut self.durable);
         }
@@ -94,7 +90,7 @@ impl FileNode {
 }
 
 impl DirNode {
-    /// A directory with these durable names.
+    /// Creates a directory with these durable entries.
     pub(super) fn found(durable: BTreeMap<String, Inode>) -> Self {
         Self {
             cached: durable.clone(),
@@ -103,7 +99,7 @@ impl DirNode {
         }
     }
 
-    /// Changes what readers see, and remembers it until the next sync.
+    /// Applies a change to the cached state, and queues it for the next sync.
     pub(super) fn change(&mut self, change: NameChange) {
         change.apply(&mut self.cached);
         self.pending.push(change);
@@ -118,7 +114,6 @@ impl DirNode {
 }
 
 impl Change {
-    /// Does it to `bytes`.
     pub(super) fn apply(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Write { position, data } => write(bytes, *position, data),
@@ -128,7 +123,6 @@ impl Change {
 }
 
 impl NameChange {
-    /// Does it to `names`.
     pub(super) fn apply(&self, names: &mut BTreeMap<String, Inode>) {
         if let Some(name) = &self.removed {
             names.remove(name);
@@ -139,7 +133,7 @@ impl NameChange {
     }
 }
 
-/// Writes `data` at `position`, filling what lies before it with zeros.
+/// Writes `data` at `position`, zero-filling any gap before it.
 pub(super) fn write(bytes: &mut Vec<u8>, position: usize, data: &[u8]) {
     let end = position.saturating_add(data.len());
     if bytes.len() < end {
@@ -150,18 +144,18 @@ pub(super) fn write(bytes: &mut Vec<u8>, position: usize, data: &[u8]) {
     }
 }
 
-/// The directory part and the last name of a path.
+/// Splits a path into its directory and its last component.
 pub(super) fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }
 
-/// The names of a path; none for the data directory itself.
+/// Returns the components of a path.
 pub(super) fn names(path: &str) -> impl Iterator<Item = &str> {
     path.split('/')
         .filter(|name| !name.is_empty() && *name != ".")
 }
 
-/// A position or length as an index; simulated files never come near the limit.
+/// Converts a position or length to an index.
 pub(super) fn index(value: u64) -> io::Result<usize> {
     usize::try_from(value).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))
 }

@@ -1,4 +1,4 @@
-//! The state behind all handles of a simulated disk, and what every operation does to it.
+//! The state shared by all handles of a simulated disk, and fault injection.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,31 +23,30 @@ pub(super) struct World {
     faults: Vec<Fault>,
     off_at: Option<u64>,
     pub(super) capacity: Option<u64>,
-    /// Every rewritten block goes to a new place.
     pub(super) copies_on_write: bool,
-    /// Blocks that the copy of all files has.
+    /// The number of blocks in the reflink copy.
     pub(super) copied_blocks: u64,
-    /// How often each file is open, by its path.
+    /// The number of open handles per path.
     open: BTreeMap<Arc<str>, usize>,
     sync_cost: Duration,
     elapsed: Duration,
     rng: Rng,
 }
 
-/// A failure still to come.
+/// A pending injected failure.
 struct Fault {
     kind: OpKind,
     part: String,
     skip: u64,
 }
 
-/// What the world does with an operation, before the operation itself has a say.
+/// The outcome of fault injection for an operation.
 enum Verdict {
-    Go,
-    /// It fails as hardware does.
+    Proceed,
+    /// The operation fails with an I/O error.
     Fail,
-    /// It takes effect, and nobody hears of it.
-    GoUnheard,
+    /// The power fails during the operation: it takes effect, but returns an error.
+    Interrupted,
     /// The machine is off.
     Off,
 }
@@ -77,9 +76,9 @@ impl World {
         }
     }
 
-    // -- the experimenter's side ---------------------------------------------
+    // -- test controls -------------------------------------------------------
 
-    /// The world after a power cut: no faults, no lock, no limit, no copies.
+    /// Returns the state after a power cut, without pending faults, lock, capacity limit or reflink copy.
     pub(super) fn after(&self, crash: Crash, mut rng: Rng) -> Self {
         let nodes = crash::survivors(&self.nodes, crash, &mut rng);
         Self {
@@ -145,7 +144,7 @@ impl World {
         self.log.get(from..).unwrap_or_default().to_vec()
     }
 
-    /// The operation logged since the log had `count` entries, if it changed the disk.
+    /// Returns the operation logged after the first `count`, if it modified the disk.
     pub(super) fn changed_since(&self, count: u64) -> Option<Op> {
         self.log
             .last()
@@ -205,7 +204,7 @@ impl World {
 
     // -- the tree as a whole -------------------------------------------------
 
-    /// Every file and directory that has a name.
+    /// Returns all inodes that are reachable from the root.
     pub(super) fn linked_inodes(&self) -> Vec<Inode> {
         let mut found = vec![ROOT];
         let mut at = 0;
@@ -218,7 +217,7 @@ impl World {
         found
     }
 
-    /// Every file that has a name, by its path.
+    /// Returns all reachable files by path.
     fn linked(&self) -> BTreeMap<String, &FileNode> {
         let mut files = BTreeMap::new();
         let mut open = vec![(String::new(), ROOT)];
@@ -272,10 +271,10 @@ impl World {
         let result = match self.verdict(&op) {
             Verdict::Off => return Err(off()),
             Verdict::Fail => self.fail_op(&mut op, effect),
-            Verdict::Go => effect(self, &mut op),
-            // A sync that nobody hears of is left to the crash: what was dirty may be kept or not.
-            Verdict::GoUnheard if syncs => Err(off()),
-            Verdict::GoUnheard => effect(self, &mut op).and_then(|_| Err(off())),
+            Verdict::Proceed => effect(self, &mut op),
+            // An interrupted sync does nothing here. The crash decides which dirty data survives.
+            Verdict::Interrupted if syncs => Err(off()),
+            Verdict::Interrupted => effect(self, &mut op).and_then(|_| Err(off())),
         };
         op.error = result.as_ref().err().map(io::Error::kind);
         self.log.push(op);
@@ -287,7 +286,7 @@ impl World {
             return Verdict::Off;
         }
         if self.off_at == Some(op.number) {
-            return Verdict::GoUnheard;
+            return Verdict::Interrupted;
         }
         let matching = |fault: &&mut Fault| fault.kind == op.kind && op.path.contains(&fault.part);
         let mut due = false;
@@ -295,12 +294,12 @@ impl World {
             due |= fault.skip == 0;
             fault.skip = fault.skip.wrapping_sub(1);
         }
-        // One that has struck stands at the largest number, which no fault is made with.
+        // A fault that has fired has wrapped around to `u64::MAX`.
         self.faults.retain(|fault| fault.skip != u64::MAX);
-        if due { Verdict::Fail } else { Verdict::Go }
+        if due { Verdict::Fail } else { Verdict::Proceed }
     }
 
-    /// A failed sync forgets what was dirty; anything else may have taken effect all the same.
+    /// Fails an operation. A failed sync loses some dirty data, and a failed write may still take effect.
     fn fail_op<T>(
         &mut self,
         op: &mut Op,

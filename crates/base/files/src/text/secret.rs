@@ -26,18 +26,13 @@ pub enum Exposed {
         "every user of this machine may use the file (mode {mode:04o}): run chmod 600 on it; \
          for a Kubernetes secret set defaultMode to 0440"
     )]
-    ToAll {
-        mode: u32,
-    },
+    ToAll { mode: u32 },
     /// A group that the process does not belong to.
     #[error(
         "group {group} may use the file (mode {mode:04o}), and this process does not belong to that \
          group: run chmod 600 on it; for a Kubernetes secret set fsGroup"
     )]
-    ToGroup {
-        mode: u32,
-        group: u32,
-    },
+    ToGroup { mode: u32, group: u32 },
     /// A user or a group in the file's ACL.
     #[error(
         "the file's access control list lets {kind} {id} use it, and this process does not run as that {kind}: run \

@@ -10,10 +10,7 @@ use crate::reader::ReadFault;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BatchError {
     #[error("the batch needs {needed} bytes, there are {found}")]
-    Truncated {
-        needed: usize,
-        found: usize,
-    },
+    Truncated { needed: usize, found: usize },
     /// More bytes follow where exactly one batch was expected.
     #[error("{0} bytes follow the batch")]
     TrailingBytes(usize),
@@ -24,14 +21,9 @@ pub enum BatchError {
     #[error("batch format {0} is not supported, only 2 is")]
     BadMagic(u8),
     #[error("the batch says its checksum is {stored:08x}, its bytes have {computed:08x}")]
-    Crc {
-        stored: u32,
-        computed: u32,
-    },
+    Crc { stored: u32, computed: u32 },
     #[error("the batch has {bytes} bytes, at most {max} are allowed", max = BATCH_BYTES_MAX)]
-    TooLarge {
-        bytes: usize,
-    },
+    TooLarge { bytes: usize },
     #[error("the batch has {0} records, at most {max} are allowed", max = BATCH_RECORDS_MAX)]
     TooManyRecords(u32),
     #[error("the batch has unknown attributes: {0:016b}")]

@@ -1,4 +1,4 @@
-//! The disk of this machine, through the system calls that the log's promises rest on.
+//! [`Disk`] on the local file system.
 
 mod direct;
 mod file;
@@ -23,20 +23,18 @@ use self::direct::Staging;
 use self::file::RealFile;
 use self::shortage::with_descriptor;
 
-/// A data directory of this machine.
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    /// Held open, because closing a file gives its lock up.
+    /// Lock files stay open, because closing one releases its lock.
     locks: Mutex<Vec<File>>,
     staging: Arc<Staging>,
     platform: &'static dyn Platform,
 }
 
 impl RealDisk {
-    /// Opens the data directory at `path`, and makes it when there is none, for its owner only.
-    ///
-    /// A path that leads to something else, or nowhere, is refused with what is wrong with it.
+    /// Opens the data directory at `path`, creating it with mode 0700 if it is missing. Fails if the path is a file or
+    /// a dangling symbolic link.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
         let path = path.as_ref();
         let root = directory(path).map_err(|source| StoreError::Io {
@@ -67,7 +65,7 @@ impl RealDisk {
     }
 }
 
-/// Names the file in an error, above all where permission is denied.
+/// Adds the path to a "permission denied" error.
 fn naming(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| match error.kind() {
         kind @ ErrorKind::PermissionDenied => {
@@ -77,7 +75,7 @@ fn naming(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     }
 }
 
-/// The directory's own path without links, so that a link changed later changes nothing.
+/// Returns the canonical path of the directory, so that later changes to symbolic links have no effect.
 fn directory(path: &Path) -> io::Result<PathBuf> {
     match fs::metadata(path) {
         Ok(found) if found.is_dir() => path.canonicalize(),
@@ -85,7 +83,7 @@ fn directory(path: &Path) -> io::Result<PathBuf> {
             ErrorKind::NotADirectory,
             "it is a file, not a directory",
         )),
-        // Something has the name, but leads nowhere: a link to nothing. Making it would surprise.
+        // Report a dangling symbolic link instead of creating its target.
         Err(error) if error.kind() == ErrorKind::NotFound && path.is_symlink() => Err(
             io::Error::new(ErrorKind::NotFound, "it is a symbolic link to nothing"),
         ),
@@ -94,7 +92,7 @@ fn directory(path: &Path) -> io::Result<PathBuf> {
     }
 }
 
-/// Makes the directory with its parents, and their names durable.
+/// Creates the directory and its parents, and syncs the new directory entries.
 fn make_directory(path: &Path) -> io::Result<PathBuf> {
     let made = missing(path);
     fs::DirBuilder::new()
@@ -108,7 +106,7 @@ fn make_directory(path: &Path) -> io::Result<PathBuf> {
     Ok(root)
 }
 
-/// How many directories of a path are still to be made.
+/// Counts the directories in `path` that do not exist yet.
 fn missing(path: &Path) -> usize {
     path.ancestors()
         .take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists())
@@ -154,11 +152,11 @@ impl Disk for RealDisk {
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
-        absent_is_fine(fs::remove_file(self.at(path)))
+        ignore_not_found(fs::remove_file(self.at(path)))
     }
 
     fn remove_dir(&self, dir: &str) -> io::Result<()> {
-        absent_is_fine(with_descriptor(|| fs::remove_dir_all(self.at(dir))))
+        ignore_not_found(with_descriptor(|| fs::remove_dir_all(self.at(dir))))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -200,7 +198,7 @@ impl Disk for RealDisk {
         let found = rustix::fs::statvfs(&self.root)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         let used = found.f_blocks.saturating_sub(found.f_bfree);
-        // Some network file systems have no sizes at all.
+        // Some network file systems report no sizes.
         Ok((found.f_blocks > 0).then(|| DiskSpace {
             used_bytes: bytes(used),
             free_bytes: bytes(found.f_bavail),
@@ -227,8 +225,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Runs `work` in `count` threads at once, this one among them, or in as many as the system gives;
-/// the first error wins.
+/// Runs `work` on up to `count` threads, including the calling thread. Returns the first error.
 fn in_threads(count: usize, work: impl Fn() -> io::Result<()> + Sync) -> io::Result<()> {
     std::thread::scope(|scope| {
         let start = |_| Builder::new().spawn_scoped(scope, &work).ok();
@@ -244,7 +241,7 @@ fn in_threads(count: usize, work: impl Fn() -> io::Result<()> + Sync) -> io::Res
     })
 }
 
-/// A link in place of a file is never followed: the log reads and writes its own files only.
+/// Returns open options that never follow a symbolic link, so that the log touches only its own files.
 fn options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options
@@ -254,7 +251,7 @@ fn options() -> OpenOptions {
     options
 }
 
-fn absent_is_fine(result: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         other => other,

@@ -1,4 +1,4 @@
-//! Groups that are on disk in the journal and not yet in segments.
+//! The flush backlog: groups that are durable in the journal but not yet written to segments.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,64 +6,65 @@ use std::sync::Arc;
 use super::group::JournalPosition;
 use super::partition::Partition;
 
-/// One such group.
-pub(super) struct Committed {
+/// A committed group that waits to be flushed.
+pub(super) struct CommittedGroup {
     pub(super) sequence: u64,
-    /// Where the group after it stands, if it is in the same file.
+    /// The position after the group. The next group starts there, or in another file.
     pub(super) end: JournalPosition,
-    /// Bytes of its frames.
+    /// The total size of the group's frames.
     pub(super) bytes: usize,
-    /// Partitions that it appended to; one may be here more than once.
+    /// The partitions that the group appended to, possibly with duplicates.
     pub(super) partitions: Vec<Arc<Partition>>,
 }
 
-/// All of them, oldest first.
+/// The unflushed groups, oldest first.
 #[derive(Default)]
 pub(super) struct Backlog {
-    pub(super) groups: VecDeque<Committed>,
+    pub(super) groups: VecDeque<CommittedGroup>,
     pub(super) bytes: usize,
-    /// Of the first groups, which are being flushed: what is in segments already, and not in `bytes` any more.
+    /// Bytes that the running flush has already written and subtracted from `bytes`, although their groups are still
+    /// listed.
     flushed_early: usize,
-    /// The next group waits until there is less.
+    /// True while the commit step is blocked because the backlog is too large.
     commit_waits: bool,
 }
 
 impl Backlog {
-    /// Returns how many bytes there are now.
-    pub(super) fn push(&mut self, group: Committed) -> usize {
+    /// Adds a group, and returns the new size of the backlog in bytes.
+    pub(super) fn push(&mut self, group: CommittedGroup) -> usize {
         self.bytes += group.bytes;
         self.groups.push_back(group);
         self.bytes
     }
 
-    /// Whether a group up to `sequence` waits to be flushed.
+    /// Returns true if any group up to `sequence` is unflushed.
     pub(super) fn waits_up_to(&self, sequence: u64) -> bool {
         let first = self.groups.front();
         first.is_some_and(|group| group.sequence <= sequence)
     }
 
-    /// How many bytes there may still be of `most`; `None` if fewer than `wanted`, and then the next ones to flush
-    /// say that the commit step can go on. An empty backlog takes anything.
+    /// Returns the bytes left below the limit `most`. If that is less than `wanted`, returns `None` and records that
+    /// the commit step is blocked. An empty backlog never blocks.
     pub(super) fn room(&mut self, most: usize, wanted: usize) -> Option<usize> {
         let room = most.saturating_sub(self.bytes);
         self.commit_waits = self.bytes > 0 && room < wanted;
         (!self.commit_waits).then_some(room)
     }
 
-    /// These bytes are in segments, though others of their groups may not be. Returns whether a commit waits for that.
+    /// Subtracts the bytes of a partial flush. Returns true if the commit step must be woken.
     pub(super) fn flushed_some(&mut self, bytes: usize) -> bool {
         self.flushed_early += bytes;
         self.bytes = self.bytes.saturating_sub(bytes);
         std::mem::take(&mut self.commit_waits)
     }
 
-    /// Forgets the groups up to `sequence`, which are flushed. Returns whether a commit waits for that.
+    /// Removes the flushed groups up to `sequence`. Returns true if the commit step must be woken.
     pub(super) fn flushed(&mut self, sequence: u64) -> bool {
         let mut bytes = 0;
         while let Some(group) = self.groups.pop_front_if(|group| group.sequence <= sequence) {
             bytes += group.bytes;
         }
-        // What was dropped or cut meanwhile was not flushed.
+        // Batches of dropped or truncated partitions were never flushed, so subtract the groups' full size.
         self.bytes = (self.bytes + std::mem::take(&mut self.flushed_early)).saturating_sub(bytes);
         std::mem::take(&mut self.commit_waits)
     }

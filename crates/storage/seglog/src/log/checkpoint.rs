@@ -1,8 +1,7 @@
-//! The third step: makes durable what is flushed, says so, and frees the journal behind it.
+//! The checkpoint step: syncs the flushed segments, records their ends, and frees journal files.
 //!
-//! The order is the safety: segments are synced, then a checkpoint that names their durable ends is
-//! written, synced and renamed, in two copies, then the directory is synced; only then are journal
-//! files used again and dropped files removed.
+//! Crash safety depends on the order. First the segments are synced. Then two copies of the checkpoint are written,
+//! synced and renamed, and the directory is synced. Only then are journal files reused and obsolete files removed.
 
 mod table;
 
@@ -13,76 +12,74 @@ use std::sync::atomic::Ordering;
 
 use crate::{Disk, DiskFile, StoreError};
 
-use super::flush::{Flushing, write_index};
+use super::flush::{FlushState, write_index};
 use super::partition::{Partition, State};
 use super::poison::Failure;
-use super::retain::Removable;
+use super::retain::RemovableFiles;
 use super::{Log, Progress};
 
 pub(super) use table::{PartitionRow, SegmentRow, Table};
 
-/// Two copies, so that one flipped bit does not cost the whole store.
+/// The checkpoint is stored twice, so that one flipped bit does not destroy the store.
 pub(super) const COPIES: [&str; 2] = ["checkpoint", "checkpoint.copy"];
-/// At most this share of the files that may be written to stays open behind a checkpoint.
+/// Synced files stay open after a checkpoint only if they use at most one part in this many of the open-file budget.
 const WARM_SHARE: usize = 4;
-/// Files synced at the same time. A commit's own sync waits for what the disk has to write for these.
+/// Concurrent segment syncs. The number is low because they delay the journal's sync.
 const SYNCS_AT_ONCE: usize = 2;
-/// The same while somebody waits for the checkpoint. The sync of a growing file also waits for its inode, or for a
-/// commit of the file system's own journal, which all that wait share.
+/// Concurrent segment syncs while a caller or commit waits for the checkpoint. Syncing a growing file waits for a
+/// commit of the file system's journal, which concurrent syncs share.
 const SYNCS_AT_ONCE_MAX: usize = 64;
-/// More than any number of partitions and segments takes.
+/// A sanity limit, far above the size of any real checkpoint.
 const CHECKPOINT_BYTES_MAX: u64 = 1 << 31;
 
-/// What the last checkpoint said.
-pub(super) struct Checkpointing {
+/// The state of the last checkpoint.
+pub(super) struct CheckpointState {
     pub(super) generation: u64,
     pub(super) journal: u64,
-    /// Sequence of the first group that it does not cover.
+    /// The sequence number of the first group that the checkpoint does not cover.
     pub(super) next_sequence: u64,
-    /// Files that it synced, and how much of each. They stay in the system's cache until the next
-    /// one, for readers that are a little behind.
-    pub(super) warm: Vec<Warm>,
+    /// The files that the checkpoint synced. They stay in the page cache until the next checkpoint, for readers that
+    /// lag slightly.
+    pub(super) warm: Vec<CachedFile>,
 }
 
-/// A file, and how much of it is synced.
-pub(super) struct Warm {
+/// A synced segment file and its synced length.
+pub(super) struct CachedFile {
     file: Arc<dyn DiskFile>,
     bytes: u64,
 }
 
-/// How a checkpoint is written.
+/// The condition for writing a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Save {
-    /// If there is anything new.
+pub(super) enum CheckpointMode {
     IfChanged,
-    /// In any case.
     Always,
-    /// In any case, as the last one: nothing will be written any more.
+    /// Always, and marked as a clean shutdown.
     Closing,
 }
 
-/// What a checkpoint says, and what has to be synced before.
+/// The contents of a checkpoint, and the files to sync before it is written.
 struct Snapshot {
     table: Table,
     files: Vec<Arc<dyn DiskFile>>,
-    /// Those of them that stay.
-    warm: Vec<Warm>,
+    /// The files that stay open and cached afterwards.
+    warm: Vec<CachedFile>,
     names: BTreeSet<String>,
-    removable: Removable,
+    removable: RemovableFiles,
 }
 
 impl Log {
-    /// Syncs what is flushed, writes a checkpoint if there is anything new, and frees the journal
-    /// files that it covers. `Blocked` when the disk is full.
+    /// Syncs the flushed segments, writes a checkpoint if anything changed, and frees the journal files that it covers.
+    /// Returns `Blocked` if the disk is full.
     pub fn checkpoint_step(&self) -> Progress {
-        self.save(Save::IfChanged)
+        self.save(CheckpointMode::IfChanged)
     }
 
-    pub(super) fn save(&self, save: Save) -> Progress {
+    pub(super) fn save(&self, save: CheckpointMode) -> Progress {
         self.save_after(&mut self.checkpointing.lock(), save)
     }
 
-    pub(super) fn save_after(&self, last: &mut Checkpointing, save: Save) -> Progress {
+    pub(super) fn save_after(&self, last: &mut CheckpointState, save: CheckpointMode) -> Progress {
         if self.poison.is_set() {
             return Progress::Idle;
         }
@@ -94,7 +91,7 @@ impl Log {
         }
         let table = snapshot.table.encode();
         let written = write_copies(self, &table);
-        // They are synced, whatever becomes of the checkpoint.
+        // The segments are synced even if writing the checkpoint failed.
         drop(snapshot.files);
         for cold in std::mem::replace(&mut last.warm, snapshot.warm) {
             cold.file.forget(cold.bytes);
@@ -114,8 +111,8 @@ impl Log {
         self.remove(snapshot.removable);
         let mut journal = self.journal.lock();
         journal.checkpointed(table.len() as u64);
-        // What cannot be removed is only space.
-        let _space = journal.fit_disk(last.next_sequence);
+        // A failed removal only wastes space.
+        let _space = journal.shrink_to_disk(last.next_sequence);
         drop(journal);
         self.renew_shared_reserve(last);
         self.wakes.commit.notify();
@@ -123,33 +120,33 @@ impl Log {
         Progress::Worked
     }
 
-    /// What there is to save, taken at one moment; `None` when nothing is new.
-    fn snapshot(&self, last: &Checkpointing, save: Save) -> Option<Snapshot> {
+    /// Captures the state to checkpoint under the flush lock. Returns `None` if no checkpoint is needed.
+    fn snapshot(&self, last: &CheckpointState, save: CheckpointMode) -> Option<Snapshot> {
         let mut flushing = self.flushing.lock();
         let next_sequence = flushing.sequence + 1;
         let removable = self.garbage.lock().take(flushing.sequence);
-        // A flush that a full disk cut short waits for these, and only a checkpoint syncs them.
+        // A flush that a full disk interrupted may be at the open-file limit, and only a checkpoint closes those files.
         let files_max = self.options.written_files_max();
-        let crowded = flushing.is_crowded(files_max);
+        let crowded = flushing.is_at_file_limit(files_max);
         let changed = next_sequence > last.next_sequence || !removable.is_empty() || crowded;
-        if save == Save::IfChanged && !changed {
+        if save == CheckpointMode::IfChanged && !changed {
             return None;
         }
-        if save == Save::Closing {
+        if save == CheckpointMode::Closing {
             self.write_open_indexes();
         }
         flushing.held += flushing.dirty.len();
-        let Flushing {
+        let FlushState {
             dirty, names, end, ..
         } = &mut *flushing;
         let dirty = std::mem::take(dirty);
-        // Where many partitions are written to, open files are worth more than what the cache holds of them.
+        // With many active partitions, file descriptors are worth more than cached pages.
         let stays_warm = dirty.len() <= files_max / WARM_SHARE;
-        // The space of a file that is removed comes free once nobody has it open.
+        // Do not keep removed segments open, or their space would not be freed.
         let stays = dirty
             .iter()
             .filter(|(id, _)| stays_warm && !removable.has_segment(**id));
-        let warm = stays.map(|(_, dirty)| Warm {
+        let warm = stays.map(|(_, dirty)| CachedFile {
             file: Arc::clone(&dirty.file),
             bytes: dirty.segment.extent().bytes,
         });
@@ -161,7 +158,7 @@ impl Log {
                 journal: last.journal,
                 next_sequence,
                 end: *end,
-                clean: save == Save::Closing,
+                clean: save == CheckpointMode::Closing,
                 partitions: self.all_partitions().iter().map(|p| row(p)).collect(),
             },
             files,
@@ -171,10 +168,10 @@ impl Log {
         })
     }
 
-    fn sync(&self, snapshot: &Snapshot, save: Save) -> io::Result<()> {
+    fn sync(&self, snapshot: &Snapshot, save: CheckpointMode) -> io::Result<()> {
         for files in snapshot.files.chunks(SYNCS_AT_ONCE_MAX) {
-            let is_waited_for =
-                save != Save::IfChanged || self.journal.lock().is_half_full(self.covered());
+            let is_waited_for = save != CheckpointMode::IfChanged
+                || self.journal.lock().is_half_full(self.covered());
             let at_once = if is_waited_for {
                 SYNCS_AT_ONCE_MAX
             } else {
@@ -188,7 +185,7 @@ impl Log {
             .try_for_each(|dir| self.disk.sync_dir(dir))
     }
 
-    /// So that the next start need not go over the newest segments.
+    /// Writes the indexes of the active segments, so that the next startup need not scan them.
     fn write_open_indexes(&self) {
         for partition in self.all_partitions() {
             let newest = partition
@@ -201,7 +198,7 @@ impl Log {
             let Some(newest) = newest.filter(|segment| segment.has_grown()) else {
                 continue;
             };
-            // Derivable, so a failure only costs time later.
+            // Ignore errors: an index can be rebuilt.
             if newest.load_index(&self.files).is_ok()
                 && let Some(bytes) = newest.encode_index()
             {
@@ -259,7 +256,7 @@ fn write_new(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         .map_err(|error| Failure::fatal("cannot sync the checkpoint", error))
 }
 
-/// The newest checkpoint that is sound; `None` when there is no copy of one.
+/// Loads the newest valid copy of the checkpoint. Returns `None` if neither copy exists.
 pub(super) fn load(disk: &dyn Disk) -> Result<Option<Table>, StoreError> {
     let mut newest: Option<Table> = None;
     let mut damage = None;

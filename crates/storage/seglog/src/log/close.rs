@@ -1,16 +1,15 @@
-//! A clean end: everything queued is committed, everything committed flushed, and the checkpoint
-//! says that nothing came after it.
+//! Clean shutdown: commits the queue, flushes the backlog, and writes a checkpoint marked as clean.
 
 use std::sync::atomic::Ordering;
 
 use crate::AppendError;
 
-use super::checkpoint::Save;
-use super::queue::Refused;
+use super::checkpoint::CheckpointMode;
+use super::queue::RejectScope;
 use super::{Log, Progress};
 
 impl Log {
-    /// Finishes what is queued, makes a clean end, and refuses everything afterwards. Reads go on.
+    /// Completes the queued changes and shuts down cleanly. Later changes are rejected, but reads still work.
     pub fn close(&self) {
         if self.closed.swap(true, Ordering::AcqRel) {
             return;
@@ -18,42 +17,43 @@ impl Log {
         self.refuse_new();
         self.commit_rest();
         self.mark_durable_end();
-        // A checkpoint only where the flush step waits for one: the last one is still to come.
+        // Checkpoint only if the flush is blocked, because the final checkpoint follows anyway.
         let advance = || {
-            self.keep_rest_of_reserve();
+            self.restore_partial_reserve();
             [Self::flush_step, Self::checkpoint_step]
                 .iter()
                 .any(|step| step(self) == Progress::Worked)
         };
         while self.unflushed().is_some() && advance() {}
         if self.unflushed().is_none() {
-            self.save(Save::Closing);
+            self.save(CheckpointMode::Closing);
         }
-        // Another program would take its space, and the next start could then not drop a topic.
-        self.keep_rest_of_reserve();
+        // Recreate the reserve. Otherwise another program could take its space, and no topic could be dropped after a
+        // restart.
+        self.restore_partial_reserve();
     }
 
-    /// Takes nothing any more, but still commits what is queued.
+    /// Rejects new changes. Queued changes are still committed.
     pub(super) fn refuse_new(&self) {
         self.queue.lock().stop(closed());
     }
 
-    /// Bytes committed and not flushed; `None` when not even an empty group is.
+    /// Returns the unflushed bytes, or `None` if the backlog has no groups, not even empty ones.
     pub(super) fn unflushed(&self) -> Option<usize> {
         let backlog = self.backlog.lock();
         (!backlog.groups.is_empty()).then_some(backlog.bytes)
     }
 
-    /// What cannot be committed is refused.
+    /// Commits as much of the queue as possible, and fails the rest.
     fn commit_rest(&self) {
         loop {
             match self.commit_step() {
                 Progress::Worked => {}
-                Progress::Blocked if self.make_way() == Progress::Worked => {}
+                Progress::Blocked if self.run_background_steps() == Progress::Worked => {}
                 _ => break,
             }
         }
-        self.refuse(&self.journal.lock(), closed(), Refused::All);
+        self.refuse(&self.journal.lock(), closed(), RejectScope::All);
     }
 }
 

@@ -1,28 +1,28 @@
-//! The first step: from the queue into the journal.
+//! The commit step: writes queued changes to the journal as one group (group commit).
 
 use std::sync::Arc;
 
-use super::backlog::Committed;
+use super::backlog::CommittedGroup;
 use super::group::group_bytes;
-use super::journal::{Journal, Space, Written};
+use super::journal::{Journal, Space, WrittenGroup};
 use super::partition::Partition;
 use super::poison::Failure;
-use super::queue::{Change, Item, Refused};
+use super::queue::{Change, Item, RejectScope};
 use super::waits::Blocker;
 use super::{Log, Progress};
 
-/// What the next group may take.
+/// The size limits of the next group.
 struct Limits {
     /// Bytes left in the journal file.
     room: u64,
-    /// Bytes of frames.
+    /// The maximum total size of the frames.
     frames: usize,
 }
 
 impl Log {
-    /// Makes the next group durable and readable, and calls its `done`s.
+    /// Makes the next group durable and readable, and calls its `done` callbacks.
     ///
-    /// `Blocked` until a flush step or a checkpoint has made room.
+    /// Returns `Blocked` until a flush or a checkpoint has freed space.
     pub fn commit_step(&self) -> Progress {
         let mut journal = self.journal.lock();
         if self.poison.is_set() {
@@ -33,7 +33,9 @@ impl Log {
         };
         match self.repair(&mut journal) {
             Ok(()) => {}
-            Err(Failure::Full) => return self.enter_full_between_groups(&journal, Refused::All),
+            Err(Failure::Full) => {
+                return self.enter_full_between_groups(&journal, RejectScope::All);
+            }
             Err(Failure::Fatal(reason)) => return self.fail_group(&journal, Vec::new(), reason),
         }
         let limits = match self.limits(&mut journal, first, self.is_full()) {
@@ -42,15 +44,14 @@ impl Log {
         };
         let items = self.queue.lock().take_group(limits.room, limits.frames);
         if items.is_empty() {
-            // Refused meanwhile.
+            // The queue was failed concurrently.
             return Progress::Idle;
         }
         self.commit(&mut journal, items)
     }
 
-    /// Writes a group of nothing behind the last one, if that is not marked yet: later damage to
-    /// the last acknowledged group can then be told from a torn write. Cheap; called when no
-    /// appends come.
+    /// Writes an empty group after the last non-empty one, so that recovery can distinguish later corruption of that
+    /// group from a torn write. Called when the log is idle.
     pub fn mark_durable_end(&self) -> Progress {
         let mut journal = self.journal.lock();
         if self.poison.is_set() || !journal.is_unmarked() {
@@ -67,29 +68,29 @@ impl Log {
         }
     }
 
-    /// What the next group may take if its first frame has `first` bytes, or which step has to come first. See
-    /// [`Journal::make_room`] for `to_the_end`.
+    /// Returns the limits of the next group, whose first frame has `first` bytes, or the step that blocks it. See
+    /// [`Journal::make_room`] for `use_reserved`.
     fn limits(
         &self,
         journal: &mut Journal,
         first: usize,
-        to_the_end: bool,
+        use_reserved: bool,
     ) -> Result<Limits, Blocker> {
         let needed = group_bytes(1, first);
-        // Whatever the limit, a single batch must get through once nothing is before it. Changes
-        // without a frame always do: on a full disk nothing is flushed, and some of them make room.
+        // An empty backlog admits one batch of any size. Changes without a frame are always admitted, because nothing
+        // is flushed on a full disk and some of these changes free space.
         let most = self.options.unflushed_bytes_max;
         let Some(free) = self.backlog.lock().room(most, first) else {
             return Err(Blocker::Flushing);
         };
         let frames = self.options.group_commit_bytes.min(free);
-        match journal.make_room(needed, self.covered(), to_the_end) {
+        match journal.make_room(needed, self.covered(), use_reserved) {
             Space::Bytes(room) => Ok(Limits { room, frames }),
             Space::None => Err(Blocker::Journal),
         }
     }
 
-    /// Wakes those who can make room.
+    /// Wakes the steps that can unblock the commit.
     fn blocked_by(&self, blocker: Blocker) -> Progress {
         self.waits.blocked_by(blocker);
         self.wakes.flush.notify();
@@ -108,18 +109,18 @@ impl Log {
         }
     }
 
-    /// A group is durable. It counts, unless the log has failed meanwhile.
+    /// Applies a durable group, unless the log was poisoned during the write.
     pub(super) fn committed(
         &self,
         journal: &Journal,
-        written: &Written,
+        written: &WrittenGroup,
         items: Vec<Item>,
     ) -> Progress {
         if let Some(reason) = self.poison.reason() {
             return self.fail_group(journal, items, reason);
         }
         self.apply(written, items);
-        // Once a file, so that a checkpoint under way is not followed by one of little use.
+        // Check only once per journal file, so that a running checkpoint is not followed by a nearly empty one.
         if written.begins_file && journal.is_checkpoint_due(self.covered()) {
             self.wakes.checkpoint.notify();
         }
@@ -129,14 +130,14 @@ impl Log {
         Progress::Worked
     }
 
-    /// Makes a durable group take effect, then tells those who wait for it.
-    pub(super) fn apply(&self, written: &Written, items: Vec<Item>) {
+    /// Applies a durable group to the partitions, then calls its `done` callbacks.
+    pub(super) fn apply(&self, written: &WrittenGroup, items: Vec<Item>) {
         let mut dones = Vec::with_capacity(items.len());
         let mut appended: Vec<Arc<Partition>> = Vec::new();
         let mut bytes = 0;
         for item in items {
             bytes += item.frame_bytes();
-            // Neighbours are often of one partition; flushing tells the others apart.
+            // Remove only adjacent duplicates here. The flush step removes the rest.
             let repeated = appended
                 .last()
                 .is_some_and(|last| Arc::ptr_eq(last, &item.partition));
@@ -146,7 +147,7 @@ impl Log {
             self.apply_change(written.sequence, &item.partition, item.change);
             dones.extend(item.done);
         }
-        let unflushed = self.backlog.lock().push(Committed {
+        let unflushed = self.backlog.lock().push(CommittedGroup {
             sequence: written.sequence,
             end: written.end,
             bytes,
@@ -155,13 +156,13 @@ impl Log {
         for done in dones {
             done(Ok(()));
         }
-        // In between the flush step need not be woken: it comes by itself after a while.
+        // Wake the flush thread when the backlog becomes non-empty or large. In between, its timer is running.
         if unflushed >= self.options.flush_from_bytes() || unflushed == bytes {
             self.wakes.flush.notify();
         }
     }
 
-    /// Makes one durable change take effect; a start replays the journal through it too.
+    /// Applies one durable change. Recovery also uses this to replay the journal.
     pub(super) fn apply_change(&self, sequence: u64, partition: &Arc<Partition>, change: Change) {
         match change {
             Change::Append(stored) => partition.state.lock().commit(sequence, stored),
@@ -179,8 +180,8 @@ impl Log {
         }
     }
 
-    /// The group is not durable, or nobody knows: the log ends here. Its `done`s come before those
-    /// of the queue, and nothing new is taken in between.
+    /// Poisons the log after a failed group write, whose outcome is unknown. The group's callbacks fail before those of
+    /// the queue, and no new change is accepted in between.
     pub(super) fn fail_group(
         &self,
         journal: &Journal,

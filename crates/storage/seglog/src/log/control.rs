@@ -1,5 +1,5 @@
-//! Changes other than appends: partitions made and dropped, first offsets moved. They are entries
-//! of the journal like any batch, so a thousand partitions are made with one sync.
+//! Metadata changes: creating and dropping partitions, and advancing start offsets. They are journal entries like
+//! appends, so a thousand partitions are created with one sync.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::partition::Partition;
 use super::queue::{Change, Item};
 use super::{Log, Progress};
 
-/// Tells when a change is durable, or will never be.
+/// A handle for waiting until a change is durable or has failed.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Ticket(Arc<TicketState>);
 
@@ -25,15 +25,15 @@ struct TicketState {
 }
 
 impl Ticket {
-    /// For a change that was durable already.
-    fn honoured() -> Self {
+    /// Returns a ticket that has already succeeded.
+    fn completed() -> Self {
         let ticket = Self::default();
-        ticket.honour(Ok(()));
+        ticket.complete(Ok(()));
         ticket
     }
 
-    /// The first result counts.
-    fn honour(&self, result: Result<(), AppendError>) {
+    /// Sets the result, unless it is already set.
+    fn complete(&self, result: Result<(), AppendError>) {
         self.0.result.lock().get_or_insert(result);
         self.0.changed.notify_all();
     }
@@ -46,7 +46,7 @@ impl Ticket {
             .map(|result| result.map_err(store_error))
     }
 
-    /// For where another thread takes the steps.
+    /// Blocks until the result is set. Another thread must run the steps.
     pub(super) fn wait(&self) -> Result<(), StoreError> {
         let mut result = self.0.result.lock();
         loop {
@@ -58,20 +58,19 @@ impl Ticket {
     }
 }
 
-/// The other end of a ticket. Whatever becomes of a `done` (one before it may panic), it is dropped
-/// at last, and nobody waits forever.
+/// The sending side of a ticket. Dropping it fails the ticket, so the waiter wakes even if an earlier `done` callback
+/// panicked.
 struct Promise(Ticket);
 
 impl Drop for Promise {
     fn drop(&mut self) {
         let lost = AppendError::Stopped("the change was lost on its way".to_owned());
-        self.0.honour(Err(lost));
+        self.0.complete(Err(lost));
     }
 }
 
 impl Log {
-    /// Makes these partitions durably; see [`crate::Store::create_partitions`]. Takes the steps that
-    /// it needs itself.
+    /// Implements [`crate::Store::create_partitions`], running the steps on the calling thread.
     pub fn create_partitions(
         &self,
         partitions: &[PartitionId],
@@ -81,15 +80,13 @@ impl Log {
         self.drive(&ticket)
     }
 
-    /// Removes these partitions; see [`crate::Store::drop_partitions`]. Takes the steps that it
-    /// needs itself.
+    /// Implements [`crate::Store::drop_partitions`], running the steps on the calling thread.
     pub fn drop_partitions(&self, partitions: &[PartitionId]) -> Result<(), StoreError> {
         let ticket = self.begin_drop(partitions)?;
         self.drive(&ticket)
     }
 
-    /// Moves the first offset kept; see [`crate::Store::delete_before`]. Takes the steps that it
-    /// needs itself.
+    /// Implements [`crate::Store::delete_before`], running the steps on the calling thread.
     pub fn delete_before(
         &self,
         partition: PartitionId,
@@ -132,7 +129,8 @@ impl Log {
         };
         self.begin(|| {
             let changes = partitions.iter().map(change).collect();
-            // A drop is listed as garbage before its partition cannot be found, so look in this order.
+            // Check the garbage list after the lookup, because a drop adds to the list before it removes the partition
+            // from the map.
             if self.garbage.lock().holds_any(partitions) {
                 return Err(being_dropped());
             }
@@ -161,35 +159,35 @@ impl Log {
             return Err(StoreError::Invalid(message));
         }
         if before == Offset::ZERO {
-            return Ok(Ticket::honoured());
+            return Ok(Ticket::completed());
         }
-        // Even at or below the present start: retention may have moved that, and what retention
-        // does is not durable before the next checkpoint.
+        // Journal the change even at or below the current start offset. Retention may have advanced that offset, which
+        // is not durable until the next checkpoint.
         self.begin(|| Ok(vec![(known, Change::Start(before))]))
     }
 
-    /// Queues all changes at one go, in the state of things in which no other can be queued; the
-    /// ticket is for the last, and so for all.
+    /// Builds and queues the changes atomically under the queue lock. The ticket completes with the last change, which
+    /// implies all earlier ones.
     fn begin(
         &self,
         changes: impl FnOnce() -> Result<Vec<(Arc<Partition>, Change)>, StoreError>,
     ) -> Result<Ticket, StoreError> {
         let mut queue = self.queue.lock();
         match queue.check_open() {
-            // Some changes make room, and the journal mostly has room for them.
+            // Accept metadata changes on a full disk: some free space, and the journal reserves room for them.
             Err(AppendError::Full) if self.has_begun() => {}
             open => open.map_err(store_error)?,
         }
         let changes = changes()?;
         let ticket = Ticket::default();
         let promise = Promise(ticket.clone());
-        let mut done: Option<Done> = Some(Box::new(move |result| promise.0.honour(result)));
+        let mut done: Option<Done> = Some(Box::new(move |result| promise.0.complete(result)));
         let mut items = Vec::with_capacity(changes.len());
         for (partition, change) in changes.into_iter().rev() {
             match change {
                 Change::Drop if !partition.begin_drop() => continue,
-                // Behind the drop nothing of the partition may come: once a checkpoint covers the
-                // drop, a start would meet a change of a partition that nobody knows.
+                // No change may follow a partition's drop. Once a checkpoint covered the drop, recovery would find a
+                // change to an unknown partition.
                 Change::Create(_) | Change::Start(_) if partition.is_dropping() => {
                     return Err(being_dropped());
                 }
@@ -206,17 +204,17 @@ impl Log {
         match done {
             None => Ok(ticket),
             // There was nothing to change.
-            Some(_) => Ok(Ticket::honoured()),
+            Some(_) => Ok(Ticket::completed()),
         }
     }
 
-    /// A partition made again under the id of a dropped one must not meet its files: the checkpoint
-    /// that forgets those comes first.
+    /// Waits until the files of dropped partitions with these ids are removed, so that recreated partitions start
+    /// clean.
     fn forget_dropped(&self, partitions: &[PartitionId]) -> Result<(), StoreError> {
         while self.garbage.lock().holds_any(partitions) {
-            // The group that drops them may be under way; a flush step sees it once it is through.
+            // Wait for a commit in progress, which may contain the drop. The flush step sees only finished groups.
             drop(self.journal.lock());
-            let worked = self.make_way() == Progress::Worked;
+            let worked = self.run_background_steps() == Progress::Worked;
             if !worked && self.garbage.lock().holds_any(partitions) {
                 let stopped = self.poison.reason().map(StoreError::Stopped);
                 return Err(stopped.unwrap_or(StoreError::Full));
@@ -225,14 +223,14 @@ impl Log {
         Ok(())
     }
 
-    /// Takes steps until the ticket is honoured.
+    /// Runs steps until the ticket has a result.
     fn drive(&self, ticket: &Ticket) -> Result<(), StoreError> {
         loop {
             if let Some(result) = ticket.result() {
                 return result;
             }
             let progress = match self.commit_step() {
-                Progress::Blocked => self.make_way(),
+                Progress::Blocked => self.run_background_steps(),
                 progress => progress,
             };
             if progress != Progress::Worked && ticket.result().is_none() {
@@ -242,8 +240,8 @@ impl Log {
         }
     }
 
-    /// Takes the steps that a commit may wait for.
-    pub(super) fn make_way(&self) -> Progress {
+    /// Runs each step that can unblock a commit.
+    pub(super) fn run_background_steps(&self) -> Progress {
         let steps = [
             Self::flush_step,
             Self::checkpoint_step,

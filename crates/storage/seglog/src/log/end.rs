@@ -1,9 +1,9 @@
-//! Moving the end of a partition: back, when a copy has records that its leader does not have, or to a place
-//! of its own, when a copy begins where its leader does.
+//! Sets the log end offset: truncates a replica that diverged from its leader, or resets it to the leader's start
+//! offset.
 //!
-//! The journal says nothing of it. First everything in it is flushed; then the partition's state changes, and a
-//! checkpoint makes that durable. It covers every group with an older batch of the partition, so a start never
-//! replays one. Until then no append is taken.
+//! The change is not journaled. The journal is flushed, the partition's state is changed, and a checkpoint makes the
+//! result durable. That checkpoint covers all older batches of the partition, so recovery never replays them. Appends
+//! to the partition are rejected until then.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use model::{Offset, PartitionId};
 
 use crate::{AppendError, Bounds, StoreError};
 
-use super::checkpoint::Save;
+use super::checkpoint::CheckpointMode;
 use super::partition::Partition;
 use super::segment::Segment;
 use super::{Log, Progress};
 
 impl Log {
-    /// Moves the end of a partition; see [`crate::Store::set_end`]. Takes the steps that it needs itself.
+    /// Implements [`crate::Store::set_end`], running the steps on the calling thread.
     pub fn set_end(&self, partition: PartitionId, end: Offset) -> Result<Bounds, StoreError> {
         let known = self.partition(partition).ok_or_else(unknown)?;
         {
@@ -47,24 +47,24 @@ impl Log {
             let removed = state.end_at(end, last);
             self.discard(&state, removed);
         }
-        // An earlier try may have come as far as here, and no further.
-        match self.save(Save::Always) {
+        // Checkpoint even if the end is unchanged, because an earlier attempt may have failed at this point.
+        match self.save(CheckpointMode::Always) {
             Progress::Worked => {}
             Progress::Blocked => return Err(StoreError::Full),
             Progress::Idle => return Err(self.stopped()),
         }
         let state = partition.state.lock();
         if let Some(last) = state.segments.values().next_back() {
-            // It may speak of what is gone, and can be made again.
+            // The index may point past the new end. It is rebuilt on demand.
             let _derivable = self.disk.remove(&last.index_path());
         }
         Ok(state.bounds())
     }
 
-    /// Flushes every group that is in the journal by now: any of them may name a batch of the partition, also
-    /// one that was flushed before the start.
+    /// Flushes all groups now in the journal. Any of them may hold a batch of the partition, even one that was flushed
+    /// before a restart.
     fn flush_all(&self) -> Result<(), StoreError> {
-        // A group may be on its way from the journal into the backlog.
+        // Wait for a commit in progress to reach the backlog.
         drop(self.journal.lock());
         let last = self
             .backlog
@@ -73,7 +73,9 @@ impl Log {
             .back()
             .map_or(0, |it| it.sequence);
         while self.backlog.lock().waits_up_to(last) {
-            if self.make_way() != Progress::Worked && self.backlog.lock().waits_up_to(last) {
+            if self.run_background_steps() != Progress::Worked
+                && self.backlog.lock().waits_up_to(last)
+            {
                 let stopped = self.poison.reason().map(StoreError::Stopped);
                 return Err(stopped.unwrap_or(StoreError::Full));
             }
@@ -81,7 +83,7 @@ impl Log {
         Ok(())
     }
 
-    /// What stays of the segment in whose middle `end` is.
+    /// Returns the truncated version of the segment that contains `end`, if there is one.
     fn shortened(
         &self,
         partition: &Partition,

@@ -1,7 +1,7 @@
-//! Segment files that are open for readers: as many as the options allow, the one opened longest ago is closed first.
+//! A bounded cache of open segment files for readers, with FIFO eviction.
 //!
-//! One with writes that are not synced is also kept by the flush step, and written and synced through the same
-//! descriptor: one reopened might not be told that writing it back had failed.
+//! The flush step keeps its own reference to each file with unsynced writes, and writes and syncs through that
+//! descriptor. A reopened descriptor might not report a writeback error.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,14 +21,14 @@ pub(super) struct Files {
     leftovers: Mutex<VecDeque<Leftover>>,
 }
 
-/// What a reader of many bytes read too much; the next read goes on with it.
+/// Bytes that a streaming read fetched beyond its last batch. The next sequential read starts with them.
 struct Leftover {
     segment: Weak<Segment>,
     position: u64,
     bytes: Bytes,
 }
 
-/// Together they take little, however many partitions are read.
+/// Bounds the memory of leftovers regardless of the number of partitions.
 const LEFTOVERS_MAX: usize = 32;
 
 impl Files {
@@ -41,7 +41,7 @@ impl Files {
         }
     }
 
-    /// The segment's file, opened if need be.
+    /// Returns the segment's file, opening it if necessary.
     pub(super) fn get(&self, segment: &Arc<Segment>) -> io::Result<Arc<dyn DiskFile>> {
         if let Some(file) = segment.open_file() {
             return Ok(file);
@@ -51,12 +51,12 @@ impl Files {
         Ok(file)
     }
 
-    /// A file that is read once and not kept.
+    /// Opens a file without caching it.
     pub(super) fn open_path(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
         self.disk.open(path)
     }
 
-    /// Keeps a file open; a caller that uses one that is closed here has it until then.
+    /// Caches an open file. An evicted file stays open until its last user drops it.
     pub(super) fn keep(&self, segment: &Arc<Segment>, file: &Arc<dyn DiskFile>) {
         segment.set_open_file(Some(Arc::clone(file)));
         let mut open = self.open.lock();
@@ -68,7 +68,7 @@ impl Files {
         }
     }
 
-    /// Keeps what was read of a segment from `position` on.
+    /// Caches the bytes read ahead at `position` of a segment.
     pub(super) fn keep_leftover(&self, segment: &Arc<Segment>, position: u64, bytes: Bytes) {
         let mut leftovers = self.leftovers.lock();
         if leftovers.len() >= LEFTOVERS_MAX {
@@ -81,7 +81,7 @@ impl Files {
         });
     }
 
-    /// What was read of a segment from `position` on.
+    /// Removes and returns the bytes read ahead at `position` of a segment.
     pub(super) fn take_leftover(&self, segment: &Arc<Segment>, position: u64) -> Option<Bytes> {
         let mut leftovers = self.leftovers.lock();
         let at = leftovers.iter().position(|leftover| {

@@ -1,4 +1,4 @@
-//! The second step: from memory into the partitions' segments.
+//! The flush step: writes committed batches from memory to their segments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,27 +15,28 @@ use super::index::FIRST_BATCH;
 use super::partition::{PARTITIONS_DIR, Partition, State, directory};
 use super::poison::Failure;
 use super::segment::{Extent, Segment};
-use super::stored::Stored;
+use super::stored::StoredBatch;
 use super::{Log, Progress};
 
-/// What is flushed, and what of it is not synced.
-pub(super) struct Flushing {
-    /// The last group that is flushed, with all before it.
+/// The flush position, and the files written since the last checkpoint.
+pub(super) struct FlushState {
+    /// All groups up to this sequence number are flushed.
     pub(super) sequence: u64,
-    /// Where the group after it stands, if it is in the same journal file.
+    /// The journal position after the last flushed group.
     pub(super) end: JournalPosition,
-    /// Segment files written to since the last checkpoint, which is what they are written through
-    /// and synced: a file reopened might not be told that writing it back failed.
-    pub(super) dirty: BTreeMap<(PartitionId, Offset), Dirty>,
-    /// Files that the checkpoint step has open: it syncs them, or has synced them and keeps them.
+    /// The segment files with unsynced writes. They are written and synced through these descriptors, because a
+    /// reopened descriptor might not report a writeback error.
+    pub(super) dirty: BTreeMap<(PartitionId, Offset), DirtySegment>,
+    /// The number of files that the checkpoint step holds open, to sync them or to keep them cached.
     pub(super) held: usize,
-    /// Directories with new names in them.
+    /// Directories with unsynced entries.
     pub(super) names: BTreeSet<String>,
 }
 
-impl Flushing {
-    /// Whether no other file may be written to before a checkpoint has synced and closed some.
-    pub(super) fn is_crowded(&self, files_max: usize) -> bool {
+impl FlushState {
+    /// Returns true if the open-file limit is reached, so that a checkpoint must close files before another one is
+    /// written.
+    pub(super) fn is_at_file_limit(&self, files_max: usize) -> bool {
         self.dirty.len() + self.held >= files_max
     }
 
@@ -45,8 +46,8 @@ impl Flushing {
     }
 }
 
-/// A segment written to and not synced.
-pub(super) struct Dirty {
+/// A segment with unsynced writes.
+pub(super) struct DirtySegment {
     pub(super) segment: Arc<Segment>,
     pub(super) file: Arc<dyn DiskFile>,
 }
@@ -54,7 +55,7 @@ pub(super) struct Dirty {
 /// A segment and its file, open for writing.
 type OpenSegment = (Arc<Segment>, Arc<dyn DiskFile>);
 
-/// The groups of one flush step.
+/// The groups that one flush step writes.
 struct Round {
     sequence: u64,
     end: JournalPosition,
@@ -63,22 +64,22 @@ struct Round {
 
 /// Batches that go to one segment with one write.
 struct Run {
-    /// The segment to add to, or `None` to begin a new one.
+    /// The segment to append to, or `None` to roll a new one.
     segment: Option<Arc<Segment>>,
-    batches: Vec<Stored>,
+    batches: Vec<StoredBatch>,
     segment_bytes: u64,
 }
 
 impl Log {
-    /// Writes all committed batches to their segments, to the page cache only.
+    /// Writes all committed batches to their segments, without syncing.
     ///
-    /// `Blocked` while the disk is full (nothing is lost; call again), or until a checkpoint has
-    /// synced the files that are open.
+    /// Returns `Blocked` while the disk is full, or until a checkpoint has closed some files. Nothing is lost, and the
+    /// caller should retry.
     pub fn flush_step(&self) -> Progress {
         if self.is_full() {
-            // What cannot be removed is only space.
-            let _space = self.journal.lock().fit_disk(self.covered());
-            self.keep_rest_of_reserve();
+            // A failed removal only wastes space.
+            let _space = self.journal.lock().shrink_to_disk(self.covered());
+            self.restore_partial_reserve();
         }
         let mut flushing = self.flushing.lock();
         if self.poison.is_set() {
@@ -106,8 +107,8 @@ impl Log {
         }
     }
 
-    /// `Blocked`, with a part of it done, when as many files are open as may be.
-    fn flush_round(&self, flushing: &mut Flushing, round: Round) -> Result<Progress, Failure> {
+    /// Flushes one round. Returns `Blocked` after partial progress if the open-file limit is reached.
+    fn flush_round(&self, flushing: &mut FlushState, round: Round) -> Result<Progress, Failure> {
         for partition in round.partitions.values() {
             let flushed = self.flush_partition(flushing, partition, round.sequence)?;
             if flushed == Progress::Blocked {
@@ -124,7 +125,7 @@ impl Log {
 
     fn flush_partition(
         &self,
-        flushing: &mut Flushing,
+        flushing: &mut FlushState,
         partition: &Partition,
         up_to: u64,
     ) -> Result<Progress, Failure> {
@@ -132,8 +133,8 @@ impl Log {
             let Some(run) = next_run(&partition.state.lock(), up_to) else {
                 return Ok(Progress::Worked);
             };
-            let is_crowded = flushing.is_crowded(self.options.written_files_max());
-            if is_crowded && !flushing.has_open(&run) {
+            let is_at_file_limit = flushing.is_at_file_limit(self.options.written_files_max());
+            if is_at_file_limit && !flushing.has_open(&run) {
                 return Ok(Progress::Blocked);
             }
             self.flush_run(flushing, partition, &run)?;
@@ -147,7 +148,7 @@ impl Log {
 
     fn flush_run(
         &self,
-        flushing: &mut Flushing,
+        flushing: &mut FlushState,
         partition: &Partition,
         run: &Run,
     ) -> Result<(), Failure> {
@@ -155,12 +156,13 @@ impl Log {
             Some(found) => found,
             None => self.begin_segment(flushing, partition, run)?,
         };
-        // A run that ended with a failed sync may have put another file in the place of an empty one.
-        if segment.takes_doubtful_name() {
+        // After a crash, the segment's directory entry may be unsynced, or still point to an earlier, empty file on
+        // disk.
+        if segment.take_directory_sync() {
             flushing.names.insert(directory(partition.id));
         }
-        // Before the write: a write that failed half-way has made the file dirty too.
-        let dirty = Dirty {
+        // Mark the file dirty before the write, because a partial write dirties it too.
+        let dirty = DirtySegment {
             segment: Arc::clone(&segment),
             file: Arc::clone(&file),
         };
@@ -174,8 +176,8 @@ impl Log {
         Ok(())
     }
 
-    /// The segment that a run continues, if there is one and its file is not lost.
-    fn segment_of(&self, flushing: &Flushing, run: &Run) -> Result<Option<OpenSegment>, Failure> {
+    /// Returns the segment that a run continues, unless there is none or its file is missing.
+    fn segment_of(&self, flushing: &FlushState, run: &Run) -> Result<Option<OpenSegment>, Failure> {
         let Some(segment) = &run.segment else {
             return Ok(None);
         };
@@ -186,8 +188,8 @@ impl Log {
         Ok(file.map(|file| (Arc::clone(segment), file)))
     }
 
-    /// The segment's file, or `None` when it is lost: readers are told so, and the partition goes
-    /// on in another segment.
+    /// Returns the segment's file. If it is missing, marks the segment as damaged and returns `None`, so that the
+    /// partition continues in a new segment.
     fn file_of(&self, segment: &Arc<Segment>) -> Result<Option<Arc<dyn DiskFile>>, Failure> {
         match self.files.get(segment) {
             Ok(file) => Ok(Some(file)),
@@ -199,10 +201,10 @@ impl Log {
         }
     }
 
-    /// Finishes the newest segment and makes the next one.
+    /// Rolls the partition: finishes the active segment and creates the next one.
     fn begin_segment(
         &self,
-        flushing: &mut Flushing,
+        flushing: &mut FlushState,
         partition: &Partition,
         run: &Run,
     ) -> Result<OpenSegment, Failure> {
@@ -257,7 +259,7 @@ impl Log {
             return Ok(());
         };
         segment.finish(&*file).map_err(failed)?;
-        // Without it the index is made again from the segment when somebody reads there.
+        // Ignore errors: a missing index is rebuilt on the first read.
         if let Some(bytes) = segment.encode_index() {
             let _derivable = write_index(self, segment, &bytes);
         }
@@ -265,7 +267,7 @@ impl Log {
     }
 }
 
-/// Writes a segment's index file; not synced, since it can be made again.
+/// Writes a segment's index file. It is not synced, because it can be rebuilt.
 pub(super) fn write_index(log: &Log, segment: &Segment, bytes: &[u8]) -> io::Result<()> {
     let path = segment.index_path();
     log.disk.remove(&path)?;
@@ -278,7 +280,7 @@ pub(super) fn write_index(log: &Log, segment: &Segment, bytes: &[u8]) -> io::Res
     written
 }
 
-/// A new file with this header, in place of what an earlier try left.
+/// Creates a file with this header, replacing any file left by an earlier attempt.
 pub(super) fn make_file(log: &Log, path: &str, header: &[u8]) -> io::Result<Arc<dyn DiskFile>> {
     log.disk.remove(path)?;
     let file = log.disk.create(path)?;
@@ -301,14 +303,14 @@ fn round_of(backlog: &Backlog) -> Option<Round> {
     })
 }
 
-/// As many of the oldest batches in memory as fit in one segment.
+/// Returns the oldest unflushed batches that fit into one segment.
 fn next_run(state: &State, up_to: u64) -> Option<Run> {
     if state.dropped {
         return None;
     }
     let first = state.tail.front().filter(|entry| entry.sequence <= up_to)?;
     let segment_bytes = state.settings.segment_bytes_max();
-    // Within a segment no offset is left out.
+    // Offsets within a segment are contiguous, so a jump to a new epoch rolls the segment.
     let newest = state.segments.values().next_back().filter(|segment| {
         let Extent { bytes, end, .. } = segment.extent();
         let has_room =
@@ -316,7 +318,7 @@ fn next_run(state: &State, up_to: u64) -> Option<Run> {
         has_room && first.stored.header.base <= end && !segment.has_ended()
     });
     let mut bytes = newest.map_or(FIRST_BATCH, |segment| segment.extent().bytes);
-    let mut batches: Vec<Stored> = Vec::new();
+    let mut batches: Vec<StoredBatch> = Vec::new();
     for entry in state
         .tail
         .iter()

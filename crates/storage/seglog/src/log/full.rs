@@ -1,9 +1,8 @@
-//! What a full disk does to the log, and how it comes back.
+//! Handles a full disk, and resumes when there is space again.
 //!
-//! Appends are refused until there is space again. A reserve file is given up for what makes room:
-//! the journal's group that drops a partition, and the checkpoint that lets its files go. Both may
-//! need space even where files only change, because some file systems put every rewritten block, or
-//! every one that a copy shares, in a new place.
+//! Appends are rejected while the disk is full. A reserve file is deleted to make room for the writes that free space:
+//! the journal group that drops a partition, and the checkpoint that releases its files. Even overwrites may need
+//! space, because of copy-on-write or reflinks.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -11,34 +10,35 @@ use std::sync::atomic::Ordering;
 use crate::{AppendError, Progress};
 
 use super::Log;
-use super::checkpoint::{self, Checkpointing};
+use super::checkpoint::{self, CheckpointState};
 use super::group::GROUP_ALIGN;
 use super::journal::Journal;
 use super::poison::Failure;
-use super::queue::{Item, Refused};
+use super::queue::{Item, RejectScope};
 use super::waits::Blocker;
 
-/// Space kept back.
+/// The placeholder file that holds the reserved space.
 const RESERVE_FILE: &str = "reserve";
 const UNFINISHED: &str = "reserve.new";
 
 impl Log {
-    /// The disk is full: refuses the appends that are queued and all that come, until it is not.
+    /// Enters the disk-full state, in which queued and new appends are rejected.
     pub(super) fn enter_full(&self) -> Progress {
-        self.enter_full_between_groups(&self.journal.lock(), Refused::Appends)
+        self.enter_full_between_groups(&self.journal.lock(), RejectScope::Appends)
     }
 
-    /// The same for the commit step, which may have no room for other changes either.
+    /// Like [`Self::enter_full`], for a caller that holds the journal lock. `refused` selects the queued changes to
+    /// fail.
     pub(super) fn enter_full_between_groups(
         &self,
         journal: &Journal,
-        refused: Refused,
+        refused: RejectScope,
     ) -> Progress {
         self.waits.blocked_by(Blocker::Space);
         let was_full = self.is_full();
         self.refuse(journal, AppendError::Full, refused);
         if self.is_full() && !was_full {
-            // It finds out when there is space again, and may be asleep for want of anything else.
+            // Wake the flush thread, which polls for free space.
             self.wakes.flush.notify();
         }
         Progress::Blocked
@@ -48,8 +48,8 @@ impl Log {
         self.queue.lock().is_full()
     }
 
-    /// Takes appends again if a checkpoint succeeds and the reserve can be had again. That so much
-    /// must be free for it keeps the log from going back and forth at the brink.
+    /// Leaves the disk-full state if a checkpoint succeeds and the reserve can be recreated. Requiring that much free
+    /// space prevents flapping.
     pub(super) fn try_leave_full(&self) -> Progress {
         let stops = self.queue.lock().stops();
         if self.checkpoint_step() == Progress::Blocked || self.poison.is_set() {
@@ -63,13 +63,13 @@ impl Log {
         Progress::Worked
     }
 
-    /// Commits a group for which the disk had no room, though its place in the journal exists.
-    /// Appends are refused; other changes are made with the space of the reserve.
+    /// Handles a group whose journal overwrite hit a full disk. Appends are rejected; metadata changes are retried with
+    /// the reserve's space.
     pub(super) fn commit_with_reserve(&self, journal: &mut Journal, items: Vec<Item>) -> Progress {
         let has_appends = items.iter().any(Item::is_append);
         let written = self
-            .give_up_reserve()
-            // Before anybody is refused, so that a crash cannot bring back what was.
+            .release_reserve()
+            // Overwrite the torn group before failing its callers, so that recovery cannot resurrect a rejected batch.
             .and_then(|()| self.repair(journal))
             .and_then(|()| match &*items {
                 [] => Ok(None),
@@ -78,31 +78,31 @@ impl Log {
             });
         match written {
             Ok(Some(written)) => {
-                self.enter_full_between_groups(journal, Refused::Appends);
+                self.enter_full_between_groups(journal, RejectScope::Appends);
                 self.committed(journal, &written, items)
             }
             Ok(None) => {
                 self.queue.lock().put_back(items);
-                self.enter_full_between_groups(journal, Refused::Appends);
-                // The changes among them come next.
+                self.enter_full_between_groups(journal, RejectScope::Appends);
+                // The metadata changes stay queued for the next group.
                 Progress::Worked
             }
             Err(Failure::Full) => {
                 self.queue.lock().put_back(items);
-                self.enter_full_between_groups(journal, Refused::All)
+                self.enter_full_between_groups(journal, RejectScope::All)
             }
             Err(Failure::Fatal(reason)) => self.fail_group(journal, items, reason),
         }
     }
 
-    /// Writes over what is left of a group that found no room.
+    /// Overwrites the remains of a group whose write hit a full disk with an empty group.
     pub(super) fn repair(&self, journal: &mut Journal) -> Result<(), Failure> {
         if !journal.is_torn() {
             return Ok(());
         }
         let written = match journal.write(&[]) {
             Err(Failure::Full) => {
-                self.give_up_reserve()?;
+                self.release_reserve()?;
                 journal.write(&[])?
             }
             written => written?,
@@ -111,8 +111,8 @@ impl Log {
         Ok(())
     }
 
-    /// Runs `write`, which is part of a checkpoint, and once more with the reserve given up if the
-    /// disk was full. Then appends are refused in any case: they are not what it is kept for.
+    /// Runs a checkpoint write. On a full disk, enters the disk-full state so that appends cannot use the freed space,
+    /// deletes the reserve, and retries once.
     pub(super) fn with_reserve<T>(
         &self,
         mut write: impl FnMut() -> Result<T, Failure>,
@@ -120,91 +120,92 @@ impl Log {
         match write() {
             Err(Failure::Full) => {
                 self.enter_full();
-                self.give_up_reserve()?;
+                self.release_reserve()?;
                 write()
             }
             other => other,
         }
     }
 
-    /// Frees its space for the next write.
-    pub(super) fn give_up_reserve(&self) -> Result<(), Failure> {
-        self.reserve_given_up.store(true, Ordering::Relaxed);
+    /// Deletes the reserve file.
+    pub(super) fn release_reserve(&self) -> Result<(), Failure> {
+        self.reserve_released.store(true, Ordering::Relaxed);
         let freed = self.disk.remove(RESERVE_FILE);
         freed.map_err(|error| Failure::of_write("cannot free the reserve", &error))
     }
 
-    /// Keeps back what is left of a reserve that was given up. Flushing comes after this: it would
-    /// take that space and not give it back, and the next drop would find none.
-    pub(super) fn keep_rest_of_reserve(&self) {
-        if !self.reserve_given_up.load(Ordering::Relaxed) || self.poison.is_set() {
+    /// Recreates as much of a deleted reserve as fits. Call this before flushing, which would use the space that the
+    /// next partition drop needs.
+    pub(super) fn restore_partial_reserve(&self) {
+        if !self.reserve_released.load(Ordering::Relaxed) || self.poison.is_set() {
             return;
         }
         self.make_what_fits(&self.checkpointing.lock());
     }
 
-    fn make_what_fits(&self, alone: &Checkpointing) {
+    fn make_what_fits(&self, alone: &CheckpointState) {
         let mut bytes = self.options.reserve_bytes;
         while bytes >= GROUP_ALIGN && self.make_reserve_of(bytes, alone).is_err() {
             bytes -= bytes.div_ceil(8);
         }
     }
 
-    /// Frees most of the reserve for a compaction that makes room. Enough stays for the checkpoint behind it.
-    pub(super) fn lend_reserve(&self, alone: &Checkpointing) -> Result<(), Failure> {
+    /// Shrinks the reserve so that a compaction can use the space. Enough remains for the checkpoint that follows.
+    pub(super) fn lend_reserve(&self, alone: &CheckpointState) -> Result<(), Failure> {
         let failed = |error: io::Error| Failure::of_write("cannot lend the reserve", &error);
         let [name, _] = checkpoint::COPIES;
         let checkpoint = self.disk.open(name).and_then(|file| file.len());
-        // Both copies, and a margin.
+        // Both copies of the checkpoint, plus a margin.
         let needed = 3 * checkpoint.map_err(failed)? + GROUP_ALIGN;
         let kept = needed.max(self.options.reserve_bytes / 4);
         if kept >= self.options.reserve_bytes {
             return Err(Failure::Full);
         }
-        self.give_up_reserve()?;
+        self.release_reserve()?;
         self.make_reserve_of(kept, alone).map_err(failed)
     }
 
-    /// Keeps back what it can of a reserve that was lent.
-    pub(super) fn take_back_reserve(&self, alone: &Checkpointing) {
-        if self.give_up_reserve().is_ok() {
+    /// Restores as much of the reserve as fits after a compaction.
+    pub(super) fn take_back_reserve(&self, alone: &CheckpointState) {
+        if self.release_reserve().is_ok() {
             self.make_what_fits(alone);
         }
     }
 
-    /// Makes the reserve again at a start, which does not know how much of it the last run left. The
-    /// disk counts as full if there is too little for it.
+    /// Recreates the reserve at startup, because the previous process may have left only part of it. Enters the
+    /// disk-full state if it does not fit.
     pub(super) fn renew_reserve(&self) {
-        let made = self.give_up_reserve().is_ok()
+        let made = self.release_reserve().is_ok()
             && match self.make_reserve(&self.checkpointing.lock()) {
                 Err(error) => !files::durable::is_full(&error),
                 Ok(()) => true,
             };
         if !made {
             self.enter_full();
-            self.keep_rest_of_reserve();
+            self.restore_partial_reserve();
         }
     }
 
-    /// Makes the reserve again where a snapshot may have it too: then giving it up would free nothing.
-    pub(super) fn renew_shared_reserve(&self, alone: &Checkpointing) {
+    /// Recreates the reserve on a file system with snapshots. Deleting a file that a snapshot shares would free
+    /// nothing.
+    pub(super) fn renew_shared_reserve(&self, alone: &CheckpointState) {
         if self.disk.moves_blocks() && !self.is_full() {
-            // For want of space the old one has to do.
+            // If the new reserve does not fit, the old one stays.
             let _ = self.make_reserve(alone);
         }
     }
 
-    /// Keeps space back, beside what is kept already and then in its place: so there was as much
-    /// again.
-    pub(super) fn make_reserve(&self, alone: &Checkpointing) -> io::Result<()> {
+    /// Allocates a new reserve beside the old one, then replaces it. So success proves that a whole reserve's worth of
+    /// space was free.
+    pub(super) fn make_reserve(&self, alone: &CheckpointState) -> io::Result<()> {
         match self.options.reserve_bytes {
             0 => Ok(()),
             bytes => self.make_reserve_of(bytes, alone),
         }
     }
 
-    /// Only the thread that may write checkpoints does it, so nobody else does it meanwhile.
-    fn make_reserve_of(&self, bytes: u64, _alone: &Checkpointing) -> io::Result<()> {
+    /// Allocates a reserve of `bytes` bytes. The checkpoint lock excludes concurrent calls.
+    fn make_reserve_of(&self, bytes: u64, _alone: &CheckpointState) -> io::Result<()> {
         self.disk.remove(UNFINISHED)?;
         let file = self.disk.create(UNFINISHED)?;
         if let Err(error) = file.occupy(bytes) {
@@ -212,14 +213,19 @@ impl Log {
             self.disk.remove(UNFINISHED)?;
             return Err(error);
         }
-        // First, so that it is not missed if it is given up at this moment.
-        self.reserve_given_up.store(false, Ordering::Relaxed);
+        // Clear the flag before the rename, so that a concurrent deletion of the reserve is not missed.
+        self.reserve_released.store(false, Ordering::Relaxed);
         self.disk.rename(UNFINISHED, RESERVE_FILE)
     }
 
-    /// Refuses what is queued, and from then on all appends. The `done`s have returned when this
-    /// does. Holding the journal proves that no group is under way whose `done`s would come late.
-    pub(super) fn refuse(&self, _between_groups: &Journal, reason: AppendError, refused: Refused) {
+    /// Fails the queued changes and rejects further appends. Returns after their `done` callbacks. Holding the journal
+    /// lock ensures that no commit is in progress whose callbacks would run later.
+    pub(super) fn refuse(
+        &self,
+        _between_groups: &Journal,
+        reason: AppendError,
+        refused: RejectScope,
+    ) {
         let (items, reason) = {
             let mut queue = self.queue.lock();
             let reason = queue.stop(reason);

@@ -1,36 +1,36 @@
-//! One group of the journal: a header, a table of entries, then the frames back to back.
+//! The format of a journal group: a header, a table of entries, then the frames back to back.
 //!
-//! A group begins at a multiple of 4,096 bytes and is padded with zeros to one, so no write touches
-//! a page that holds acknowledged bytes. Header, 64 bytes, all integers big-endian:
+//! A group starts at a multiple of 4,096 bytes and is zero-padded to one, so no write touches a page that holds
+//! acknowledged data. The header has 64 bytes, with big-endian integers:
 //!
 //! | bytes | field | |
 //! |---|---|---|
 //! | 0..8 | magic | `HARKGRP1` |
-//! | 8..16 | journal id | u64, of this store's journal |
-//! | 16..24 | sequence | u64, one more than the group before |
-//! | 24..28 | file | u32, number of the journal file it was written to |
-//! | 28..32 | position | u32, where in that file |
+//! | 8..16 | journal id | u64, unique to this store |
+//! | 16..24 | sequence | u64, the previous group's plus one |
+//! | 24..28 | file | u32, number of the journal file that holds the group |
+//! | 28..32 | position | u32, in that file |
 //! | 32..36 | length | u32, of the whole group, padding included |
 //! | 36..40 | entries | u32 |
 //! | 40..60 | | 0 |
 //! | 60..64 | checksum | u32, CRC-32C of bytes 0..60 and the entry table |
 //!
-//! Own id and own place are in it so that neither a stale nor a misplaced nor a published copy of a
-//! group is ever taken for one.
+//! The journal id and position keep recovery from accepting a stale group, a misdirected write, or a message that
+//! contains the bytes of a group.
 //!
-//! Entry, 56 bytes:
+//! An entry has 56 bytes:
 //!
 //! | bytes | field | |
 //! |---|---|---|
-//! | 0 | kind | 1 append, 2 create, 3 drop, 4 start moved |
+//! | 0 | kind | 1 append, 2 create, 3 drop, 4 start offset |
 //! | 1..4 | | 0 |
 //! | 4..20 | topic | 16 bytes, the topic id |
 //! | 20..24 | partition | u32 |
-//! | 24..56 | body | by kind |
+//! | 24..56 | body | by kind; unused bytes are 0 |
 //!
-//! Body of an append: the stored header (see `stored.rs`) of the frame that follows the table. Of
-//! a create: segment bytes u64, retention in milliseconds i64 or −1, retention bytes i64 or −1. Of
-//! a start moved: the offset i64. What a kind does not use is 0.
+//! - Append: the stored header (see `stored.rs`) of a frame that follows the table.
+//! - Create: segment bytes u64, retention in milliseconds i64 or −1, retention bytes i64 or −1.
+//! - Start offset: the new start offset, i64.
 
 use bytes::{Buf, BufMut};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
@@ -42,7 +42,7 @@ use super::stored::{STORED_HEADER_BYTES, Seed, StoredHeader, StoredHeaderBytes};
 
 /// Groups begin and end at multiples of this.
 pub(super) const GROUP_ALIGN: u64 = 4096;
-/// What a group of one entry takes besides the frame, padding aside.
+/// The size of a single-entry group without its frame and padding.
 pub(super) const GROUP_OVERHEAD_MAX: u64 = (GROUP_HEADER_BYTES + GROUP_ENTRY_BYTES) as u64;
 pub(super) const GROUP_HEADER_BYTES: usize = 64;
 pub(super) const GROUP_ENTRY_BYTES: usize = 56;
@@ -56,33 +56,31 @@ const CREATE: u8 = 2;
 const DROP: u8 = 3;
 const START: u8 = 4;
 
-/// Where a group stands.
+/// The location of a group in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct JournalPosition {
     /// Number of the journal file.
     pub(super) file: u32,
-    /// First byte in it.
+    /// The byte position in that file.
     pub(super) position: u32,
 }
 
-/// The header of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct GroupHead {
     pub(super) sequence: u64,
     pub(super) place: JournalPosition,
-    /// Bytes of the whole group.
+    /// The size of the whole group, including padding.
     pub(super) length: u32,
     pub(super) entries: u32,
 }
 
-/// One line of a group's table.
+/// One entry in a group's table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct GroupEntry {
     pub(super) partition: PartitionId,
     pub(super) change: EntryChange,
 }
 
-/// What one entry changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EntryChange {
     Append(StoredHeader),
@@ -91,14 +89,14 @@ pub(super) enum EntryChange {
     Start(Offset),
 }
 
-/// Bytes of a group with this many entries and bytes of frames, padding included.
+/// Returns the padded size of a group with this many entries and frame bytes.
 pub(super) const fn group_bytes(entries: usize, frames: usize) -> u64 {
     let bytes = GROUP_HEADER_BYTES + entries * GROUP_ENTRY_BYTES + frames;
     (bytes as u64).next_multiple_of(GROUP_ALIGN)
 }
 
 impl GroupHead {
-    /// Header and table as bytes, into `out`.
+    /// Replaces the contents of `out` with the encoded header and table.
     pub(super) fn encode(&self, journal: u64, entries: &[GroupEntry], out: &mut Vec<u8>) {
         out.clear();
         out.put_slice(MAGIC);
@@ -118,8 +116,8 @@ impl GroupHead {
         }
     }
 
-    /// What the first bytes at `place` say of a group there, not yet checked against the checksum:
-    /// that needs the table, whose length this tells. `None` when there can be no group.
+    /// Parses the header at `place`, or returns `None` if no group can be there. The checksum also covers the table, so
+    /// [`Self::decode_table`] verifies it.
     pub(super) fn peek(
         bytes: &[u8],
         journal: u64,
@@ -142,8 +140,8 @@ impl GroupHead {
         (own && head.place == place && fits).then_some(head)
     }
 
-    /// Reads the table out of the group's first [`GroupHead::table_end`] bytes; `None` when header
-    /// or table are not what was written.
+    /// Decodes the table from the group's first [`GroupHead::table_end`] bytes. Returns `None` if the header or table
+    /// is corrupt.
     pub(super) fn decode_table(&self, bytes: &[u8]) -> Option<Vec<GroupEntry>> {
         let table_end = usize::try_from(self.table_end()).ok()?;
         let bytes = bytes.get(..table_end)?;
@@ -157,12 +155,12 @@ impl GroupHead {
         entries.iter().map(GroupEntry::decode).collect()
     }
 
-    /// Where the frames begin, counted from the group.
+    /// Returns the position of the first frame, relative to the group.
     pub(super) const fn table_end(&self) -> u64 {
         GROUP_HEADER_BYTES as u64 + self.entries as u64 * GROUP_ENTRY_BYTES as u64
     }
 
-    /// Where the next group stands if it fits in the same file.
+    /// Returns the position after this group.
     pub(super) const fn end(&self) -> JournalPosition {
         JournalPosition {
             file: self.place.file,
@@ -172,7 +170,7 @@ impl GroupHead {
 }
 
 impl GroupEntry {
-    /// The line for a queued change.
+    /// Returns the entry for a queued change.
     pub(super) fn of(partition: PartitionId, change: &Change) -> Self {
         let change = match change {
             Change::Append(stored) => EntryChange::Append(stored.header),
@@ -183,7 +181,7 @@ impl GroupEntry {
         Self { partition, change }
     }
 
-    /// Bytes of the frame that belongs to it.
+    /// Returns the size of the entry's frame, or 0 if it has none.
     pub(super) const fn frame_bytes(&self) -> u32 {
         match self.change {
             EntryChange::Append(header) => header.length,
@@ -232,7 +230,7 @@ impl GroupEntry {
     }
 }
 
-/// Bytes of settings, here and in the checkpoint.
+/// The encoded size of partition settings, here and in the checkpoint.
 pub(super) const SETTINGS_BYTES: usize = 24;
 
 pub(super) fn put_settings(settings: PartitionSettings, out: &mut impl BufMut) {
@@ -265,7 +263,7 @@ pub(super) fn get_partition(input: &mut impl Buf) -> PartitionId {
     }
 }
 
-/// Over everything but the checksum's own place.
+/// Computes the checksum of the header and table, skipping the checksum field.
 fn checksum(head_and_table: &[u8]) -> u32 {
     let head = crc32c::crc32c(head_and_table.get(..CHECKSUM_AT).unwrap_or_default());
     crc32c::crc32c_append(

@@ -1,9 +1,8 @@
-//! The sparse index of one segment: a line for about every 64 KiB, in memory and in a file.
+//! The sparse index of a segment, with an entry about every 64 KiB.
 //!
-//! One list serves both questions, where an offset is and where a time is: each line has offset,
-//! position, and the largest timestamp up to there. It can always be made again from the segment,
-//! so its file is never synced and never trusted: every line has a checksum, and what a line points
-//! to is checked like everything else that is read.
+//! Each entry has an offset, a file position, and the largest timestamp so far, so one list serves lookups by offset
+//! and by time. The index can be rebuilt from the segment, so its file is neither synced nor trusted: each entry has a
+//! checksum, and the batch that it points to is verified like any other.
 
 use model::{Offset, Timestamp};
 use wire::index::{INDEX_ENTRY_BYTES, IndexEntry};
@@ -11,23 +10,24 @@ use wire::segment::SEGMENT_HEADER_BYTES;
 
 use super::stored::StoredHeader;
 
-/// Bytes of the segment between two lines.
+/// The minimum distance between entries, in bytes of the segment.
 const STEP: u64 = 64 * 1024;
-/// Where the first batch of a segment is.
+/// The file position of a segment's first batch.
 pub(super) const FIRST_BATCH: u64 = SEGMENT_HEADER_BYTES as u64;
 
-/// What is known of where things are.
+/// The in-memory index of a segment, which may cover only its newer part.
 #[derive(Debug, Clone)]
 pub(super) struct Index {
     entries: Vec<IndexEntry>,
-    /// There is a line for every step from this position on; what lies before is not loaded.
+    /// The file position from which the index is loaded.
     known_from: u64,
     /// Largest timestamp of all batches so far.
     newest: Timestamp,
 }
 
 impl Index {
-    /// For a segment of which so far `known_from` bytes were written, with this largest timestamp.
+    /// Creates an index that covers only future appends to a segment of `known_from` bytes whose largest timestamp is
+    /// `newest`.
     pub(super) const fn from(known_from: u64, newest: Timestamp) -> Self {
         Self {
             entries: Vec::new(),
@@ -36,7 +36,7 @@ impl Index {
         }
     }
 
-    /// Takes in a batch at the end.
+    /// Records a batch appended at `position`.
     pub(super) fn note(&mut self, header: &StoredHeader, position: u64) {
         self.newest = self.newest.max(header.max_timestamp);
         let step_over = self
@@ -55,15 +55,15 @@ impl Index {
         }
     }
 
-    /// Where to begin looking for the batch that holds `offset`; `None` when the part that is not
-    /// loaded has to be first.
+    /// Returns the position from which to scan for `offset`, or `None` if the older part of the index must be loaded
+    /// first.
     pub(super) fn locate(&self, offset: Offset) -> Option<u64> {
         let after = self.entries.partition_point(|entry| entry.offset <= offset);
         self.position_before(after)
     }
 
-    /// The last line for a batch before `offset`: where that is, and the largest timestamp up to it.
-    pub(super) fn line_before(&self, offset: Offset) -> (u64, Timestamp) {
+    /// Returns the position and running maximum timestamp of the last entry before `offset`.
+    pub(super) fn entry_before(&self, offset: Offset) -> (u64, Timestamp) {
         let after = self.entries.partition_point(|entry| entry.offset < offset);
         let line = after.checked_sub(1).and_then(|at| self.entries.get(at));
         match line {
@@ -72,7 +72,7 @@ impl Index {
         }
     }
 
-    /// Where to begin looking for the first batch that reaches `timestamp`.
+    /// Returns the position from which to scan for the first batch with a timestamp of at least `timestamp`.
     pub(super) fn locate_time(&self, timestamp: Timestamp) -> Option<u64> {
         let after = self
             .entries
@@ -98,14 +98,14 @@ impl Index {
         self.known_from
     }
 
-    /// Where looking for more batches goes on, for an index that was read from a file.
+    /// Returns the position of the last entry, from which a scan can extend the index.
     pub(super) fn last_position(&self) -> u64 {
         self.entries
             .last()
             .map_or(FIRST_BATCH, |last| u64::from(last.position))
     }
 
-    /// Puts the part before in front.
+    /// Prepends the older part of the index.
     pub(super) fn complete_with(&mut self, mut older: Self) {
         older
             .entries
@@ -116,17 +116,16 @@ impl Index {
         self.known_from = FIRST_BATCH;
     }
 
-    /// The index as a file.
     pub(super) fn encode(&self) -> Vec<u8> {
         self.entries.iter().flat_map(IndexEntry::encode).collect()
     }
 
-    /// Most bytes that the index file of a segment with this many bytes can have.
+    /// Returns the maximum size of the index file for a segment of `segment_bytes` bytes.
     pub(super) const fn file_bytes_max(segment_bytes: u64) -> u64 {
         (segment_bytes / STEP + 2) * INDEX_ENTRY_BYTES as u64
     }
 
-    /// The index in a file; `None` when it is damaged.
+    /// Decodes an index file. Returns `None` if it is empty or corrupt.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let entries = IndexEntry::decode_all(bytes).ok()?;
         let newest = entries.last()?.timestamp;
@@ -153,7 +152,7 @@ mod tests {
         }
     }
 
-    /// Batches of ten records each 32 KiB apart, times going up and down.
+    /// Indexes batches of ten records, 32 KiB apart, with non-monotonic timestamps.
     fn index() -> Index {
         let mut index = Index::from(FIRST_BATCH, Timestamp::default());
         for (n, time) in [10, 50, 20, 30, 60, 70].into_iter().enumerate() {
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_found_from_the_line_before_it() {
+    fn an_offset_lookup_starts_at_the_preceding_entry() {
         let cases = [(0, 0), (19, 0), (20, 1), (39, 1), (40, 2), (1000, 2)];
         for (offset, steps) in cases {
             let position = index().locate(Offset::new(offset).unwrap());
@@ -175,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_found_from_a_line_that_cannot_be_past_it() {
+    fn a_time_lookup_never_starts_past_its_batch() {
         let cases = [(5, 0), (10, 0), (11, 0), (50, 0), (51, 1), (60, 1), (61, 2)];
         for (time, steps) in cases {
             let position = index().locate_time(Timestamp::from_millis(time).unwrap());

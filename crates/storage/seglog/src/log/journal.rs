@@ -1,6 +1,6 @@
-//! The journal: a ring of files that are written full of zeros once and used again and again.
+//! The journal: a ring of files that are filled with zeros once and then reused.
 //!
-//! A sync of blocks that exist already costs a thirtieth of one that makes a file grow.
+//! Syncing an overwrite of existing blocks costs a thirtieth of syncing a write that extends the file.
 
 mod making;
 
@@ -14,61 +14,57 @@ use super::options::LogOptions;
 use super::poison::Failure;
 use super::queue::{Change, Item};
 
-pub(super) use making::{Making, remove_unfinished};
+pub(super) use making::{Preallocation, remove_unfinished};
 
-/// The directory of the journal files.
 pub(super) const JOURNAL_DIR: &str = "journal";
-/// Groups of this size and more are not kept in the system's cache.
+/// Groups of at least this size bypass the page cache.
 const STREAM_FROM_BYTES: u64 = 256 * 1024;
 
-/// This share of each file is kept for changes other than appends: on a full disk no file may come
-/// free before a topic is dropped.
+/// One part in this many of each file is reserved for metadata changes, because on a full disk no file may become free
+/// until a topic is dropped.
 const KEPT_SHARE: u64 = 128;
-/// A group that writes over a torn one, and one that drops a partition.
+/// Enough for one group that overwrites a torn group, and one that drops a partition.
 const KEPT_BYTES_MIN: u64 = 2 * GROUP_ALIGN;
 
-/// The ring takes at most this share of the space that it and nobody else has, or one file.
+/// The ring uses at most one part in this many of its own size plus the free space, but at least one file.
 const DISK_SHARE: u64 = 8;
 
-/// The fewest full files that a checkpoint covers. With more, it would have to sync much at once.
+/// The minimum number of full files between checkpoints. A higher value would make each checkpoint sync more at once.
 const FILES_PER_CHECKPOINT_MIN: usize = 2;
-/// A checkpoint takes at most this share of the bytes that it covers.
+/// The journal data between checkpoints is at least this multiple of the checkpoint's size.
 const CHECKPOINT_SHARE: u64 = 16;
 
-/// Once this share of the current file is used, another one has to be there.
+/// The next file is preallocated once one part in this many of the current file is used.
 const AHEAD_SHARE: u64 = 4;
 
 static PADDING: [u8; GROUP_ALIGN as usize] = [0; GROUP_ALIGN as usize];
 
-/// Path of a journal file.
 pub(super) fn path(number: u32) -> String {
     format!("{JOURNAL_DIR}/{number:08}.journal")
 }
 
-/// Number of the journal file with this name.
 pub(super) fn number(name: &str) -> Option<u32> {
     name.strip_suffix(".journal")?.parse().ok()
 }
 
-/// The writing end.
+/// The journal's writer.
 pub(super) struct Journal {
     disk: Arc<dyn Disk>,
     id: u64,
     file_bytes: u64,
     files_max: usize,
-    /// Most files as the disk was when it was last looked at.
+    /// The file limit derived from the free disk space at the last check.
     files_allowed: usize,
-    /// A checkpoint is due when more than these are full.
+    /// A checkpoint is due when more than this many files are in use.
     files_per_checkpoint: usize,
     files: Vec<RingFile>,
     current: usize,
-    /// Where the next group goes in the current file.
+    /// The position of the next group in the current file.
     position: u64,
     next_sequence: u64,
-    /// The last group has entries, so nothing behind it proves it to be durable.
+    /// True if the last group has entries, and no later group proves that it was durable.
     unmarked: bool,
-    /// The last write found no room on the disk: where the next group goes, a part of a refused one
-    /// may stand.
+    /// True if the last write hit a full disk, so a partial group may be at `position`.
     torn: bool,
     head: Vec<u8>,
 }
@@ -76,31 +72,29 @@ pub(super) struct Journal {
 struct RingFile {
     number: u32,
     file: Box<dyn DiskFile>,
-    /// Sequence of the last group in it, 0 when there is none.
+    /// The sequence number of the file's last group, or 0 if it has none.
     last: u64,
 }
 
-/// Where a group would go.
+/// The space available for the next group.
 pub(super) enum Space {
-    /// As many bytes are left for it.
     Bytes(u64),
-    /// Nowhere, until a checkpoint frees a file.
+    /// No space until a checkpoint frees a file.
     None,
 }
 
-/// A group that is on disk.
-pub(super) struct Written {
+/// The result of writing and syncing a group.
+pub(super) struct WrittenGroup {
     pub(super) sequence: u64,
     pub(super) end: JournalPosition,
-    /// It is the first one in its file.
+    /// True if the group is the first in its file.
     pub(super) begins_file: bool,
-    /// Behind it another file should be ready.
+    /// True if this group crossed the threshold for preallocating the next file.
     pub(super) needs_next_file: bool,
 }
 
 impl Journal {
-    /// A ring of these files, all of them free once a checkpoint covers every group before
-    /// `next_sequence`.
+    /// Opens the ring. All files count as in use until a checkpoint covers every group before `next_sequence`.
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         options: &LogOptions,
@@ -125,7 +119,7 @@ impl Journal {
             files_per_checkpoint: FILES_PER_CHECKPOINT_MIN,
             files,
             current: 0,
-            // Past the end: the first group begins a file.
+            // Start past the end, so that the first group switches to a free file.
             position: options.journal_file_bytes,
             next_sequence,
             unmarked: false,
@@ -135,9 +129,9 @@ impl Journal {
         })
     }
 
-    /// Goes on behind these groups, which were found and are not covered. What is torn there has the
-    /// number of the next one. False when the file has no room for that.
-    pub(super) fn go_on_behind(&mut self, found: &[GroupHead]) -> bool {
+    /// Resumes writing after the recovered groups, which no checkpoint covers yet. The journal is marked as torn,
+    /// because a partial group with the next sequence number may follow them. Returns false if their last file is full.
+    pub(super) fn resume_after(&mut self, found: &[GroupHead]) -> bool {
         let Some(last) = found.last() else {
             return false;
         };
@@ -157,12 +151,12 @@ impl Journal {
         true
     }
 
-    /// Gives up the files that hold none of these groups, for their space.
+    /// Removes the files that hold none of these groups, to free disk space.
     pub(super) fn remove_spare(&mut self, found: &[GroupHead]) -> io::Result<()> {
         let is_used = |file: &RingFile| found.iter().any(|it| it.place.file == file.number);
         let spare: Vec<RingFile> = self.files.extract_if(.., |file| !is_used(file)).collect();
         let numbers: Vec<u32> = spare.iter().map(|file| file.number).collect();
-        // An open file keeps its space.
+        // Close the files first, or their space would not be freed.
         drop(spare);
         numbers
             .iter()
@@ -173,7 +167,7 @@ impl Journal {
         self.files.len()
     }
 
-    /// Files that hold groups which the checkpoint does not cover.
+    /// Counts the files with groups that the checkpoint does not cover.
     pub(super) fn files_in_use(&self, covered: u64) -> usize {
         self.files
             .iter()
@@ -185,17 +179,16 @@ impl Journal {
         self.unmarked || self.torn
     }
 
-    /// Whether a group of nothing has to be written next. It takes the place and the number of the
-    /// refused one, so that no start can take what is left of that for a group: neither now, nor
-    /// when the group that gets its number stands in another file.
+    /// Returns true if an empty group must be written next. It overwrites the rejected group and takes its sequence
+    /// number, so that recovery can never accept the rejected group's remains, even if later groups go to another file.
     pub(super) fn is_torn(&self) -> bool {
         self.torn
     }
 
-    /// Makes room for a group of `needed` bytes: in the current file, or in one that is free. Only `to_the_end` uses
-    /// what is kept for other changes than appends.
-    pub(super) fn make_room(&mut self, needed: u64, covered: u64, to_the_end: bool) -> Space {
-        let kept = if to_the_end { 0 } else { self.kept() };
+    /// Finds space for a group of `needed` bytes, in the current file or a free one. With `use_reserved`, the space
+    /// reserved for metadata changes may be used too.
+    pub(super) fn make_room(&mut self, needed: u64, covered: u64, use_reserved: bool) -> Space {
+        let kept = if use_reserved { 0 } else { self.kept() };
         let left = self.left().saturating_sub(kept);
         if left >= needed {
             return Space::Bytes(left);
@@ -204,23 +197,23 @@ impl Journal {
             return Space::None;
         };
         self.begin_file(free);
-        // A batch as large as a file must fit in one.
+        // A batch as large as a whole file may use the reserved space.
         Space::Bytes(needed.max(self.left() - kept))
     }
 
-    /// Number of the file to be made before the current one is full; `None` while one is free, or the ring is as large
-    /// as it may be.
+    /// Returns the number of the file to preallocate. Returns `None` if none is needed yet, a file is free, or the ring
+    /// is at its limit.
     fn missing(&mut self, covered: u64) -> Option<u32> {
         let has_free = self.files.iter().any(|file| file.last < covered);
         let is_needed = self.files.is_empty() || self.is_ahead_due(self.position);
-        if has_free || !is_needed || self.files.len() >= self.look_at_disk() {
+        if has_free || !is_needed || self.files.len() >= self.update_file_limit() {
             return None;
         }
         let last = self.files.iter().map(|file| file.number).max();
         Some(last.map_or(0, |last| last + 1))
     }
 
-    /// Whether a group that ends at `position` is one behind which another file should be ready.
+    /// Returns true if the next file should be ready once the current one is filled to `position`.
     const fn is_ahead_due(&self, position: u64) -> bool {
         position >= self.file_bytes / AHEAD_SHARE
     }
@@ -229,10 +222,9 @@ impl Journal {
         self.files.push(made);
     }
 
-    /// Writes a group and syncs it. A file system that puts rewritten blocks in new places may have no
-    /// room for it; then nothing was synced, and the journal [is torn](Self::is_torn). After any
-    /// other error nothing may be written again.
-    pub(super) fn write(&mut self, items: &[Item]) -> Result<Written, Failure> {
+    /// Writes and syncs a group. On a copy-on-write file system the write may hit a full disk; then nothing was synced,
+    /// and the journal [is torn](Self::is_torn). After any other error the journal must not be written again.
+    pub(super) fn write(&mut self, items: &[Item]) -> Result<WrittenGroup, Failure> {
         let fatal = |error: io::Error| Failure::fatal("cannot write the journal", error);
         let entries: Vec<GroupEntry> = items
             .iter()
@@ -266,7 +258,7 @@ impl Journal {
         self.next_sequence += 1;
         self.position += bytes;
         self.unmarked = !items.is_empty();
-        Ok(Written {
+        Ok(WrittenGroup {
             sequence: head.sequence,
             end: head.end(),
             begins_file: head.place.position == 0,
@@ -275,31 +267,31 @@ impl Journal {
         })
     }
 
-    /// Whether the ring holds enough that a checkpoint is worth writing, or has little room left.
+    /// Returns true if enough files are in use to justify a checkpoint, or the ring is running short.
     pub(super) fn is_checkpoint_due(&self, covered: u64) -> bool {
         let most = self.files_per_checkpoint.min(self.files_allowed / 3);
         self.files_in_use(covered) > most
     }
 
-    /// Whether commits will soon wait for a checkpoint.
+    /// Returns true if commits will soon be blocked on a checkpoint.
     pub(super) fn is_half_full(&self, covered: u64) -> bool {
         2 * self.files_in_use(covered) > self.files_allowed
     }
 
-    /// A checkpoint was written, and has this size: the next one is due when it is small beside what it covers.
+    /// Adapts the checkpoint interval to the size of the last checkpoint, so that its overhead stays small.
     pub(super) fn checkpointed(&mut self, bytes: u64) {
         let files = (CHECKPOINT_SHARE * bytes).div_ceil(self.file_bytes);
         let files = usize::try_from(files).unwrap_or(usize::MAX);
         self.files_per_checkpoint = files.max(FILES_PER_CHECKPOINT_MIN);
     }
 
-    /// Removes free files that take too much of a small or full disk.
-    pub(super) fn fit_disk(&mut self, covered: u64) -> io::Result<()> {
-        let surplus = self.files.len().saturating_sub(self.look_at_disk());
+    /// Removes free files while the ring exceeds its share of the disk.
+    pub(super) fn shrink_to_disk(&mut self, covered: u64) -> io::Result<()> {
+        let surplus = self.files.len().saturating_sub(self.update_file_limit());
         let current = self.files.get(self.current).map(|file| file.number);
         let is_free = |file: &mut RingFile| file.last < covered && Some(file.number) != current;
         let free = self.files.extract_if(.., is_free).take(surplus);
-        // An open file keeps its space.
+        // Close the files first, or their space would not be freed.
         let numbers: Vec<u32> = free.map(|file| file.number).collect();
         let is_current = |file: &RingFile| Some(file.number) == current;
         self.current = self.files.iter().position(is_current).unwrap_or_default();
@@ -308,8 +300,8 @@ impl Journal {
             .try_for_each(|number| self.disk.remove(&path(*number)))
     }
 
-    /// Finds out how many files the ring may have.
-    fn look_at_disk(&mut self) -> usize {
+    /// Recomputes the file limit from the free disk space.
+    fn update_file_limit(&mut self) -> usize {
         self.files_allowed = match self.disk.free_bytes() {
             Ok(Some(free)) => {
                 let ring = self.files.len() as u64 * self.file_bytes;
@@ -326,7 +318,7 @@ impl Journal {
         self.file_bytes - self.position
     }
 
-    /// Whether a group of these fits behind the last one.
+    /// Returns true if a group of these items fits into the current file.
     pub(super) fn has_room_for(&self, items: &[Item]) -> bool {
         let frames = items.iter().map(Item::frame_bytes).sum();
         group_bytes(items.len(), frames) <= self.left()
@@ -343,7 +335,7 @@ impl Journal {
     }
 }
 
-/// Header and table, the frames as they lie in memory, and zeros up to the next page.
+/// Writes the header and table, the frames without copying them, and zeros up to the next page boundary.
 fn write_group(
     file: &dyn DiskFile,
     head: &[u8],
@@ -358,7 +350,7 @@ fn write_group(
         _ => None,
     }));
     let written: usize = parts.iter().map(|part| part.len()).sum();
-    // Padding is less than a page, so it always fits in the zeros.
+    // The padding is less than a page, so `PADDING` is always long enough.
     let padding = (bytes - written as u64) % GROUP_ALIGN;
     parts.extend(
         usize::try_from(padding)

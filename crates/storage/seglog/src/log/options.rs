@@ -1,4 +1,4 @@
-//! Sizes and times of a log; the defaults are the product's, the simulator takes tiny ones.
+//! Tuning options of the log. The defaults are for production; the simulator uses tiny values.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -8,30 +8,26 @@ use model::limits;
 
 use super::group::{GROUP_ALIGN, GROUP_OVERHEAD_MAX};
 
-/// How a log is driven.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Bytes of one journal file, a multiple of 4,096. The largest batch must fit in one.
+    /// The size of a journal file, a multiple of 4,096. The largest batch must fit into one file.
     pub journal_file_bytes: u64,
-    /// Most journal files.
     pub journal_files_max: usize,
-    /// Most bytes of one group, if more than one batch is in it.
+    /// The maximum size of a group with more than one batch.
     pub group_commit_bytes: usize,
-    /// Most bytes committed but not flushed; then commits wait.
+    /// The maximum size of the flush backlog. Commits wait above it.
     pub unflushed_bytes_max: usize,
-    /// What is flushed in a segment goes to the disk in pieces of this size. A checkpoint that had to send all of it would
-    /// keep the disk busy, and commits would wait.
+    /// Writeback of a segment is started whenever this many bytes have been flushed to it. Leaving all writeback to the
+    /// checkpoint would saturate the disk and delay commits.
     pub send_from_bytes: u64,
-    /// After this time without appends the end of the journal is marked as durable.
+    /// The idle time after which an empty group marks the end of the journal as durable.
     pub idle_mark_after: Duration,
-    /// Most segment files open at once, 2 or more. Reads may have one more each.
+    /// The maximum number of open segment files, at least 2. Each running read may hold one more.
     pub open_files_max: usize,
-    /// Most partitions.
     pub partitions_max: usize,
-    /// Bytes kept back for the checkpoint when the disk is full; 0 keeps none.
+    /// Disk space reserved for checkpoints on a full disk; 0 disables the reserve.
     pub reserve_bytes: u64,
-    /// Names the journal if this open makes it, so that no other store's groups are taken for its
-    /// own; best random.
+    /// The id for a newly created journal. It should be random, so that groups from another store are never accepted.
     pub new_journal_id: u64,
 }
 
@@ -47,14 +43,14 @@ impl Default for LogOptions {
             open_files_max: limits::SEGMENT_FILES_OPEN_MAX,
             partitions_max: limits::PARTITIONS_STORED_MAX,
             reserve_bytes: 8 << 20,
-            // The standard library's only source of randomness, and one is enough here.
+            // `RandomState` is the standard library's only source of randomness.
             new_journal_id: RandomState::new().build_hasher().finish(),
         }
     }
 }
 
 impl LogOptions {
-    /// The same with every value in the range that works.
+    /// Clamps all options to their valid ranges.
     pub(super) fn checked(mut self) -> Self {
         let aligned = self.journal_file_bytes - self.journal_file_bytes % GROUP_ALIGN;
         // Positions in a journal file are 32 bits.
@@ -66,23 +62,23 @@ impl LogOptions {
         self
     }
 
-    /// The largest frame that a group of one entry has room for.
+    /// Returns the size of the largest frame that fits into a journal file.
     pub(super) fn frame_bytes_max(&self) -> usize {
         let room = self.journal_file_bytes.saturating_sub(GROUP_OVERHEAD_MAX);
         usize::try_from(room).unwrap_or(usize::MAX)
     }
 
-    /// From this many bytes on the flush thread does not wait for more.
+    /// Returns the backlog size at which the flush thread starts without further delay.
     pub(super) const fn flush_from_bytes(&self) -> usize {
         self.unflushed_bytes_max / 2
     }
 
-    /// Most segment files that stay open because they were written to.
+    /// Returns the share of the open-file limit for flushing.
     pub(super) const fn written_files_max(&self) -> usize {
         self.open_files_max / 2
     }
 
-    /// Most segment files that are kept open for readers.
+    /// Returns the share of the open-file limit for readers.
     pub(super) const fn read_files_max(&self) -> usize {
         self.open_files_max - self.written_files_max()
     }

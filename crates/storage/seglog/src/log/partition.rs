@@ -1,4 +1,4 @@
-//! One partition: where it begins and ends, what is not flushed yet, and its segments.
+//! The state of one partition: its bounds, its unflushed batches and its segments.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,62 +11,58 @@ use crate::{AppendError, Bounds, PartitionSettings, StoreError};
 
 use super::queue::Change;
 use super::segment::Segment;
-use super::stored::{Stored, StoredHeader};
+use super::stored::{StoredBatch, StoredHeader};
 
-/// The directory of all partitions' directories.
 pub(super) const PARTITIONS_DIR: &str = "partitions";
 
-/// One partition of the log.
 pub(super) struct Partition {
     pub(super) id: PartitionId,
     pub(super) state: Mutex<State>,
-    queued: Queued,
+    queued: QueuePosition,
 }
 
-/// What was promised to the queue. Only read and written under the queue's lock, which is what
-/// orders these accesses.
+/// The partition's position in the commit queue. It is accessed only under the queue lock, so relaxed ordering
+/// suffices.
 #[derive(Default)]
-struct Queued {
-    /// One past the last record queued.
+struct QueuePosition {
+    /// The offset after the last queued record.
     end: AtomicU64,
-    /// One past the last record handed to the journal.
+    /// The offset after the last record handed to the journal.
     taken: AtomicU64,
     dropping: AtomicBool,
-    /// The end is being moved: no append is taken.
+    /// True while `set_end` runs, during which appends are rejected.
     closed: AtomicBool,
 }
 
-/// What readers see.
+/// The durable state of a partition, which readers see.
 pub(super) struct State {
     pub(super) settings: PartitionSettings,
-    /// First offset kept.
+    /// The log start offset.
     pub(super) start: Offset,
-    /// One past the last durable record.
+    /// The offset after the last durable record.
     pub(super) end: Offset,
-    /// One past the last record in segments.
+    /// The offset after the last record in segments.
     pub(super) flushed: Offset,
     /// Durable batches from `flushed` on, held in memory until they are flushed.
     pub(super) tail: VecDeque<TailEntry>,
     pub(super) segments: BTreeMap<Offset, Arc<Segment>>,
-    /// Nothing of it is to be written any more.
+    /// True once the partition is dropped. Nothing more is flushed for it.
     pub(super) dropped: bool,
-    /// Its directory exists.
     pub(super) has_directory: bool,
 }
 
-/// A batch in memory and the group that made it durable.
+/// An unflushed batch and the sequence number of its journal group.
 pub(super) struct TailEntry {
     pub(super) sequence: u64,
-    pub(super) stored: Stored,
+    pub(super) stored: StoredBatch,
 }
 
-/// Path of a partition's directory.
 pub(super) fn directory(id: PartitionId) -> String {
     format!("{PARTITIONS_DIR}/{id}")
 }
 
 impl Partition {
-    /// An empty partition, or one that ends at `flushed` with segments still to be added.
+    /// Creates a partition that ends at `flushed`. Recovery adds the segments afterwards.
     pub(super) fn new(id: PartitionId, settings: PartitionSettings, flushed: Offset) -> Self {
         let state = State {
             settings,
@@ -81,19 +77,19 @@ impl Partition {
         let partition = Self {
             id,
             state: Mutex::new(state),
-            queued: Queued::default(),
+            queued: QueuePosition::default(),
         };
         partition.queue_from(flushed);
         partition
     }
 
-    /// Appends continue here; for a start.
+    /// Sets the offset that the next append must have.
     pub(super) fn queue_from(&self, end: Offset) {
         self.queued.end.store(end.get(), Ordering::Relaxed);
         self.queued.taken.store(end.get(), Ordering::Relaxed);
     }
 
-    /// Lets a batch into the queue if it continues the partition.
+    /// Checks that a batch continues the partition, and advances the queued end offset.
     pub(super) fn continue_queue(&self, header: &StoredHeader) -> Result<(), AppendError> {
         if self.queued.dropping.load(Ordering::Relaxed) {
             return Err(AppendError::NoPartition);
@@ -111,7 +107,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Takes no appends for a while. None may be under way.
+    /// Rejects appends until [`Self::reopen_queue`]. Fails if appends are in flight.
     pub(super) fn close_queue(&self) -> Result<(), StoreError> {
         let (queued, durable) = (
             self.queued.end.load(Ordering::Relaxed),
@@ -126,8 +122,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Takes appends again, at the end as it is now. One that has moved, and not for good, would come back
-    /// with the next start: then only another try opens the partition.
+    /// Accepts appends again at the current end offset. If the end has moved but is not durable, a restart would undo
+    /// the move, so the partition stays closed until a retry succeeds.
     pub(super) fn reopen_queue(&self, is_durable: bool) {
         let end = self.state.lock().end;
         if is_durable || end.get() == self.queued.end.load(Ordering::Relaxed) {
@@ -136,7 +132,7 @@ impl Partition {
         }
     }
 
-    /// Closes the queue to appends; false when that was so already.
+    /// Marks the partition as being dropped, which rejects appends. Returns false if it was already marked.
     pub(super) fn begin_drop(&self) -> bool {
         !self.queued.dropping.swap(true, Ordering::Relaxed)
     }
@@ -145,7 +141,7 @@ impl Partition {
         self.queued.dropping.load(Ordering::Relaxed)
     }
 
-    /// A change leaves the queue for the journal.
+    /// Records that a change was taken from the queue into a group.
     pub(super) fn taken(&self, change: &Change) {
         if let Change::Append(stored) = change {
             self.queued
@@ -154,7 +150,7 @@ impl Partition {
         }
     }
 
-    /// A change returns from the journal to the queue, the last one first.
+    /// Reverts [`Self::taken`]. Call it for the changes in reverse order.
     pub(super) fn put_back(&self, change: &Change) {
         if let Change::Append(stored) = change {
             self.queued
@@ -163,7 +159,7 @@ impl Partition {
         }
     }
 
-    /// A change leaves the queue unmade: the next append continues what the journal has.
+    /// Reverts the effect of queueing a change that has failed, so that the next append continues the journal.
     pub(super) fn roll_back(&self, change: &Change) {
         match change {
             Change::Append(_) => {
@@ -185,7 +181,7 @@ impl State {
     }
 
     /// Makes a durable batch readable.
-    pub(super) fn commit(&mut self, sequence: u64, stored: Stored) {
+    pub(super) fn commit(&mut self, sequence: u64, stored: StoredBatch) {
         if self.dropped {
             return;
         }
@@ -193,20 +189,20 @@ impl State {
         self.tail.push_back(TailEntry { sequence, stored });
     }
 
-    /// Forgets the first `count` batches in memory: they are in segments now.
+    /// Removes the first `count` batches from the tail after they were written to segments.
     pub(super) fn flush(&mut self, count: usize) {
         if let Some(last) = count.checked_sub(1).and_then(|last| self.tail.get(last)) {
             self.flushed = last.stored.header.next();
         }
         self.tail.drain(..count.min(self.tail.len()));
         if self.tail.is_empty() {
-            // A partition that is written to rarely must not hold on to its busiest moment.
+            // Release the capacity left by a burst, because the partition may stay idle.
             self.tail.shrink_to(16);
         }
     }
 
-    /// Lets a partition of which memory holds nothing end here, with `last` as its last segment if that had
-    /// to be shortened. One that ended before or begins later has nothing left. Gives the segments that go.
+    /// Sets the end offset of a fully flushed partition, and returns the removed segments. `last` replaces the segment
+    /// that contains `end`. If `end` is outside the bounds, the partition becomes empty and starts at `end`.
     pub(super) fn end_at(&mut self, end: Offset, last: Option<Arc<Segment>>) -> Vec<Arc<Segment>> {
         let is_within = self.start <= end && end <= self.end;
         let gone = if is_within {
@@ -222,20 +218,20 @@ impl State {
         gone.into_values().collect()
     }
 
-    /// Bytes in segments and in memory.
+    /// Returns the total size of the segments and the unflushed batches.
     pub(super) fn size(&self) -> u64 {
         let (mut flushed, mut end) = (0, Offset::ZERO);
         for extent in self.segments.values().map(|segment| segment.extent()) {
             flushed += extent.bytes;
             end = extent.end;
         }
-        // For a moment what is being flushed is in both.
+        // During a flush, a batch is briefly in both the segment and the tail. Count it once.
         let tail = self.tail.iter().map(|entry| &entry.stored.header);
         let tail = tail.filter(|header| header.base >= end);
         flushed + tail.map(StoredHeader::stored_bytes).sum::<u64>()
     }
 
-    /// Takes out the segments that lie wholly below the start, never the newest.
+    /// Removes and returns the segments that lie entirely below the start offset, except the active one.
     pub(super) fn take_below_start(&mut self) -> Vec<Arc<Segment>> {
         let mut taken = Vec::new();
         while self.segments.len() > 1

@@ -1,5 +1,5 @@
-//! A failed write or sync ends the log: what the disk then holds is unknown, and a second sync
-//! would report success for pages that the system has thrown away.
+//! Poisons the log after a failed write or sync. The disk's contents are then unknown, and a second sync would report
+//! success for pages that the kernel has discarded.
 
 use std::fmt::Display;
 use std::io;
@@ -9,9 +9,9 @@ use crate::{AppendError, Progress};
 
 use super::Log;
 use super::journal::Journal;
-use super::queue::Refused;
+use super::queue::RejectScope;
 
-/// The first failure, if there was one.
+/// The reason for the first failure, if any.
 #[derive(Debug, Default)]
 pub(super) struct Poison(OnceLock<String>);
 
@@ -20,12 +20,12 @@ impl Poison {
         self.0.get().cloned()
     }
 
-    /// The first reason is the cause; what follows are consequences.
+    /// Records the reason, unless one is set. Later failures are consequences of the first.
     pub(super) fn set(&self, reason: String) {
         self.0.get_or_init(|| reason);
     }
 
-    /// What an append is told.
+    /// Returns the error with which appends fail.
     pub(super) fn error(&self) -> AppendError {
         AppendError::Stopped(self.reason().unwrap_or_default())
     }
@@ -35,17 +35,17 @@ impl Poison {
     }
 }
 
-/// How a step failed.
+/// An I/O failure in a step.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// No space; nothing relied on is lost, try again later.
+    /// The disk is full. No data is lost, and the step can be retried.
     Full,
-    /// Anything else.
+    /// Any other failure, which poisons the log.
     Fatal(String),
 }
 
 impl Failure {
-    /// Classes an error of a write, never of a sync: after that nothing is known.
+    /// Classifies a write error. Never use this for a sync error, which is always fatal.
     pub(super) fn of_write(what: &str, error: &io::Error) -> Self {
         if files::durable::is_full(error) {
             Self::Full
@@ -60,16 +60,16 @@ impl Failure {
 }
 
 impl Log {
-    /// Ends the log: nothing is acknowledged any more, reads go on.
+    /// Poisons the log. Nothing more is acknowledged, but reads still work.
     pub(super) fn fail(&self, reason: String) -> Progress {
-        // First of all, so that a group under way is not acknowledged either.
+        // Poison before waiting for the journal lock, so that a commit in progress is not acknowledged.
         self.poison.set(reason);
         self.fail_between_groups(&self.journal.lock())
     }
 
-    /// The same for the commit step.
+    /// Fails the queue of a poisoned log and wakes all threads. The caller holds the journal lock.
     pub(super) fn fail_between_groups(&self, journal: &Journal) -> Progress {
-        self.refuse(journal, self.poison.error(), Refused::All);
+        self.refuse(journal, self.poison.error(), RejectScope::All);
         self.wakes.commit.notify();
         self.wakes.flush.notify();
         self.wakes.checkpoint.notify();

@@ -1,4 +1,4 @@
-//! Changes that wait for the next group.
+//! The commit queue: changes that wait for the next group.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::{AppendError, Appender, Done, Frame, PartitionSettings};
 
 use super::group::{GROUP_ENTRY_BYTES, group_bytes};
 use super::partition::Partition;
-use super::stored::Stored;
+use super::stored::StoredBatch;
 use super::{Log, LogStore};
 
 impl Appender for LogStore {
@@ -20,9 +20,9 @@ impl Appender for LogStore {
 }
 
 impl Log {
-    /// Queues a batch; see [`crate::Appender::append`]. Sealing happens here, on the caller's thread.
+    /// Implements [`crate::Appender::append`]. The batch is encrypted on the caller's thread.
     ///
-    /// The queue itself has no bound: the caller counts its bytes in flight.
+    /// The queue is unbounded, so the caller must limit its bytes in flight.
     pub fn append(
         &self,
         partition: PartitionId,
@@ -32,7 +32,7 @@ impl Log {
         let known = self.partition(partition).ok_or(AppendError::NoPartition)?;
         let sealed = Frame::store(partition, batch, self.sealer.as_deref())
             .map_err(|error| AppendError::Stopped(error.to_string()))?;
-        let stored = Stored::sound(sealed);
+        let stored = StoredBatch::sound(sealed);
         let bytes = stored.bytes().len();
         let bytes_max = self.options.frame_bytes_max();
         if bytes > bytes_max {
@@ -52,17 +52,17 @@ impl Log {
     }
 }
 
-/// One change that must become durable, and who waits for it.
+/// A queued change and its completion callback.
 pub(super) struct Item {
     pub(super) partition: Arc<Partition>,
     pub(super) change: Change,
     pub(super) done: Option<Done>,
 }
 
-/// What is to change in a partition.
+/// A change to one partition.
 #[derive(Debug)]
 pub(super) enum Change {
-    Append(Stored),
+    Append(StoredBatch),
     Create(PartitionSettings),
     Drop,
     Start(Offset),
@@ -81,28 +81,27 @@ impl Item {
     }
 }
 
-/// What waits, and whether more may come.
+/// The queued changes, and whether new ones are accepted.
 #[derive(Default)]
 pub(super) struct Queue {
     items: VecDeque<Item>,
-    /// Why nothing is taken at present.
+    /// The error with which new changes are currently rejected.
     refusal: Option<AppendError>,
-    /// Refusals whose `done`s are still being called: nothing may overtake them.
+    /// The number of rejections whose `done` callbacks are still running. No new change may overtake them.
     refusing: usize,
     stops: u64,
 }
 
-/// What a refusal takes out of the queue.
+/// The queued changes that a rejection fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Refused {
-    /// Everything.
+pub(super) enum RejectScope {
     All,
-    /// Not the other changes: some of them make room on a full disk.
+    /// Only appends. Metadata changes stay, because some free disk space.
     Appends,
 }
 
 impl Queue {
-    /// Whether changes are taken.
+    /// Fails if new changes are currently rejected.
     pub(super) fn check_open(&self) -> Result<(), AppendError> {
         match &self.refusal {
             Some(reason) => Err(reason.clone()),
@@ -115,13 +114,13 @@ impl Queue {
         self.items.push_back(item);
     }
 
-    /// Bytes of the first item's frame, if there is an item.
+    /// Returns the frame size of the first item, or `None` if the queue is empty.
     pub(super) fn first_frame_bytes(&self) -> Option<usize> {
         self.items.front().map(Item::frame_bytes)
     }
 
-    /// Takes the items of the next group: the first, and as many more as keep it within both
-    /// limits.
+    /// Removes the items of the next group: as many as fit into `room` and `frames_max`. The first item may exceed
+    /// `frames_max`.
     pub(super) fn take_group(&mut self, room: u64, frames_max: usize) -> Vec<Item> {
         let (mut count, mut frames) = (0, 0);
         for item in &self.items {
@@ -147,8 +146,8 @@ impl Queue {
         }
     }
 
-    /// From now on nothing is taken, for this reason, or an older one that weighs more. Returns the
-    /// one that counts.
+    /// Starts rejecting changes, and returns the effective error. An earlier `Stopped` error takes precedence over
+    /// `reason`.
     pub(super) fn stop(&mut self, reason: AppendError) -> AppendError {
         match &self.refusal {
             Some(stopped @ AppendError::Stopped(_)) => stopped.clone(),
@@ -159,12 +158,12 @@ impl Queue {
         }
     }
 
-    /// How often something was refused so far.
+    /// Returns how often the queue has been stopped, for detecting races in [`Self::resume`].
     pub(super) fn stops(&self) -> u64 {
         self.stops
     }
 
-    /// Takes changes again, unless the log has stopped for good, or again since there were `stops`.
+    /// Accepts changes again after a full disk, unless the queue was stopped again since `stops` was read.
     pub(super) fn resume(&mut self, stops: u64) {
         if self.refusal == Some(AppendError::Full) && self.stops == stops {
             self.refusal = None;
@@ -175,10 +174,10 @@ impl Queue {
         self.refusal == Some(AppendError::Full)
     }
 
-    /// Takes out what is to be refused; until [`Queue::refused`] nothing is taken.
-    pub(super) fn begin_refusal(&mut self, refused: Refused) -> Vec<Item> {
+    /// Removes the items to fail. New changes are rejected until [`Queue::refused`] is called.
+    pub(super) fn begin_refusal(&mut self, refused: RejectScope) -> Vec<Item> {
         self.refusing += 1;
-        let out = |item: &Item| refused == Refused::All || item.is_append();
+        let out = |item: &Item| refused == RejectScope::All || item.is_append();
         let (items, kept): (Vec<Item>, Vec<Item>) = self.items.drain(..).partition(out);
         self.items.extend(kept);
         for item in &items {
@@ -187,7 +186,7 @@ impl Queue {
         items
     }
 
-    /// All `done`s of one refusal have returned.
+    /// Ends a rejection after all its `done` callbacks have returned.
     pub(super) fn refused(&mut self) {
         self.refusing -= 1;
     }

@@ -1,4 +1,4 @@
-//! Reading: from memory what is not flushed, from segments what is.
+//! The read path: unflushed batches come from memory, flushed ones from segments.
 
 use std::io;
 use std::sync::Arc;
@@ -11,30 +11,30 @@ use crate::{Bounds, ReadError, Reader};
 use super::partition::{Partition, State};
 use super::scan::Scan;
 use super::segment::Segment;
-use super::stored::{STORED_HEADER_BYTES, Stored, StoredHeader, check};
+use super::stored::{STORED_HEADER_BYTES, StoredBatch, StoredHeader, check};
 use super::{Log, LogStore};
 
-/// A first read covers this much more than was asked for, because the index is sparse.
+/// Extra bytes for a read that starts at an index entry, which may precede the wanted batch.
 const INDEX_SLACK_BYTES: usize = 64 * 1024;
-/// Most bytes that one read takes from a file, whatever was asked for.
+/// The upper limit for one read from a segment.
 const READ_BYTES_MAX: usize = 32 << 20;
 
-/// Where the batch at an offset is.
+/// The location of the batch at an offset.
 enum Source {
     End,
-    Memory(Vec<Stored>),
-    /// In a segment. Many readers are behind in the newest, and share what the system caches of it.
+    Memory(Vec<StoredBatch>),
+    /// In a segment. Reads of the active segment stay in the page cache, which lagging readers share.
     File {
         segment: Arc<Segment>,
         newest: bool,
     },
-    /// Nowhere, because these offsets were never used; the next batch is at the offset given.
+    /// The offset was skipped between two epochs. Holds the offset of the next batch.
     Later(Offset),
-    /// Nowhere, though it should be somewhere; the next batch is at the offset given.
+    /// The batch should exist but is lost. Holds the offset of the next batch.
     Missing(Offset),
 }
 
-/// Why a segment gave nothing.
+/// A failed segment read.
 enum Fault {
     Damaged { resume_at: Offset },
     Io(io::Error),
@@ -58,7 +58,7 @@ impl Reader for LogStore {
 }
 
 impl Log {
-    /// Whole batches from the one that holds `from`; see [`crate::Reader::read`].
+    /// See [`crate::Reader::read`].
     pub fn read(
         &self,
         partition: PartitionId,
@@ -66,12 +66,12 @@ impl Log {
         max_bytes: usize,
     ) -> Result<Vec<Batch>, ReadError> {
         let batches = read(self, &*self.readable(partition)?, from, max_bytes)?;
-        Ok(from_here(batches, from))
+        Ok(trim_leading_gap(batches, from))
     }
 }
 
-/// Of offsets without records, a reader sees those from its place on.
-pub(crate) fn from_here(mut batches: Vec<Batch>, from: Offset) -> Vec<Batch> {
+/// Trims a leading compaction gap so that it starts at `from`.
+pub(crate) fn trim_leading_gap(mut batches: Vec<Batch>, from: Offset) -> Vec<Batch> {
     if let Some(first) = batches.first_mut()
         && first.header().is_control
     {
@@ -98,7 +98,7 @@ pub(super) fn read(
         Source::File { segment, newest } => {
             match from_segment(log, &segment, newest, from, max_bytes) {
                 Ok(batches) => Ok(batches),
-                Err(fault) => fault_of(log, partition, &segment, from, max_bytes, fault),
+                Err(fault) => retry_or_report(log, partition, &segment, from, max_bytes, fault),
             }
         }
     }
@@ -123,7 +123,7 @@ fn source_of(state: &State, from: Offset, max_bytes: usize) -> Result<Source, Re
         .front()
         .is_some_and(|first| first.stored.header.base <= from)
     {
-        return Ok(Source::Memory(some_of_tail(state, from, max_bytes)));
+        return Ok(Source::Memory(read_tail(state, from, max_bytes)));
     }
     Ok(match state.segments.range(..=from).next_back() {
         Some((base, segment)) if from < segment.extent().end => Source::File {
@@ -147,13 +147,13 @@ fn source_of(state: &State, from: Offset, max_bytes: usize) -> Result<Source, Re
     })
 }
 
-/// Whole batches out of memory; only their handles are copied.
-fn some_of_tail(state: &State, from: Offset, max_bytes: usize) -> Vec<Stored> {
+/// Returns up to `max_bytes` of unflushed batches, but at least one. The data is not copied.
+fn read_tail(state: &State, from: Offset, max_bytes: usize) -> Vec<StoredBatch> {
     let first = state
         .tail
         .partition_point(|entry| entry.stored.header.last < from);
     let mut bytes = 0;
-    let within = |stored: &&Stored| {
+    let within = |stored: &&StoredBatch| {
         bytes += stored.bytes().len();
         bytes <= max_bytes || bytes == stored.bytes().len()
     };
@@ -170,7 +170,7 @@ fn from_memory(
     log: &Log,
     partition: &Partition,
     from: Offset,
-    stored: Vec<Stored>,
+    stored: Vec<StoredBatch>,
 ) -> Result<Vec<Batch>, ReadError> {
     let mut batches = Vec::with_capacity(stored.len());
     for stored in stored {
@@ -229,7 +229,7 @@ fn from_segment(
     }
 }
 
-/// The batch that holds `from`, or, if damage has taken it, the first sound one behind it.
+/// Finds the batch that holds `from`. If that batch's header is corrupt, returns the next valid one.
 fn find(scan: &mut Scan, start: u64, from: Offset) -> io::Result<Option<(u64, StoredHeader)>> {
     let mut position = start;
     while position < scan.end() {
@@ -244,8 +244,7 @@ fn find(scan: &mut Scan, start: u64, from: Offset) -> io::Result<Option<(u64, St
     Ok(None)
 }
 
-/// Whole batches from here on, each checked, as slices of what was read; and which offset comes
-/// next, and where.
+/// Reads and verifies consecutive batches without copying. Also returns the offset and file position of the next batch.
 fn collect(
     log: &Log,
     partition: PartitionId,
@@ -268,7 +267,7 @@ fn collect(
             None => return Ok((batches, header.base, position)),
         }
         position += header.stored_bytes();
-        // Not even the next header would fit: it is not worth another read.
+        // Stop without another read if not even the next header fits.
         if position + STORED_HEADER_BYTES as u64 > scan.end().min(from + max_bytes) {
             return Ok((batches, next, position));
         }
@@ -279,15 +278,15 @@ fn collect(
             {
                 header = follows;
             }
-            // Too much; or wrong, which is told to the reader that continues from here.
+            // The next batch exceeds the limit or is corrupt. The next read reports any corruption.
             _ => return Ok((batches, next, position)),
         }
     }
 }
 
-/// Finds out whether a fault is one: the segment may have been removed, or a stale index may have
-/// led astray. Then it reads again; each time something has changed for good, so this ends.
-fn fault_of(
+/// Retries a failed read if the segment was replaced or its index file may be stale; otherwise reports the error. Each
+/// retry follows a permanent change, so the recursion ends.
+fn retry_or_report(
     log: &Log,
     partition: &Partition,
     segment: &Arc<Segment>,

@@ -1,17 +1,15 @@
-//! What a start makes of the files that it finds.
+//! Recovery at startup.
 //!
-//! 1. The checkpoint says what the segments hold durably, and from which group on the journal has
-//!    to be replayed. Segments are not read.
-//! 2. The journal is looked through (`recover/tail.rs`) to find its end and to tell a torn tail
-//!    from damage. Up to here nothing has been changed, and damage refuses the start.
-//! 3. What flushing had added to the segments beyond the checkpoint is cut off: it was never
-//!    synced, and comes again from the journal.
-//! 4. The journal is replayed, flushed, and a checkpoint is written. So nothing that was read back
-//!    is relied on before it was synced again, and the ring begins empty.
+//! 1. Load the checkpoint, which has the durable segment ends and the first group to replay. Segments are not read.
+//! 2. Scan the journal (`recover/tail.rs`) to find its end, and to distinguish a torn write from corruption. Corruption
+//!    aborts the startup before anything is changed.
+//! 3. Truncate the segments to their checkpointed ends. The data beyond was never synced, and the journal still has it.
+//! 4. Replay the journal, flush, and write a checkpoint. So all recovered data is synced again before it is relied on,
+//!    and the ring starts empty.
 
-mod cut;
 mod samples;
 mod tail;
+mod truncate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,14 +20,14 @@ use bytes::Bytes;
 use model::{Offset, PartitionId};
 use parking_lot::{Mutex, RwLock};
 
-use crate::disk::{lock_directory, made_by};
+use crate::disk::{lock_directory, wrong_engine};
 use crate::sqlite::DATABASE_FILE;
 use crate::{Disk, DiskFile, Sealer, StoreError, seal};
 
-use super::backlog::{Backlog, Committed};
-use super::checkpoint::{self, Checkpointing, PartitionRow, Save, Table};
+use super::backlog::{Backlog, CommittedGroup};
+use super::checkpoint::{self, CheckpointMode, CheckpointState, PartitionRow, Table};
 use super::files::Files;
-use super::flush::Flushing;
+use super::flush::FlushState;
 use super::group::{EntryChange, GroupEntry, GroupHead, JournalPosition};
 use super::journal::{self, JOURNAL_DIR, Journal};
 use super::options::LogOptions;
@@ -38,7 +36,7 @@ use super::poison::{Failure, Poison};
 use super::queue::{Change, Queue};
 use super::retain::Garbage;
 use super::segment::Segment;
-use super::stored::Stored;
+use super::stored::StoredBatch;
 use super::waits::WaitCounts;
 use super::wake::Wakes;
 use super::{Log, Progress};
@@ -71,18 +69,18 @@ pub(super) fn open(
     make_directories(&*disk)
         .map_err(|error| io_error("cannot make the log's directories", error))?;
     let log = assemble(disk, options, sealer, &table, &tail)?;
-    // It takes space where blocks move, which neither cutting nor flushing must take before.
+    // With copy-on-write this rewrite needs free space, so do it before truncating and flushing can use that space.
     let written = match log.disk.moves_blocks() {
-        true => log.write_last_again(&tail),
+        true => log.rewrite_last_group(&tail),
         false => Ok(()),
     };
     if !table.clean {
-        log.cut_unsynced(&table)
+        log.truncate_unsynced(&table)
             .map_err(|error| io_error("cannot cut the segments", error))?;
     }
     match written {
-        // Whole segments may have gone.
-        Err(StoreError::Full) => log.write_last_again(&tail)?,
+        // Retry, because the truncation may have removed whole segments.
+        Err(StoreError::Full) => log.rewrite_last_group(&tail)?,
         written => written?,
     }
     log.replay(&tail)?;
@@ -90,7 +88,7 @@ pub(super) fn open(
     Ok(log)
 }
 
-/// A database that is not empty was begun by the other engine, whose records would seem to be gone.
+/// Fails if the directory has a non-empty SQLite log, whose records this engine would not see.
 fn refuse_other_engine(disk: &dyn Disk) -> Result<(), StoreError> {
     let bytes = match disk.open(DATABASE_FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -98,7 +96,7 @@ fn refuse_other_engine(disk: &dyn Disk) -> Result<(), StoreError> {
     };
     match bytes {
         Ok(0) => Ok(()),
-        Ok(_) => Err(made_by(disk, "sqlite")),
+        Ok(_) => Err(wrong_engine(disk, "sqlite")),
         Err(error) => Err(io_error(
             "cannot look at the other engine's database",
             error,
@@ -106,8 +104,8 @@ fn refuse_other_engine(disk: &dyn Disk) -> Result<(), StoreError> {
     }
 }
 
-/// Sequence of the first group to be written. One is left out, so that what may lie torn on the
-/// disk never has the number of a group that counts.
+/// Returns the sequence number of the first new group. One number is skipped, so that a torn group on disk never shares
+/// its number with a valid group.
 const fn first_sequence(tail: &Tail) -> u64 {
     tail.next_sequence + 1
 }
@@ -129,14 +127,14 @@ fn assemble(
         &reusable,
     )
     .map_err(|error| io_error("cannot open the journal", error))?;
-    let flushing = Flushing {
+    let flushing = FlushState {
         sequence: table.next_sequence - 1,
         end: table.end,
         dirty: BTreeMap::new(),
         held: 0,
         names: BTreeSet::new(),
     };
-    let checkpointing = Checkpointing {
+    let checkpointing = CheckpointState {
         generation: table.generation,
         journal: table.journal,
         next_sequence: table.next_sequence,
@@ -163,7 +161,7 @@ fn assemble(
         covered: AtomicU64::new(table.next_sequence),
         begins_at: AtomicU64::new(first_sequence),
         poison: Poison::default(),
-        reserve_given_up: AtomicBool::new(false),
+        reserve_released: AtomicBool::new(false),
         closed: AtomicBool::new(false),
         waits: WaitCounts::default(),
         wakes: Wakes::default(),
@@ -190,7 +188,7 @@ fn make_directories(disk: &dyn Disk) -> io::Result<()> {
     disk.create_dir(JOURNAL_DIR)?;
     disk.create_dir(PARTITIONS_DIR)?;
     journal::remove_unfinished(disk)?;
-    // A journal file may have been named by a process that died before it could sync the name.
+    // The previous process may have crashed between renaming a journal file and syncing the directory.
     disk.sync_dir(JOURNAL_DIR)?;
     disk.sync_dir("")
 }
@@ -215,25 +213,25 @@ fn io_error(what: &str, source: io::Error) -> StoreError {
 }
 
 impl Log {
-    /// Lets the journal's groups take effect, and flushes them as memory fills: less of it than in
-    /// operation, because what was taken once is not given back to the system.
+    /// Replays the journal's groups. It flushes at a quarter of the usual backlog limit, because the allocator does not
+    /// return peak memory to the system.
     fn replay(&self, tail: &Tail) -> Result<(), StoreError> {
         for head in &tail.groups {
             let group = tail.read(&*self.disk, head)?;
             self.replay_group(tail, head, &group)?;
             let full = self.backlog.lock().bytes >= self.options.unflushed_bytes_max / 4;
-            // On a full disk it stays in memory; the ring bounds how much that can be.
+            // On a full disk the batches stay in memory. The ring's size bounds them.
             if full && self.flush_replayed() == Progress::Idle {
                 return Err(self.stopped());
             }
         }
-        // The number left out counts as a group, so that the checkpoint covers it.
+        // Add an empty group for the skipped sequence number, so that the checkpoint covers it.
         let sequence = tail.next_sequence;
         let end = JournalPosition {
             file: 0,
             position: 0,
         };
-        self.backlog.lock().push(Committed {
+        self.backlog.lock().push(CommittedGroup {
             sequence,
             end,
             bytes: 0,
@@ -259,7 +257,7 @@ impl Log {
             }
             self.apply_change(head.sequence, &partition, change);
         }
-        self.backlog.lock().push(Committed {
+        self.backlog.lock().push(CommittedGroup {
             sequence: head.sequence,
             end: head.end(),
             bytes,
@@ -268,7 +266,7 @@ impl Log {
         Ok(())
     }
 
-    /// The change to make, or `None` when it is made already or has no object any more.
+    /// Converts a journal entry to a change. Returns `None` if it is already applied, or its partition is dropped.
     fn replayed(
         &self,
         tail: &Tail,
@@ -282,7 +280,7 @@ impl Log {
             return Ok(Some((known.unwrap_or_else(made), Change::Create(settings))));
         }
         let Some(partition) = known else {
-            // Gone in the checkpoint already; the journal must say so too, further on.
+            // The checkpoint already lacks the partition, which is valid only if a later group drops it.
             if tail.dropped.contains(&entry.partition) {
                 return Ok(None);
             }
@@ -300,7 +298,7 @@ impl Log {
                 if !header.follows(end) {
                     return Err(tail::damaged(head.place, "a gap in the offsets"));
                 }
-                Change::Append(Stored::read_back(header, frame))
+                Change::Append(StoredBatch::read_back(header, frame))
             }
             EntryChange::Drop => Change::Drop,
             EntryChange::Start(offset) => Change::Start(offset),
@@ -309,38 +307,37 @@ impl Log {
         Ok(Some((partition, change)))
     }
 
-    /// Flushes what was replayed; with a checkpoint in between whenever too many files wait for
-    /// their sync.
+    /// Flushes the replayed batches, with a checkpoint whenever the open-file limit is reached.
     fn flush_replayed(&self) -> Progress {
         loop {
             let flushed = self.flush_step();
             let crowded = flushed == Progress::Blocked && !self.is_full();
-            if !crowded || self.save(Save::IfChanged) != Progress::Worked {
+            if !crowded || self.save(CheckpointMode::IfChanged) != Progress::Worked {
                 return flushed;
             }
         }
     }
 
-    /// Flushes all that was replayed and writes the first checkpoint. If the disk is too full for
-    /// that, reads are served and appends are refused until it is not.
+    /// Flushes the replayed batches and writes the first checkpoint. If the disk is too full for that, the log serves
+    /// reads and rejects appends until there is space.
     fn begin_empty(&self, tail: &Tail) -> Result<(), StoreError> {
         for partition in self.all_partitions() {
             partition.queue_from(partition.state.lock().end);
         }
         let flushed = self.flush_replayed();
         if flushed != Progress::Blocked {
-            self.save(Save::Always);
+            self.save(CheckpointMode::Always);
         }
         if self.poison.is_set() {
             return Err(self.stopped());
         }
         if self.is_full() {
-            // Once a checkpoint covers them, their files may have gone.
+            // Skip the rewrite once a checkpoint covers the groups, because their files may be removed.
             if !self.disk.moves_blocks() && !self.has_begun() {
-                self.write_last_again(tail)?;
+                self.rewrite_last_group(tail)?;
             }
-            self.go_on_behind(tail);
-            self.keep_rest_of_reserve();
+            self.resume_after(tail);
+            self.restore_partial_reserve();
             return Ok(());
         }
         tail.remove_unusable(&*self.disk, self.options.journal_file_bytes)
@@ -349,31 +346,31 @@ impl Log {
         Ok(())
     }
 
-    /// Continues the journal behind what was found in it, because topics can only be dropped there,
-    /// and without that a full disk may stay full. Appends wait for the checkpoint all the same.
-    fn go_on_behind(&self, tail: &Tail) {
+    /// Resumes the journal after the recovered groups without a checkpoint. Dropping a topic needs the journal, and may
+    /// be the only way to free a full disk. Appends still wait for the checkpoint.
+    fn resume_after(&self, tail: &Tail) {
         let mut journal = self.journal.lock();
         let mut backlog = self.backlog.lock();
-        // When all is flushed, the next checkpoint covers the number that was left out.
-        if !backlog.groups.is_empty() && journal.go_on_behind(&tail.groups) {
+        // With an empty backlog this is unnecessary: the next checkpoint covers the skipped sequence number.
+        if !backlog.groups.is_empty() && journal.resume_after(&tail.groups) {
             backlog.groups.pop_back();
             self.begins_at.store(0, Ordering::Release);
         }
     }
 
-    /// Some file systems need space for that, too.
-    fn write_last_again(&self, tail: &Tail) -> Result<(), StoreError> {
-        match tail.write_last_again(&*self.disk) {
+    /// Rewrites the last group. If that hits a full disk, deletes the reserve and then spare journal files.
+    fn rewrite_last_group(&self, tail: &Tail) -> Result<(), StoreError> {
+        match tail.rewrite_last_group(&*self.disk) {
             Err(StoreError::Full) => {
-                self.give_up_reserve().map_err(|failure| match failure {
+                self.release_reserve().map_err(|failure| match failure {
                     Failure::Full => StoreError::Full,
                     Failure::Fatal(reason) => StoreError::Stopped(reason),
                 })?;
-                match tail.write_last_again(&*self.disk) {
+                match tail.rewrite_last_group(&*self.disk) {
                     Err(StoreError::Full) => {
                         let freed = self.journal.lock().remove_spare(&tail.groups);
                         freed.map_err(|error| io_error("cannot free journal files", error))?;
-                        tail.write_last_again(&*self.disk)
+                        tail.rewrite_last_group(&*self.disk)
                     }
                     written => written,
                 }
@@ -387,14 +384,13 @@ impl Log {
     }
 }
 
-/// A group as it was read back.
+/// A group read from the journal.
 struct Group {
-    /// All of its bytes.
+    /// The whole group, including its header.
     bytes: Bytes,
     entries: Vec<GroupEntry>,
 }
 
-/// Reads exactly these bytes of a file.
 fn read_exact(file: &dyn DiskFile, position: u64, bytes: u64) -> io::Result<Vec<u8>> {
     let bytes = usize::try_from(bytes).map_err(|_| io::ErrorKind::FileTooLarge)?;
     let mut buffer = vec![0; bytes];

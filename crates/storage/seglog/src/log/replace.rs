@@ -1,7 +1,7 @@
-//! Segments rewritten with other batches for the same offsets: what compaction leaves of them.
+//! Replaces segments with their compacted version.
 //!
-//! The new file is written and synced beside the old ones, which stay until a checkpoint names the new one. So a
-//! power cut leaves either the ones or the other, and who reads an old one meanwhile reads on there.
+//! The new file is written and synced beside the old files, which stay until a checkpoint lists the new one. So a power
+//! cut leaves either the old or the new version, and running reads finish on the old files.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,24 +9,25 @@ use std::sync::Arc;
 use model::{Offset, PartitionId};
 use wire::Batch;
 
-use crate::{DiskFile, Frame, Part, ReadError, StoreError};
+use crate::{DiskFile, FinishedPart, Frame, ReadError, StoreError};
 
 use super::Log;
-use super::checkpoint::Save;
-use super::flush::{Flushing, make_file};
+use super::checkpoint::CheckpointMode;
+use super::flush::{FlushState, make_file};
 use super::partition::{Partition, State, directory};
 use super::poison::Failure;
 use super::segment::Segment;
-use super::stored::{Stored, StoredHeader};
+use super::stored::{StoredBatch, StoredHeader};
 
-/// How much is written at a time.
+/// The size of each write to the new file.
 const WRITE_BYTES: u64 = 1 << 20;
 
-/// A smaller segment does not end early for a full disk, unless it is a good part of what it may become.
+/// On a full disk, the active segment is rolled early only from this size, or from a quarter of the segment size if
+/// that is less.
 const ENDED_BYTES_MIN: u64 = 1 << 20;
 
-/// A segment rewritten, and those whose place it is to take.
-struct Rewritten {
+/// A compacted segment and the segments that it replaces.
+struct CompactedSegment {
     partition: Arc<Partition>,
     offsets: Range<Offset>,
     old: Vec<Arc<Segment>>,
@@ -34,9 +35,9 @@ struct Rewritten {
 }
 
 impl Log {
-    /// Segments that are no longer written to; see [`crate::Store::finished`]. On a full disk this also ends the
-    /// newest segment, which may be the only one that compaction can shrink.
-    pub fn finished(&self, partition: PartitionId) -> Result<Vec<Part>, ReadError> {
+    /// Implements [`crate::Store::finished`]. On a full disk this also rolls the active segment, which may be the only
+    /// one that compaction can shrink.
+    pub fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
         let known = self.readable(partition)?;
         let is_full = self.is_full();
         let state = known.state.lock();
@@ -51,7 +52,7 @@ impl Log {
         let finished = finished.filter(|segment| is_finished(&state, segment));
         let finished = finished.map(|segment| {
             let extent = segment.extent();
-            Part {
+            FinishedPart {
                 offsets: segment.base..extent.end,
                 bytes: extent.bytes,
             }
@@ -59,7 +60,7 @@ impl Log {
         Ok(finished.collect())
     }
 
-    /// Rewrites segments; see [`crate::Store::replace`].
+    /// See [`crate::Store::replace`].
     pub fn replace(
         &self,
         partition: PartitionId,
@@ -73,7 +74,7 @@ impl Log {
         self.put_in_place(&mut self.flushing.lock(), rewritten)
     }
 
-    /// The same on a full disk, if what is written fits into the reserve. A checkpoint frees the old files at once.
+    /// Replaces segments on a full disk, using the reserve's space. A checkpoint then frees the old files immediately.
     fn replace_with_reserve(
         &self,
         partition: PartitionId,
@@ -81,19 +82,19 @@ impl Log {
         batches: &mut dyn Iterator<Item = Result<Batch, ReadError>>,
     ) -> Result<(), StoreError> {
         let mut last = self.checkpointing.lock();
-        // Flushing would take the space.
+        // Block flushing, which would use the freed space.
         let mut flushing = self.flushing.lock();
         let replaced = self
             .lend_reserve(&last)
-            .map_err(|failure| self.given_up(failure))
+            .map_err(|failure| self.to_store_error(failure))
             .and_then(|()| self.rewrite(partition, offsets, batches))
             .and_then(|rewritten| self.put_in_place(&mut flushing, rewritten));
         drop(flushing);
         if replaced.is_ok() {
-            self.save_after(&mut last, Save::IfChanged);
+            self.save_after(&mut last, CheckpointMode::IfChanged);
         }
         self.take_back_reserve(&last);
-        // It finds out whether the disk is still full.
+        // The flush thread checks whether the disk is still full.
         self.wakes.flush.notify();
         replaced
     }
@@ -104,7 +105,7 @@ impl Log {
         partition: PartitionId,
         offsets: &Range<Offset>,
         batches: &mut dyn Iterator<Item = Result<Batch, ReadError>>,
-    ) -> Result<Rewritten, StoreError> {
+    ) -> Result<CompactedSegment, StoreError> {
         let known = self.partition(partition).ok_or_else(|| changed(offsets))?;
         let old = segments_of(&known.state.lock(), offsets).ok_or_else(|| changed(offsets))?;
         let newest = old.iter().map(|segment| segment.generation).max();
@@ -116,7 +117,7 @@ impl Log {
             return Err(error);
         }
         new.end();
-        Ok(Rewritten {
+        Ok(CompactedSegment {
             partition: known,
             offsets: offsets.clone(),
             old,
@@ -124,13 +125,14 @@ impl Log {
         })
     }
 
-    /// No checkpoint is taken meanwhile: it names the new file and its directory, or neither.
+    /// Swaps in the new segment. The flush lock ensures that a checkpoint lists it only together with its directory
+    /// sync.
     fn put_in_place(
         &self,
-        flushing: &mut Flushing,
-        rewritten: Rewritten,
+        flushing: &mut FlushState,
+        rewritten: CompactedSegment,
     ) -> Result<(), StoreError> {
-        let Rewritten {
+        let CompactedSegment {
             partition,
             offsets,
             old,
@@ -152,7 +154,7 @@ impl Log {
         Ok(())
     }
 
-    /// A file that stays is only space lost until the next start.
+    /// Removes an unused new segment. A failed removal only wastes space until the next startup.
     fn remove_rewritten(&self, new: &Segment) {
         new.set_open_file(None);
         let _space = self.disk.remove(&new.path());
@@ -167,7 +169,7 @@ impl Log {
         batches: &mut dyn Iterator<Item = Result<Batch, ReadError>>,
     ) -> Result<(), StoreError> {
         let what = "cannot rewrite a segment";
-        let failed = |error: std::io::Error| self.given_up(Failure::of_write(what, &error));
+        let failed = |error: std::io::Error| self.to_store_error(Failure::of_write(what, &error));
         let header = self.segment_header(segment).encode();
         let file = make_file(self, &segment.path(), &header).map_err(failed)?;
         self.files.keep(segment, &file);
@@ -176,7 +178,7 @@ impl Log {
             let batch = batch.map_err(|error| StoreError::Damaged(error.to_string()))?;
             let frame = Frame::store(partition.id, batch, self.sealer.as_deref());
             let frame = frame.map_err(|error| StoreError::Stopped(error.to_string()))?;
-            let stored = Stored::sound(frame);
+            let stored = StoredBatch::sound(frame);
             let StoredHeader { base, .. } = stored.header;
             if base != next {
                 let message = format!("a batch begins at {base} where {next} was to come");
@@ -197,14 +199,14 @@ impl Log {
         }
         append(segment, &*file, &waiting).map_err(failed)?;
         let finished = self.finish_segment(segment);
-        finished.map_err(|failure| self.given_up(failure))?;
+        finished.map_err(|failure| self.to_store_error(failure))?;
         let synced = file.sync_data();
-        // Nothing refers to the file yet, so after want of space it is just removed.
+        // Nothing refers to the file yet, so if the sync hits a full disk, the caller simply removes it.
         synced.map_err(failed)
     }
 
-    /// A disk that refuses a write for another reason than space is not relied on any more.
-    fn given_up(&self, failure: Failure) -> StoreError {
+    /// Converts a write failure to a store error. Any failure other than a full disk poisons the log.
+    fn to_store_error(&self, failure: Failure) -> StoreError {
         match failure {
             Failure::Full => StoreError::Full,
             Failure::Fatal(reason) => {
@@ -215,11 +217,11 @@ impl Log {
     }
 }
 
-fn append(segment: &Segment, file: &dyn DiskFile, batches: &[Stored]) -> std::io::Result<()> {
+fn append(segment: &Segment, file: &dyn DiskFile, batches: &[StoredBatch]) -> std::io::Result<()> {
     if batches.is_empty() {
         return Ok(());
     }
-    // Nothing comes behind them, so no space is kept for it.
+    // Pass a segment size of 0, so that no space is preallocated beyond these batches.
     segment.append(file, batches, 0)
 }
 
@@ -228,13 +230,13 @@ fn changed(offsets: &Range<Offset>) -> StoreError {
     StoreError::Invalid(format!("there is no finished part {start}..{end}"))
 }
 
-/// Whether nothing is appended to a segment any more.
+/// Returns true if the segment receives no more appends.
 fn is_finished(state: &State, segment: &Segment) -> bool {
     let newest = state.segments.last_key_value();
     newest.is_some_and(|(newest, _)| segment.base < *newest) || segment.has_ended()
 }
 
-/// The segments that hold exactly these offsets, without one that is written to.
+/// Returns the finished segments that cover exactly these offsets, or `None` if there are no such segments.
 fn segments_of(state: &State, offsets: &Range<Offset>) -> Option<Vec<Arc<Segment>>> {
     let found: Vec<_> = state.segments.range(offsets.clone()).collect();
     let mut next = offsets.start;

@@ -1,7 +1,7 @@
-//! Damaged records, put back from what another copy of the partition has.
+//! Repairs corrupt batches with data from another replica.
 //!
-//! Batches lie behind each other in a segment, and every copy has the same: so what is missing between two sound
-//! ones goes exactly where it was. Nothing else of the segment changes, nor what a checkpoint says of it.
+//! All replicas store the same batches back to back, so the replacement fits exactly between its valid neighbours. The
+//! rest of the segment and its checkpointed extent do not change.
 
 use std::io;
 use std::ops::Range;
@@ -18,16 +18,16 @@ use super::index::FIRST_BATCH;
 use super::partition::{Partition, directory};
 use super::scan::Scan;
 use super::segment::Segment;
-use super::stored::Stored;
+use super::stored::StoredBatch;
 
-/// What is missing between two sound batches, or a batch that is not sound itself.
+/// A damaged range of a segment: the bytes between two valid headers, or one corrupt batch.
 struct Hole {
     offsets: Range<Offset>,
     bytes: Range<u64>,
 }
 
 impl Log {
-    /// What has to be put back around `at`; see [`crate::Store::damage_around`].
+    /// See [`crate::Store::damage_around`].
     pub fn damage_around(
         &self,
         partition: PartitionId,
@@ -41,21 +41,21 @@ impl Log {
             .map_err(|error| ReadError::Io(error.to_string()))
     }
 
-    /// Puts batches back; see [`crate::Store::restore`].
+    /// See [`crate::Store::restore`].
     pub fn restore(&self, partition: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError> {
         let known = self
             .partition(partition)
             .ok_or_else(|| StoreError::Invalid("no such partition".to_owned()))?;
-        let sealed = batches
-            .into_iter()
-            .map(|batch| Frame::store(partition, batch, self.sealer.as_deref()).map(Stored::sound));
-        let stored: Vec<Stored> = sealed
+        let sealed = batches.into_iter().map(|batch| {
+            Frame::store(partition, batch, self.sealer.as_deref()).map(StoredBatch::sound)
+        });
+        let stored: Vec<StoredBatch> = sealed
             .collect::<Result<_, _>>()
             .map_err(|error| StoreError::Stopped(error.to_string()))?;
         let Some(base) = stored.first().map(|stored| stored.header.base) else {
             return Ok(());
         };
-        // Nothing else is written to segments meanwhile.
+        // The flush lock excludes other writes to the segment.
         let flushing = self.flushing.lock();
         if let Some(reason) = self.poison.reason() {
             return Err(StoreError::Stopped(reason));
@@ -87,13 +87,13 @@ impl Log {
         segment.restored();
         if let Some(last) = stored.last() {
             let bytes: u64 = stored.iter().map(|it| it.header.stored_bytes()).sum();
-            // The next ones follow there.
+            // The next repair usually continues here.
             segment.set_hint(last.header.next(), hole.bytes.start + bytes);
         }
         Ok(())
     }
 
-    /// The segment's file; a new one if it is lost.
+    /// Returns the segment's file, recreating it if it is missing.
     fn file_to_restore(&self, segment: &Arc<Segment>) -> io::Result<Arc<dyn DiskFile>> {
         match self.files.get(segment) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -106,7 +106,7 @@ impl Log {
         Ok(file)
     }
 
-    /// Walks over the segment up to the offset, from the last place where it is known what belongs there.
+    /// Finds the damaged range around `at`, scanning from the read hint or the start of the segment.
     fn hole_at(&self, segment: &Arc<Segment>, at: Offset) -> io::Result<Hole> {
         let extent = segment.extent();
         let mut scan = match segment.scan(&self.files, Scan::HEADERS) {
@@ -148,8 +148,8 @@ impl Log {
 }
 
 impl Hole {
-    /// Whether these batches, or they and others, were here.
-    fn fits(&self, batches: &[Stored]) -> bool {
+    /// Returns true if the batches fill the hole exactly, or a prefix of it.
+    fn fits(&self, batches: &[StoredBatch]) -> bool {
         let (mut next, mut bytes) = (self.offsets.start, 0);
         for stored in batches {
             if stored.header.base != next {

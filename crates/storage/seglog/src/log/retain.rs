@@ -1,7 +1,6 @@
-//! What goes: segments that are too old or too many, segments below the start, dropped partitions.
+//! Retention, and removal of obsolete segments and dropped partitions.
 //!
-//! Their files are removed only behind a checkpoint that no longer names them, so a start never
-//! looks for a file that is gone.
+//! A file is removed only after a checkpoint that no longer lists it, so recovery never looks for a removed file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,57 +10,57 @@ use model::{Offset, PartitionId};
 use super::Log;
 use super::partition::{Partition, State, directory};
 use super::segment::Segment;
-use crate::Aged;
+use crate::RetentionCutoff;
 
 /// Files that wait to be removed.
 #[derive(Default)]
 pub(super) struct Garbage {
     segments: Vec<Arc<Segment>>,
-    /// Dropped partitions, and the group that dropped each; until their files are gone.
+    /// Dropped partitions whose files still exist, each with the sequence number of its drop.
     partitions: BTreeMap<PartitionId, u64>,
 }
 
-/// What a checkpoint frees.
+/// The files to remove after a checkpoint.
 #[derive(Default)]
-pub(super) struct Removable {
+pub(super) struct RemovableFiles {
     segments: Vec<Arc<Segment>>,
     partitions: Vec<PartitionId>,
-    /// The last group whose drops these are.
+    /// `partitions` holds the drops up to this sequence number.
     up_to: u64,
 }
 
 impl Garbage {
-    /// Whether the files of one of these partitions, dropped, may still be there.
+    /// Returns true if any of these partitions was dropped and may still have files.
     pub(super) fn holds_any(&self, partitions: &[PartitionId]) -> bool {
         partitions.iter().any(|id| self.partitions.contains_key(id))
     }
 
-    /// What can go behind a checkpoint that covers the groups up to `flushed`. A partition whose
-    /// drop the journal would replay must not be made again yet, and neither one whose files are
-    /// still there: it stays on the list until [`Garbage::removed`].
-    pub(super) fn take(&mut self, flushed: u64) -> Removable {
+    /// Returns the files to remove after a checkpoint that covers the groups up to `flushed`. A dropped partition stays
+    /// listed until [`Garbage::removed`], because it must not be recreated while recovery could replay its drop or its
+    /// files exist.
+    pub(super) fn take(&mut self, flushed: u64) -> RemovableFiles {
         let dropped = self.partitions.iter();
         let covered = dropped.filter(|(_, sequence)| **sequence <= flushed);
-        Removable {
+        RemovableFiles {
             segments: std::mem::take(&mut self.segments),
             partitions: covered.map(|(id, _)| *id).collect(),
             up_to: flushed,
         }
     }
 
-    /// The checkpoint could not be written.
-    pub(super) fn put_back(&mut self, removable: Removable) {
+    /// Lists the segments again after a failed checkpoint.
+    pub(super) fn put_back(&mut self, removable: RemovableFiles) {
         self.segments.extend(removable.segments);
     }
 
-    /// The files of partitions that the groups up to `up_to` dropped are gone.
+    /// Forgets the partitions dropped up to sequence number `up_to`, whose files are now removed.
     fn removed(&mut self, up_to: u64) {
         self.partitions.retain(|_, sequence| *sequence > up_to);
     }
 }
 
-impl Removable {
-    /// Whether the segment that begins here is among them.
+impl RemovableFiles {
+    /// Returns true if the segment with this base offset is to be removed.
     pub(super) fn has_segment(&self, (partition, base): (PartitionId, Offset)) -> bool {
         let is_it = |it: &Arc<Segment>| it.partition == partition && it.base == base;
         self.segments.iter().any(is_it)
@@ -73,10 +72,10 @@ impl Removable {
 }
 
 impl Log {
-    /// Applies every partition's retention; see [`crate::Store::retain`]. By size the newest
-    /// segment always stays; by time it goes too once all of its records are too old, so that a
-    /// quiet topic does not keep its last records forever. The next checkpoint removes the files.
-    pub fn retain(&self, ages: &BTreeMap<PartitionId, Aged>) {
+    /// Implements [`crate::Store::retain`]. Retention by size never removes the active segment. Retention by time does
+    /// once all its records have expired, so that an idle topic eventually empties. The next checkpoint removes the
+    /// files.
+    pub fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) {
         for partition in self.all_partitions() {
             let aged = ages.get(&partition.id).copied().unwrap_or_default();
             let mut state = partition.state.lock();
@@ -98,7 +97,7 @@ impl Log {
         }
     }
 
-    /// Moves the first offset kept forward.
+    /// Advances the log start offset.
     pub(super) fn move_start(&self, partition: &Partition, start: Offset) {
         let mut state = partition.state.lock();
         state.start = state.start.max(start);
@@ -106,7 +105,7 @@ impl Log {
         self.discard(&state, removed);
     }
 
-    /// A dropped partition: nobody finds it any more, nothing of it is written any more.
+    /// Applies a drop: removes the partition from the map and discards its unflushed batches.
     pub(super) fn forget(&self, partition: &Partition, sequence: u64) {
         self.garbage
             .lock()
@@ -116,15 +115,15 @@ impl Log {
         let mut state = partition.state.lock();
         state.dropped = true;
         state.tail.clear();
-        // The next checkpoint frees their space, even if a full disk keeps it from covering this
-        // group: it no longer names the partition.
+        // Discard the segments now. The next checkpoint no longer lists the partition, so it can free them even if a
+        // full disk keeps it from covering this group.
         let segments = std::mem::take(&mut state.segments);
         self.discard(&state, segments.into_values().collect());
     }
 
-    /// Removes what the checkpoint just written no longer names. A file that cannot be removed is
-    /// only space lost: the next start that was not preceded by a clean end looks for such files.
-    pub(super) fn remove(&self, removable: Removable) {
+    /// Removes the files that the new checkpoint no longer lists. A failed removal only wastes space, which the next
+    /// crash recovery reclaims.
+    pub(super) fn remove(&self, removable: RemovableFiles) {
         for segment in removable.segments {
             segment.set_open_file(None);
             let _space = self.disk.remove(&segment.path());
@@ -136,9 +135,8 @@ impl Log {
         self.garbage.lock().removed(removable.up_to);
     }
 
-    /// Segments just taken out of a partition wait to be removed. Holding its state proves that they
-    /// do before a drop of it can be complete: later, their paths may be those of another partition
-    /// under the same id.
+    /// Queues segments for removal. The caller holds the partition's state lock, so they are queued before a drop can
+    /// complete. After that, their paths could belong to a recreated partition.
     pub(super) fn discard(&self, _taken_from: &State, removed: Vec<Arc<Segment>>) {
         if !removed.is_empty() {
             self.garbage.lock().segments.extend(removed);
@@ -149,7 +147,7 @@ impl Log {
 
 fn take_too_old(state: &mut State, too_old: Offset) -> Vec<Arc<Segment>> {
     let mut taken = Vec::new();
-    // The newest one is written to while anything waits to be flushed.
+    // Keep the active segment while there are unflushed batches for it.
     let keep = usize::from(!state.tail.is_empty());
     while state.segments.len() > keep
         && let Some(first) = state.segments.first_entry()
@@ -178,7 +176,7 @@ fn take_too_many(state: &mut State) -> Vec<Arc<Segment>> {
     taken
 }
 
-/// Segments that nobody appends to load theirs again when somebody reads there.
+/// Frees the indexes of inactive segments. The next read reloads them.
 fn unload_indexes(state: &State) {
     for segment in state.segments.values().rev().skip(1) {
         segment.unload_index();
@@ -202,7 +200,7 @@ mod tests {
         garbage.partitions.insert(id(1), 6);
         let removable = garbage.take(5);
         assert_eq!(removable.partitions, [id(0)]);
-        // A checkpoint is being written; the files go behind it.
+        // The partition stays listed while the checkpoint is written.
         assert!(garbage.holds_any(&[id(0)]));
         garbage.removed(removable.up_to);
         assert!(!garbage.holds_any(&[id(0)]));

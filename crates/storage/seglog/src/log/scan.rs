@@ -1,4 +1,4 @@
-//! Walking over a segment file from stored header to stored header.
+//! A buffered scan over the batches of a segment file.
 
 use std::io;
 use std::ops::Range;
@@ -12,24 +12,24 @@ use crate::DiskFile;
 
 use super::stored::{STORED_HEADER_BYTES, Seed, StoredHeader, StoredHeaderBytes};
 
-/// Reads ahead this much when searching for the next sound header.
+/// The read size when searching for the next valid header after corruption.
 const SEARCH_BYTES: usize = 256 * 1024;
 
-/// Reads of this size and more leave nothing behind in the system's cache.
+/// Reads of at least this size may bypass the page cache.
 const STREAM_FROM_BYTES: usize = 1 << 20;
-/// Larger leftovers are rather read again.
+/// Larger leftovers are read again instead of copied.
 const LEFTOVER_BYTES_MAX: usize = 256 * 1024;
 
-/// A walk; the buffer is what was read last.
+/// A scan of one segment, with the most recently read bytes as its buffer.
 #[derive(Debug)]
 pub(super) struct Scan {
     file: Arc<dyn DiskFile>,
     seed: Seed,
     /// Offsets that the segment holds.
     offsets: Range<Offset>,
-    /// Bytes of the file that count.
+    /// The valid length of the file.
     end: u64,
-    /// Bytes to read at a time.
+    /// The preferred read size.
     want: usize,
     streams: bool,
     buffer: Bytes,
@@ -37,8 +37,7 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// What to read at a time when only headers are wanted: small batches share a read, and large
-    /// ones are skipped.
+    /// The read size for scans that need only headers. Small batches share a read, and large ones are skipped.
     pub(super) const HEADERS: usize = 16 * 1024;
 
     pub(super) fn new(
@@ -60,19 +59,20 @@ impl Scan {
         }
     }
 
-    /// The same walk, after which what it read need not stay in the system's cache.
+    /// Lets large reads evict their pages from the page cache.
     pub(super) const fn streaming(mut self, streams: bool) -> Self {
         self.streams = streams && self.want >= STREAM_FROM_BYTES;
         self
     }
 
-    /// The same walk with the bytes at `position` already read.
+    /// Preloads the buffer with the bytes at `position`.
     pub(super) fn with(mut self, position: u64, bytes: Bytes) -> Self {
         (self.buffer, self.buffer_at) = (bytes, position);
         self
     }
 
-    /// What a streaming walk read from `position` on and was not asked for: a copy, because the buffer belongs to the batches now.
+    /// Returns the bytes that a streaming scan read beyond `position`. They are copied, because the returned batches
+    /// own the buffer.
     pub(super) fn leftover(&self, position: u64) -> Option<Bytes> {
         let left = self.buffer.get(self.in_buffer(position)..)?;
         let worth_it = self.streams && left.len() <= LEFTOVER_BYTES_MAX;
@@ -83,8 +83,7 @@ impl Scan {
         self.end
     }
 
-    /// The header at `position`, or `None` when what is there is none, or not of a batch that can
-    /// be there.
+    /// Reads the header at `position`. Returns `None` if it is corrupt or implausible for this segment.
     pub(super) fn header(&mut self, position: u64) -> io::Result<Option<StoredHeader>> {
         if !self.load(position, STORED_HEADER_BYTES)? {
             return Ok(None);
@@ -92,8 +91,8 @@ impl Scan {
         Ok(self.decode(position))
     }
 
-    /// The frame behind the header at `position`, unchecked, as a slice of what was read; `None`
-    /// when the file is shorter than it was.
+    /// Returns the unverified frame of the header at `position`, as a slice of the buffer. Returns `None` if the file
+    /// is too short.
     pub(super) fn frame(
         &mut self,
         position: u64,
@@ -109,7 +108,7 @@ impl Scan {
         ))
     }
 
-    /// The header at `position`, or the first sound one behind it.
+    /// Returns the first valid header at or after `position`.
     pub(super) fn next_from(&mut self, position: u64) -> io::Result<Option<(u64, StoredHeader)>> {
         match self.header(position)? {
             Some(header) => Ok(Some((position, header))),
@@ -117,8 +116,7 @@ impl Scan {
         }
     }
 
-    /// The first sound header behind `position`, wherever it begins: the bytes before it are
-    /// damaged, so nothing says where the next batch is.
+    /// Searches byte by byte for the first valid header after the corrupt one at `position`.
     pub(super) fn next_after(&mut self, position: u64) -> io::Result<Option<(u64, StoredHeader)>> {
         let want = std::mem::replace(&mut self.want, SEARCH_BYTES);
         let found = self.search(position + 1);
@@ -140,7 +138,7 @@ impl Scan {
         Ok(None)
     }
 
-    /// Sound, inside the file, and with offsets that the segment has.
+    /// Decodes a buffered header, and checks that its batch lies within the segment's length and offsets.
     fn decode(&self, position: u64) -> Option<StoredHeader> {
         let bytes: &StoredHeaderBytes =
             self.buffer.get(self.in_buffer(position)..)?.first_chunk()?;
@@ -156,7 +154,7 @@ impl Scan {
         usize::try_from(position.saturating_sub(self.buffer_at)).unwrap_or(usize::MAX)
     }
 
-    /// Has these bytes in the buffer; false when the file does not have them.
+    /// Ensures that the buffer holds `bytes` bytes at `position`. Returns false if the file is too short.
     fn load(&mut self, position: u64, bytes: usize) -> io::Result<bool> {
         let begins = position >= self.buffer_at;
         if begins && self.buffer.len().saturating_sub(self.in_buffer(position)) >= bytes {
@@ -169,8 +167,7 @@ impl Scan {
         {
             return Ok(false);
         }
-        // What is there already is not read again, so that one read goes on where the last ended:
-        // only then does the system read ahead.
+        // Reuse the buffered bytes, so that reads stay strictly sequential and trigger the kernel's readahead.
         let known = self
             .buffer
             .get(self.in_buffer(position)..)
@@ -189,7 +186,7 @@ impl Scan {
         };
         match result {
             Ok(()) => {}
-            // Shorter than the checkpoint says: as good as damaged.
+            // The file is shorter than the checkpoint says, but may still hold the requested bytes.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 return self.load_less(position, bytes);
             }
@@ -200,7 +197,7 @@ impl Scan {
         Ok(true)
     }
 
-    /// The file ends early: takes no more than was asked for.
+    /// Reads exactly the requested bytes, without reading ahead.
     fn load_less(&mut self, position: u64, bytes: usize) -> io::Result<bool> {
         let mut buffer = vec![0; bytes];
         match self.file.read_at(&mut buffer, position) {

@@ -1,4 +1,4 @@
-//! One segment: a file of a partition's batches, each behind its stored header.
+//! A segment: a file of one partition's batches, each preceded by its stored header.
 
 mod lookup;
 
@@ -17,58 +17,56 @@ use super::files::Files;
 use super::index::{FIRST_BATCH, Index};
 use super::partition::directory;
 use super::scan::Scan;
-use super::stored::{Seed, Stored, StoredHeaderBytes};
+use super::stored::{Seed, StoredBatch, StoredHeaderBytes};
 
-/// Space is reserved ahead in steps as large as the file, within these bounds.
+/// Preallocation doubles the file's space, in steps within these bounds.
 const RESERVE_STEP_MIN: u64 = 128 * 1024;
 const RESERVE_STEP_MAX: u64 = 32 << 20;
 
-/// Writes of this size and more are not kept in the system's cache. Not less: the page in which one
-/// write ends and the next begins may have to be read back.
+/// Writes of at least this size bypass the page cache. Smaller ones do not, because the next write may have to read
+/// back the shared last page.
 const STREAM_FROM_BYTES: u64 = 1 << 20;
 
-/// One segment file.
 pub(super) struct Segment {
     pub(super) partition: PartitionId,
     pub(super) base: Offset,
-    /// How often its records were rewritten; each time to another file.
+    /// The number of times that compaction has rewritten the segment. Each generation has its own file name.
     pub(super) generation: u16,
     seed: Seed,
     state: Mutex<SegmentState>,
     file: Mutex<Option<Arc<dyn DiskFile>>>,
-    /// Held while the older part of the index is loaded, so that one reader does it.
+    /// Held while the index is loaded, so that only one reader loads it.
     loading: Mutex<()>,
     damaged: AtomicBool,
-    /// Whether the next batch begins another segment, however much room there is.
+    /// True if the next batch must roll a new segment, regardless of size.
     ended: AtomicBool,
-    /// Its name may be only in the system's cache, or there that of another file.
-    name_is_doubtful: AtomicBool,
+    /// True after crash recovery, when the file's directory entry may not be durable.
+    needs_directory_sync: AtomicBool,
 }
 
 struct SegmentState {
     extent: Extent,
     reserved: u64,
-    /// Up to here the disk was told to begin writing.
+    /// Writeback has been started up to this position.
     sent: u64,
     index: Index,
-    /// Lines of the index come from a file, which may be stale.
+    /// True if index entries came from a file, which may be stale.
     index_from_file: bool,
-    /// Where the last reader stopped; the next mostly goes on there.
+    /// The offset and position at which the last read ended. The next read usually starts there.
     hint: Option<(Offset, u64)>,
 }
 
-/// What a segment holds.
+/// The size, end offset and largest timestamp of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Extent {
-    /// Bytes of the file that count.
+    /// The valid length of the file.
     pub(super) bytes: u64,
-    /// One past the last record.
+    /// The offset after the last record.
     pub(super) end: Offset,
-    /// Largest timestamp of any record.
     pub(super) max_timestamp: Timestamp,
 }
 
-/// A segment's name: where it begins, and how often its records were rewritten.
+/// The base offset and generation that make up a segment's file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SegmentName {
     pub(super) base: Offset,
@@ -76,7 +74,7 @@ pub(super) struct SegmentName {
 }
 
 impl SegmentName {
-    /// Name of its file or its index.
+    /// Returns the file name with this suffix.
     fn file(self, suffix: &str) -> String {
         let base = self.base.get();
         match self.generation {
@@ -85,7 +83,7 @@ impl SegmentName {
         }
     }
 
-    /// The segment whose file or index has this name.
+    /// Parses the name of a segment or index file.
     pub(super) fn of(name: &str) -> Option<Self> {
         let (digits, suffix) = name.split_once('.')?;
         let (base, generation) = digits.split_once('-').unwrap_or((digits, "0"));
@@ -97,7 +95,7 @@ impl SegmentName {
 }
 
 impl Segment {
-    /// A segment that holds nothing but its header, or as much as `extent` says.
+    /// Creates the in-memory state for a segment file with this extent.
     pub(super) fn new(partition: PartitionId, base: Offset, extent: Extent) -> Self {
         let state = SegmentState {
             extent,
@@ -117,28 +115,27 @@ impl Segment {
             loading: Mutex::default(),
             damaged: AtomicBool::new(false),
             ended: AtomicBool::new(false),
-            name_is_doubtful: AtomicBool::new(false),
+            needs_directory_sync: AtomicBool::new(false),
         }
     }
 
-    /// The same in its file of this generation.
     pub(super) const fn of_generation(mut self, generation: u16) -> Self {
         self.generation = generation;
         self
     }
 
-    /// The same as a start has found it that came after a crash.
+    /// Marks the segment's directory entry as possibly not durable.
     pub(super) fn after_a_crash(self) -> Self {
-        self.name_is_doubtful.store(true, Ordering::Relaxed);
+        self.needs_directory_sync.store(true, Ordering::Relaxed);
         self
     }
 
-    /// Whether the directory has to be synced for what is written to the segment. Says so once.
-    pub(super) fn takes_doubtful_name(&self) -> bool {
-        self.name_is_doubtful.swap(false, Ordering::Relaxed)
+    /// Returns true, once, if the directory must be synced along with the next write to the segment.
+    pub(super) fn take_directory_sync(&self) -> bool {
+        self.needs_directory_sync.swap(false, Ordering::Relaxed)
     }
 
-    /// What an empty segment holds.
+    /// Returns the extent of an empty segment.
     pub(super) fn empty(base: Offset) -> Extent {
         Extent {
             bytes: FIRST_BATCH,
@@ -168,12 +165,12 @@ impl Segment {
         self.state.lock().extent
     }
 
-    /// Some bytes are not what was written: the file is kept as it is.
+    /// Marks the segment as damaged. The file is left unchanged.
     pub(super) fn quarantine(&self) {
         self.damaged.store(true, Ordering::Relaxed);
     }
 
-    /// What was damaged has been put back.
+    /// Clears the damage flag after a repair.
     pub(super) fn restored(&self) {
         self.damaged.store(false, Ordering::Relaxed);
     }
@@ -182,12 +179,11 @@ impl Segment {
         self.damaged.load(Ordering::Relaxed)
     }
 
-    /// Whether the next batch begins another segment, however much room there is.
     pub(super) fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Relaxed)
     }
 
-    /// Lets the next batch begin another segment.
+    /// Makes the next batch roll a new segment.
     pub(super) fn end(&self) {
         self.ended.store(true, Ordering::Relaxed);
     }
@@ -200,12 +196,12 @@ impl Segment {
         *self.file.lock() = file;
     }
 
-    /// Writes batches at the end. Only the flush step calls this, one call at a time. They count
-    /// once this has returned, whatever a failed try before left there.
+    /// Appends batches. Calls must not overlap. The extent grows only on success, so a retry overwrites any partial
+    /// write.
     pub(super) fn append(
         &self,
         file: &dyn DiskFile,
-        batches: &[Stored],
+        batches: &[StoredBatch],
         segment_bytes: u64,
     ) -> io::Result<()> {
         let from = self.extent().bytes;
@@ -214,13 +210,14 @@ impl Segment {
         self.write_at(file, batches, from)?;
         self.extend(batches);
         if bytes >= STREAM_FROM_BYTES {
-            // Such a write is on its way to the disk already.
+            // A streaming write has already started its writeback.
             self.take_unsent(0);
         }
         Ok(())
     }
 
-    /// What was appended and is not on its way to the disk, if that is this much. From then on it is.
+    /// Returns the appended range whose writeback has not started, if it has at least `from_bytes` bytes, and marks it
+    /// as started.
     pub(super) fn take_unsent(&self, from_bytes: u64) -> Option<Range<u64>> {
         let state = &mut *self.state.lock();
         let unsent = state.sent..state.extent.bytes;
@@ -231,11 +228,11 @@ impl Segment {
         Some(unsent)
     }
 
-    /// Writes batches, each behind its header.
+    /// Writes batches with their stored headers at `position`.
     pub(super) fn write_at(
         &self,
         file: &dyn DiskFile,
-        batches: &[Stored],
+        batches: &[StoredBatch],
         position: u64,
     ) -> io::Result<()> {
         let heads: Vec<StoredHeaderBytes> = batches
@@ -255,7 +252,7 @@ impl Segment {
         }
     }
 
-    /// Gives back the space reserved beyond the end; nothing is appended any more.
+    /// Releases the space preallocated beyond the end, once the segment receives no more appends.
     pub(super) fn finish(&self, file: &dyn DiskFile) -> io::Result<()> {
         let (bytes, reserved) = {
             let state = self.state.lock();
@@ -268,7 +265,7 @@ impl Segment {
         }
     }
 
-    /// Walks over the batches that the segment holds now.
+    /// Starts a scan over the segment's current extent.
     pub(super) fn scan(self: &Arc<Self>, files: &Files, want: usize) -> io::Result<Scan> {
         let file = files.get(self)?;
         let extent = self.extent();
@@ -291,7 +288,7 @@ impl Segment {
         let reserved = match file.reserve(ahead) {
             Ok(()) => ahead,
             Err(_) if ahead > needed => {
-                // It may have taken all that there was, and given nothing back.
+                // The failed preallocation may have kept all free space, so release it first.
                 self.state.lock().reserved = 0;
                 file.set_len(file.len()?)?;
                 file.reserve(needed)?;
@@ -303,7 +300,7 @@ impl Segment {
         Ok(())
     }
 
-    fn extend(&self, batches: &[Stored]) {
+    fn extend(&self, batches: &[StoredBatch]) {
         let mut state = self.state.lock();
         for stored in batches {
             let position = state.extent.bytes;

@@ -1,28 +1,24 @@
-//! Figures for a person or a metrics page.
+//! Statistics for diagnostics and metrics.
 
 use super::Log;
 
-/// How a log is doing, at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stats {
-    /// Partitions that exist.
     pub partitions: usize,
-    /// Segment files.
     pub segments: usize,
-    /// Segments in which a read met damage. Their files are kept as they are.
+    /// Segments in which corruption was found. Their files are left unchanged.
     pub damaged_segments: usize,
     /// Bytes committed and not yet in segments.
     pub unflushed_bytes: usize,
-    /// Journal files.
     pub journal_files: usize,
-    /// Journal files that hold what no checkpoint covers.
+    /// Journal files with groups that no checkpoint covers.
     pub journal_files_in_use: usize,
-    /// Sequence number of the next group that a checkpoint will cover first.
+    /// The sequence number of the first group that no checkpoint covers.
     pub covered_sequence: u64,
 }
 
 impl Log {
-    /// Figures for a person or a metrics page. May wait for one group to be written.
+    /// Returns current statistics. May wait for a commit in progress.
     #[must_use]
     pub fn stats(&self) -> Stats {
         let covered = self.covered();

@@ -1,9 +1,8 @@
-//! One stored batch: 32 bytes of our own, then its frame.
+//! The stored header: 32 bytes that precede each frame.
 //!
-//! A frame's own checksum leaves its place out (base offset, length, epoch), so a flipped bit there
-//! would move a batch without being noticed. The stored header covers exactly that, and who the
-//! batch belongs to; it also lets a reader step over frames without trusting or reading them. The
-//! same bytes stand in the journal's entry table and in front of the frame in a segment.
+//! A batch's own checksum does not cover its base offset, length and epoch, so a flipped bit there would go unnoticed.
+//! The stored header covers these fields and the partition id. It also lets a reader skip frames without reading them.
+//! The journal's entry table and the segments use the same bytes.
 //!
 //! | bytes | field | |
 //! |---|---|---|
@@ -11,7 +10,7 @@
 //! | 4..8 | length | u32, bytes of the frame |
 //! | 8..16 | base offset | i64 |
 //! | 16..20 | last offset delta | u32, last offset minus base offset |
-//! | 20..24 | leader epoch | 4 bytes as the frame has them |
+//! | 20..24 | leader epoch | 4 bytes, copied from the frame |
 //! | 24..32 | max timestamp | i64 |
 
 use bytes::{Buf, BufMut, Bytes};
@@ -21,17 +20,14 @@ use wire::Batch;
 
 use crate::{Frame, Sealer};
 
-/// Bytes in front of every frame in a segment.
 pub(super) const STORED_HEADER_BYTES: usize = 32;
-/// Largest frame: the largest batch in an envelope.
+/// The size limit of a frame: the largest batch plus room for an envelope.
 pub(super) const FRAME_BYTES_MAX: usize = BATCH_BYTES_MAX + 1024;
 
 const EPOCH_AT: usize = 12;
 
-/// A stored header's bytes.
 pub(super) type StoredHeaderBytes = [u8; STORED_HEADER_BYTES];
 
-/// What stands in front of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StoredHeader {
     /// Bytes of the frame.
@@ -42,7 +38,7 @@ pub(super) struct StoredHeader {
     pub(super) max_timestamp: Timestamp,
 }
 
-/// The checksum's beginning for one partition.
+/// The CRC of a partition id, which seeds the checksums of that partition's headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Seed(u32);
 
@@ -57,17 +53,17 @@ impl Seed {
 }
 
 impl StoredHeader {
-    /// Bytes of header and frame.
+    /// Returns the size of the header and its frame.
     pub(super) fn stored_bytes(&self) -> u64 {
         STORED_HEADER_BYTES as u64 + u64::from(self.length)
     }
 
-    /// One past the last record.
+    /// Returns the offset after the last record.
     pub(super) const fn next(&self) -> Offset {
         self.last.saturating_add(1)
     }
 
-    /// Whether the batch can come behind those of a partition that ends there.
+    /// Returns true if the batch may be appended to a partition that ends at `end`.
     pub(super) const fn follows(&self, end: Offset) -> bool {
         crate::store::follows(self.base, end)
     }
@@ -87,12 +83,12 @@ impl StoredHeader {
         bytes
     }
 
-    /// The header in these bytes, or `None` when they are not what was written.
+    /// Decodes a header. Returns `None` if it is corrupt.
     pub(super) fn decode(bytes: &StoredHeaderBytes, seed: Seed) -> Option<Self> {
         let mut input = bytes.as_slice();
         let checksum = input.get_u32();
         let length = input.get_u32();
-        // Cheap, and it rules out nearly every position when searching for the next header.
+        // This cheap check rules out nearly all positions when searching for the next header.
         if length as usize > FRAME_BYTES_MAX {
             return None;
         }
@@ -127,7 +123,7 @@ impl StoredHeader {
 
 /// A frame with its header, in memory.
 #[derive(Debug, Clone)]
-pub(super) struct Stored {
+pub(super) struct StoredBatch {
     pub(super) header: StoredHeader,
     payload: Payload,
 }
@@ -135,12 +131,11 @@ pub(super) struct Stored {
 #[derive(Debug, Clone)]
 enum Payload {
     Sound(Frame),
-    /// The journal gave back other bytes than it was given; they are flushed as they are, so that
-    /// readers are told.
+    /// A frame that was corrupt in the journal. It is flushed unchanged, so that readers get an error for it.
     Damaged(Bytes),
 }
 
-impl Stored {
+impl StoredBatch {
     pub(super) fn sound(frame: Frame) -> Self {
         Self {
             header: StoredHeader::of(&frame),
@@ -148,7 +143,7 @@ impl Stored {
         }
     }
 
-    /// What was read back, sound or not.
+    /// Wraps a frame read from the journal, which may be corrupt.
     pub(super) fn read_back(header: StoredHeader, bytes: Bytes) -> Self {
         let payload = match check(&header, &bytes) {
             Some(frame) => Payload::Sound(frame),
@@ -164,7 +159,7 @@ impl Stored {
         }
     }
 
-    /// The batch, or `None` when it is damaged.
+    /// Returns the batch, or `None` if it is corrupt.
     pub(super) fn batch(self, partition: PartitionId, sealer: Option<&Sealer>) -> Option<Batch> {
         match self.payload {
             Payload::Sound(frame) => frame.batch(partition, sealer).ok(),
@@ -173,7 +168,7 @@ impl Stored {
     }
 }
 
-/// The frame in `bytes` if it is the one that the header was made for, whole and undamaged.
+/// Parses a frame, and verifies its checksum and that it matches `header`.
 pub(super) fn check(header: &StoredHeader, bytes: &Bytes) -> Option<Frame> {
     let frame = Frame::parse(bytes).ok()?;
     (StoredHeader::of(&frame) == *header).then_some(frame)

@@ -1,9 +1,9 @@
-//! The log on a simulated disk, step by step: recovery rules, damage, a full disk, failures.
+//! Tests that run the log's steps on a simulated disk: recovery, corruption, a full disk and I/O errors.
 
-mod copies;
+mod copy_on_write;
 mod damage;
 mod failure;
-mod life;
+mod lifecycle;
 mod recovery;
 mod threads;
 
@@ -16,7 +16,7 @@ use wire::{Batch, BatchBuilder, Gap};
 
 use super::partition::TailEntry;
 use super::*;
-use crate::{Aged, Appender, Done, PartitionSettings, Reader, Store};
+use crate::{Appender, Done, PartitionSettings, Reader, RetentionCutoff, Store};
 
 type Spoil = fn(&SimDisk, &str);
 type Acks = Arc<Mutex<Vec<Result<(), AppendError>>>>;
@@ -51,7 +51,7 @@ fn time(millis: i64) -> Timestamp {
     Timestamp::from_millis(millis).unwrap()
 }
 
-/// One record; its value and its time tell its offset.
+/// Builds a batch of one record whose value and timestamp are derived from its offset.
 fn batch(base: u64, bytes: usize) -> Batch {
     let mut builder = BatchBuilder::new(time(1000 + base.cast_signed()));
     let value: Vec<u8> = (0..bytes).map(|n| (n as u64 * 31 + base) as u8).collect();
@@ -67,13 +67,13 @@ fn batch(base: u64, bytes: usize) -> Batch {
         .placed_at(offset(base), LeaderEpoch(3))
 }
 
-/// All before `too_old` is, and nothing else ends its segment.
-fn aged(too_old: u64) -> BTreeMap<PartitionId, Aged> {
+/// Returns a retention cutoff at offset `too_old` that rolls no segment.
+fn aged(too_old: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
     aged_and_ending(too_old, 0)
 }
 
-fn aged_and_ending(too_old: u64, ending: u64) -> BTreeMap<PartitionId, Aged> {
-    let aged = Aged {
+fn aged_and_ending(too_old: u64, ending: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
+    let aged = RetentionCutoff {
         too_old: offset(too_old),
         ending: offset(ending),
     };
@@ -87,7 +87,7 @@ fn settings(segment_bytes: u64) -> PartitionSettings {
     }
 }
 
-/// A log on its disk, with one partition.
+/// A log on a simulated disk.
 struct Rig {
     disk: SimDisk,
     log: Log,
@@ -130,20 +130,20 @@ impl Rig {
         std::mem::take(&mut self.acks.lock())
     }
 
-    /// Appends and commits batches of one record, a group each.
+    /// Appends single-record batches, each in its own group.
     fn append(&self, bases: std::ops::Range<u64>, bytes: usize) {
         for base in bases {
             self.queue(0, base, bytes).unwrap();
             while self.acks.lock().is_empty() {
                 if self.commit() == Progress::Blocked {
-                    assert_eq!(self.log.make_way(), Progress::Worked);
+                    assert_eq!(self.log.run_background_steps(), Progress::Worked);
                 }
             }
             assert_eq!(self.acked(), [Ok(())]);
         }
     }
 
-    /// One group, once the ring is as large as it needs to be.
+    /// Preallocates journal files as needed, then commits one group.
     fn commit(&self) -> Progress {
         while self.log.make_journal_step() == Progress::Worked {}
         self.log.commit_step()
@@ -154,7 +154,7 @@ impl Rig {
         assert_eq!(self.log.checkpoint_step(), Progress::Worked);
     }
 
-    /// The power is cut, and the log opened again.
+    /// Simulates a power cut and reopens the log.
     fn crash(self, how: Crash) -> Self {
         let disk = self.disk.crash(how, 99);
         drop(self.log);
@@ -165,7 +165,7 @@ impl Rig {
         self.log.bounds(partition(0)).unwrap().end.get()
     }
 
-    /// Reads everything from `from`, one read after another, and compares it.
+    /// Reads the records in sequence and checks their contents.
     fn check_records(&self, records: std::ops::Range<u64>, bytes: usize) {
         let mut at = records.start;
         while at < records.end {
@@ -179,7 +179,7 @@ impl Rig {
         assert_eq!(self.log.read(partition(0), offset(at), 2000).unwrap(), []);
     }
 
-    /// Five records of 500 bytes, then all of 3,000.
+    /// Checks records of 500 bytes at offsets 0 to 4, and of 3,000 bytes after that.
     fn check_sizes(&self, records: std::ops::Range<u64>) {
         let (mut at, mut found) = (records.start, Vec::new());
         while at < records.end {

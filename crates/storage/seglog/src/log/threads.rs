@@ -1,4 +1,4 @@
-//! The log with its threads: the engine that the product runs.
+//! [`LogStore`]: runs the log's steps on background threads.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,36 +12,36 @@ use parking_lot::Mutex;
 use wire::Batch;
 
 use crate::{
-    Aged, Bounds, Disk, DiskSpace, Health, Part, PartitionSettings, ReadError, Sealer, Store,
-    StoreError, Waits,
+    Bounds, Disk, DiskSpace, FinishedPart, Health, PartitionSettings, ReadError, RetentionCutoff,
+    Sealer, Store, StoreError, Waits,
 };
 
 use super::waits::Blocker;
 use super::{Log, LogOptions, Progress, Stats};
 
-/// Committed batches wait this long for more, so that one write flushes many.
-const FLUSH_AFTER: Duration = Duration::from_millis(10);
-/// A full disk is tried again this often.
-const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// A checkpoint is written this often if there is anything new, however little.
-const CHECKPOINT_AFTER: Duration = Duration::from_secs(10);
-/// While no commit waits for a journal file, the pause after each piece is this many times as long as writing it took.
-const MAKING_PAUSES: u32 = 3;
-/// Nothing to wait for; a wake ends it.
+/// The time that the flush thread waits for more batches, so that one write flushes many.
+const FLUSH_DELAY: Duration = Duration::from_millis(10);
+/// The retry interval on a full disk.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum interval between checkpoints, if anything has changed.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
+/// Throttles preallocation: unless a commit is blocked, the pause after each piece is this multiple of its write time.
+const PREALLOCATION_PAUSE_FACTOR: u32 = 3;
+/// An effectively infinite timeout.
 const UNTIL_WOKEN: Duration = Duration::from_secs(3600);
 
-/// The log engine, driven by threads of its own.
+/// The log engine with its background threads.
 #[derive(Debug)]
 pub struct LogStore {
     pub(super) log: Arc<Log>,
-    stopping: Arc<Stopping>,
-    /// In the order in which they end; taken by the first caller of `close`.
+    stopping: Arc<StopFlags>,
+    /// The threads in shutdown order. The first call of `close` joins them.
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// Which threads are to end once nothing is left to do for them.
+/// The shutdown flag of each thread.
 #[derive(Debug, Default)]
-struct Stopping {
+struct StopFlags {
     commit: AtomicBool,
     flush: AtomicBool,
     checkpoint: AtomicBool,
@@ -49,7 +49,7 @@ struct Stopping {
 }
 
 impl LogStore {
-    /// Opens the log, see [`Log::open`], and starts its threads.
+    /// Opens the log with [`Log::open`], and starts its threads.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: LogOptions,
@@ -62,7 +62,7 @@ impl LogStore {
             threads: Mutex::default(),
         };
         for (name, run) in [
-            ("log-commit", run_commit as fn(&Log, &Stopping)),
+            ("log-commit", run_commit as fn(&Log, &StopFlags)),
             ("log-flush", run_flush),
             ("log-checkpoint", run_checkpoint),
             ("log-journal", run_journal),
@@ -72,18 +72,17 @@ impl LogStore {
         Ok(store)
     }
 
-    /// Figures for a person or a metrics page.
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.log.stats()
     }
 
-    fn start(&self, name: &str, run: fn(&Log, &Stopping)) -> Result<(), StoreError> {
+    fn start(&self, name: &str, run: fn(&Log, &StopFlags)) -> Result<(), StoreError> {
         let (log, stopping) = (Arc::clone(&self.log), Arc::clone(&self.stopping));
         let thread = thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || {
-                let _ends = EndsLog(&log);
+                let _ends = PoisonOnPanic(&log);
                 run(&log, &stopping);
             })
             .map_err(|source| StoreError::Io {
@@ -147,7 +146,7 @@ impl Store for LogStore {
             .map_err(|error| StoreError::Invalid(error.to_string()))
     }
 
-    fn finished(&self, partition: PartitionId) -> Result<Vec<Part>, ReadError> {
+    fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
         self.log.finished(partition)
     }
 
@@ -160,7 +159,7 @@ impl Store for LogStore {
         self.log.replace(partition, offsets, batches)
     }
 
-    fn retain(&self, ages: &BTreeMap<PartitionId, Aged>) -> Result<(), StoreError> {
+    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         self.log.retain(ages);
         Ok(())
     }
@@ -193,11 +192,11 @@ impl Store for LogStore {
             (&self.stopping.checkpoint, &self.log.wakes.checkpoint),
             (&self.stopping.journal, &self.log.wakes.journal),
         ];
-        // A thread ends before those that it may wait for.
+        // Stop each thread before the threads that it may wait for.
         for (thread, (stop, wake)) in self.threads.lock().drain(..).zip(ends) {
             stop.store(true, Ordering::Release);
             wake.notify();
-            // A panic in it was reported where it happened.
+            // The panic hook has already reported any panic.
             let _ended = thread.join();
         }
         self.log.close();
@@ -210,11 +209,11 @@ impl Drop for LogStore {
     }
 }
 
-/// A thread that panics, most likely in a `done`, takes the log with it, so that nobody waits for
-/// what does not come.
-struct EndsLog<'a>(&'a Log);
+/// A guard that poisons the log if its thread panics, most likely in a `done` callback, so that no caller waits
+/// forever.
+struct PoisonOnPanic<'a>(&'a Log);
 
-impl Drop for EndsLog<'_> {
+impl Drop for PoisonOnPanic<'_> {
     fn drop(&mut self) {
         if thread::panicking() {
             self.0.fail("one of its threads panicked".to_owned());
@@ -222,7 +221,7 @@ impl Drop for EndsLog<'_> {
     }
 }
 
-fn run_commit(log: &Log, stopping: &Stopping) {
+fn run_commit(log: &Log, stopping: &StopFlags) {
     loop {
         let seen = log.wakes.commit.seen();
         let started = Instant::now();
@@ -230,7 +229,7 @@ fn run_commit(log: &Log, stopping: &Stopping) {
             Progress::Worked => log.waits.committed(started, Instant::now()),
             Progress::Blocked => {
                 log.waits.found_blocked(started);
-                log.wakes.commit.wait(seen, TRY_AGAIN_AFTER);
+                log.wakes.commit.wait(seen, RETRY_INTERVAL);
             }
             Progress::Idle if stopping.commit.load(Ordering::Acquire) => return,
             Progress::Idle => {
@@ -251,12 +250,12 @@ fn mark_when_idle(log: &Log, seen: u64) {
     if !log.wakes.commit.wait(seen, wait) && unmarked {
         let marked = log.mark_durable_end();
         if marked == Progress::Blocked {
-            log.wakes.commit.wait(seen, TRY_AGAIN_AFTER);
+            log.wakes.commit.wait(seen, RETRY_INTERVAL);
         }
     }
 }
 
-fn run_flush(log: &Log, stopping: &Stopping) {
+fn run_flush(log: &Log, stopping: &StopFlags) {
     let mut waiting_since: Option<Instant> = None;
     loop {
         let seen = log.wakes.flush.seen();
@@ -267,7 +266,7 @@ fn run_flush(log: &Log, stopping: &Stopping) {
         let since = match unflushed {
             Some(_) => *waiting_since.get_or_insert_with(Instant::now),
             None if log.is_full() => {
-                log.wakes.flush.wait(seen, TRY_AGAIN_AFTER);
+                log.wakes.flush.wait(seen, RETRY_INTERVAL);
                 log.flush_step();
                 continue;
             }
@@ -279,20 +278,20 @@ fn run_flush(log: &Log, stopping: &Stopping) {
         };
         let waited = since.elapsed();
         let enough = unflushed.is_some_and(|bytes| bytes >= log.options.flush_from_bytes());
-        if !enough && waited < FLUSH_AFTER {
-            log.wakes.flush.wait(seen, FLUSH_AFTER - waited);
+        if !enough && waited < FLUSH_DELAY {
+            log.wakes.flush.wait(seen, FLUSH_DELAY - waited);
             continue;
         }
         match log.flush_step() {
             Progress::Worked => waiting_since = None,
             Progress::Blocked | Progress::Idle => {
-                log.wakes.flush.wait(seen, TRY_AGAIN_AFTER);
+                log.wakes.flush.wait(seen, RETRY_INTERVAL);
             }
         }
     }
 }
 
-fn run_journal(log: &Log, stopping: &Stopping) {
+fn run_journal(log: &Log, stopping: &StopFlags) {
     loop {
         let seen = log.wakes.journal.seen();
         if stopping.journal.load(Ordering::Acquire) {
@@ -301,18 +300,18 @@ fn run_journal(log: &Log, stopping: &Stopping) {
         let started = Instant::now();
         let pause = match log.make_journal_step() {
             Progress::Worked if log.waits.is_blocked_by(Blocker::Journal) => continue,
-            Progress::Worked => started.elapsed() * MAKING_PAUSES,
+            Progress::Worked => started.elapsed() * PREALLOCATION_PAUSE_FACTOR,
             _ => UNTIL_WOKEN,
         };
         log.wakes.journal.wait(seen, pause);
     }
 }
 
-fn run_checkpoint(log: &Log, stopping: &Stopping) {
+fn run_checkpoint(log: &Log, stopping: &StopFlags) {
     let mut seen = log.wakes.checkpoint.seen();
-    // A log that is closed at once has told this thread before it looked for the first time.
+    // Check the flag before the first wait: an immediate `close` may have notified before `seen` was read.
     while !stopping.checkpoint.load(Ordering::Acquire) {
-        log.wakes.checkpoint.wait(seen, CHECKPOINT_AFTER);
+        log.wakes.checkpoint.wait(seen, CHECKPOINT_INTERVAL);
         seen = log.wakes.checkpoint.seen();
         if stopping.checkpoint.load(Ordering::Acquire) {
             return;

@@ -1,4 +1,4 @@
-//! Finding a batch by time.
+//! Offset lookup by timestamp.
 
 use std::io;
 use std::sync::Arc;
@@ -12,8 +12,7 @@ use super::partition::Partition;
 use super::scan::Scan;
 use super::segment::Segment;
 
-/// Offset of the first batch that holds a record at or after `timestamp`; the partition's start
-/// when that lies inside the batch.
+/// Returns the offset of the first batch with a record at or after `timestamp`, but at least the log start offset.
 pub(super) fn find(
     log: &Log,
     partition: &Partition,
@@ -37,7 +36,7 @@ pub(super) fn find(
         match in_segment(log, &segment, start, timestamp) {
             Ok(Some(offset)) => return Ok(Some(offset.max(start))),
             Ok(None) => {}
-            // Removed since, or lost: later ones may still answer.
+            // The segment was removed or is missing. Try the later ones.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(ReadError::Io(error.to_string())),
         }
@@ -45,7 +44,7 @@ pub(super) fn find(
     Ok(in_memory.map(|offset| offset.max(start)))
 }
 
-/// Damaged headers are passed over: reading will tell.
+/// Searches one segment. Corrupt headers are skipped here, and reported by reads.
 fn in_segment(
     log: &Log,
     segment: &Arc<Segment>,

@@ -1,4 +1,4 @@
-//! What commits waited for, so that a slow publish can be explained.
+//! Measures the time that commits spend waiting, to explain slow publishes.
 
 use std::time::Instant;
 
@@ -6,10 +6,10 @@ use parking_lot::Mutex;
 
 use crate::Waits;
 
-/// What has to happen before the next group can be written.
+/// The reason why the next group cannot be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Blocker {
-    /// Too much is committed and not yet in segments.
+    /// The flush backlog is too large.
     Flushing,
     /// No journal file is free before the next checkpoint.
     Journal,
@@ -17,41 +17,39 @@ pub(super) enum Blocker {
     Space,
 }
 
-/// Since the log was opened.
+/// The wait statistics since the log was opened.
 #[derive(Debug, Default)]
-pub(super) struct WaitCounts(Mutex<Counted>);
+pub(super) struct WaitCounts(Mutex<WaitState>);
 
 #[derive(Debug, Default)]
-struct Counted {
+struct WaitState {
     waits: Waits,
-    /// What the next group waits for, and since when.
+    /// The current blocker of the next group.
     blocker: Option<Blocker>,
     since: Option<Instant>,
 }
 
 impl WaitCounts {
-    /// The next group has to wait.
     pub(super) fn blocked_by(&self, blocker: Blocker) {
         self.0.lock().blocker = Some(blocker);
     }
 
-    /// Whether a group waits for this.
     pub(super) fn is_blocked_by(&self, blocker: Blocker) -> bool {
         self.0.lock().blocker == Some(blocker)
     }
 
-    /// It was found to wait at this moment, not for the first time perhaps.
+    /// Starts the wait timer, unless it is already running.
     pub(super) fn found_blocked(&self, now: Instant) {
         self.0.lock().since.get_or_insert(now);
     }
 
-    /// There is no next group: what had to wait was refused.
+    /// Cancels the wait timer, because the blocked changes were rejected.
     pub(super) fn found_idle(&self) {
         let counted = &mut *self.0.lock();
         (counted.blocker, counted.since) = (None, None);
     }
 
-    /// A group was written and synced between these moments.
+    /// Records the write and sync time of a group, and the wait that preceded it.
     pub(super) fn committed(&self, began: Instant, ended: Instant) {
         let counted = &mut *self.0.lock();
         counted.waits.disk.note(ended - began);
@@ -79,15 +77,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_groups_that_are_written_in_the_end_have_waited() {
+    fn only_committed_groups_count_their_waits() {
         let (counts, begin) = (WaitCounts::default(), Instant::now());
         let at = |millis| begin + Duration::from_millis(millis);
-        // Refused on a full disk; hours later there is space.
+        // A group is rejected on a full disk, and space returns much later.
         counts.blocked_by(Blocker::Space);
         counts.found_blocked(at(0));
         counts.found_idle();
         counts.committed(at(9_000), at(9_001));
-        // Found to wait twice.
+        // The same group is blocked twice.
         counts.blocked_by(Blocker::Journal);
         counts.found_blocked(at(10_000));
         counts.blocked_by(Blocker::Journal);

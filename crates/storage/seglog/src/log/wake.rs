@@ -1,10 +1,9 @@
-//! How the steps wake each other.
+//! Wakeups between the step threads.
 
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-/// One per step.
 #[derive(Debug, Default)]
 pub(super) struct Wakes {
     pub(super) commit: Wake,
@@ -13,7 +12,7 @@ pub(super) struct Wakes {
     pub(super) journal: Wake,
 }
 
-/// Counts the reasons to look again, so that none is lost between looking and waiting.
+/// An event counter. A thread reads it before checking for work, so that no notification is lost before it waits.
 #[derive(Debug, Default)]
 pub(super) struct Wake {
     reasons: Mutex<u64>,
@@ -30,7 +29,7 @@ impl Wake {
         *self.reasons.lock()
     }
 
-    /// Waits until there is a reason that was not `seen`, or the time is over; false when it is.
+    /// Waits until the counter differs from `seen`. Returns false on timeout.
     pub(super) fn wait(&self, seen: u64, at_most: Duration) -> bool {
         let mut reasons = self.reasons.lock();
         if *reasons == seen {

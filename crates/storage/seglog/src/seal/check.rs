@@ -1,16 +1,16 @@
-//! The file that remembers which keys a data directory was sealed with.
+//! `KEY_CHECK`, the file that detects wrong or missing encryption keys at startup.
 //!
-//! Where it is missing, the stored batches tell: their envelopes name their keys.
+//! If the file is missing, the key ids in the stored envelopes are used instead.
 //!
-//! `KEY_CHECK` holds one entry for each key that ever sealed here, all of them twice, so that one
-//! flipped bit does not lock the owner out. An entry has 64 bytes, numbers big-endian:
+//! The file has one entry for each key that has ever encrypted data in this directory. The list is stored twice, so
+//! that one flipped bit does not make the store unusable. An entry has 64 bytes, with big-endian integers:
 //!
 //! | at | bytes | what |
 //! |---:|---:|---|
 //! | 0 | 4 | `HKEY` |
 //! | 4 | 4 | key id |
 //! | 8 | 24 | nonce |
-//! | 32 | 8 | a known text, encrypted; bytes 0 to 7 are its associated data |
+//! | 32 | 8 | a known plaintext, encrypted; bytes 0 to 7 are its associated data |
 //! | 40 | 16 | tag |
 //! | 56 | 4 | zero |
 //! | 60 | 4 | CRC32C of bytes 0 to 59 |
@@ -25,7 +25,7 @@ use super::{KeyId, NONCE_BYTES, Sealer, TAG_BYTES, Xaes};
 use crate::frame::{be_u32, field};
 use crate::{Disk, Frame, StoreError};
 
-/// Name of the file in the data directory. It exists where records are encrypted.
+/// The file exists only in encrypted data directories.
 pub const KEY_CHECK_FILE: &str = "KEY_CHECK";
 
 const TEMPORARY: &str = "KEY_CHECK.tmp";
@@ -35,18 +35,16 @@ const MAGIC: &[u8; 4] = b"HKEY";
 const KNOWN: &[u8; 8] = b"hark key";
 type Entry = [u8; ENTRY_BYTES];
 
-/// Is shown stored batches; false when it has seen enough.
+/// A visitor of stored batches, which returns false to stop.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(PartitionId, Frame) -> bool;
 
-/// This many stored batches tell whether a directory without `KEY_CHECK` is in clear.
+/// The number of plain batches after which a directory without `KEY_CHECK` counts as unencrypted.
 const SAMPLES_MAX: usize = 64;
 
-/// Compares the keys with those that the directory was sealed with, before anything is served or
-/// written; remembers a key that seals here for the first time. `has_records` says whether the
-/// engine found a log in the directory, and `show` shows some of its batches.
+/// Checks the configured keys against the directory before anything is read or written, and records the current key if
+/// it is new. `has_records` says whether the directory holds a log, and `show` visits a sample of its batches.
 ///
-/// Refused with [`StoreError::Key`]: no key for a sealed directory, a wrong or a missing key, a key
-/// for a directory whose records are in clear.
+/// Fails with [`StoreError::Key`] if a required key is missing or wrong, or if a key is given for unencrypted records.
 pub(crate) fn check_or_create(
     disk: &dyn Disk,
     sealer: Option<&Sealer>,
@@ -68,9 +66,7 @@ pub(crate) fn check_or_create(
              --encryption-key-file or HARK_STORAGE_KEY",
             list(&entries)
         ))),
-        (Some(sealer), None) if has_records => {
-            find_again(disk, sealer, keys_of(Some(sealer), show)?)
-        }
+        (Some(sealer), None) if has_records => recreate(disk, sealer, keys_of(Some(sealer), show)?),
         (Some(sealer), known) => {
             let entries = known.unwrap_or_default();
             entries.iter().try_for_each(|entry| check(sealer, entry))?;
@@ -79,8 +75,8 @@ pub(crate) fn check_or_create(
     }
 }
 
-/// The keys of the stored batches, and whether the ring opens what was sealed with them. Without a ring the first key
-/// is enough.
+/// Returns the key ids of the sampled batches, each with whether the key ring decrypts it. Without a key ring, stops at
+/// the first id.
 fn keys_of(
     sealer: Option<&Sealer>,
     show: impl FnOnce(Visit<'_>) -> Result<(), StoreError>,
@@ -97,8 +93,8 @@ fn keys_of(
     Ok(keys)
 }
 
-/// Writes a missing file again if the ring opens everything.
-fn find_again(
+/// Recreates a missing `KEY_CHECK` if the key ring decrypts all sampled keys' batches.
+fn recreate(
     disk: &dyn Disk,
     sealer: &Sealer,
     keys: BTreeMap<KeyId, bool>,
@@ -146,7 +142,7 @@ fn check(sealer: &Sealer, entry: &Entry) -> Result<(), StoreError> {
     }
 }
 
-/// Adds those of these keys that are new. The file is replaced in one step.
+/// Adds entries for the keys in `used` that have none, and replaces the file atomically.
 fn remember(
     disk: &dyn Disk,
     sealer: &Sealer,
@@ -188,7 +184,7 @@ fn store(disk: &dyn Disk, entries: &[Entry]) -> io::Result<()> {
     disk.sync_dir("")
 }
 
-/// The entries, or `None` when the directory has none.
+/// Reads the entries. Returns `None` if the file is missing or empty.
 fn load(disk: &dyn Disk) -> Result<Option<Vec<Entry>>, StoreError> {
     let file = match disk.open(KEY_CHECK_FILE) {
         Ok(file) => file,
@@ -197,7 +193,7 @@ fn load(disk: &dyn Disk) -> Result<Option<Vec<Entry>>, StoreError> {
     };
     let len = usize::try_from(file.len().map_err(unreadable)?).unwrap_or(usize::MAX);
     if len == 0 {
-        // Nothing was ever written to it; the records tell.
+        // Treat an empty file as missing.
         return Ok(None);
     }
     if len > FILE_BYTES_MAX || len % (2 * ENTRY_BYTES) != 0 {
@@ -208,7 +204,7 @@ fn load(disk: &dyn Disk) -> Result<Option<Vec<Entry>>, StoreError> {
     parse(&bytes).ok_or_else(damaged).map(Some)
 }
 
-/// Each entry from whichever of its two copies is whole.
+/// Takes each entry from the first of its two copies that is intact.
 fn parse(bytes: &[u8]) -> Option<Vec<Entry>> {
     let (first, second) = bytes.split_at_checked(bytes.len() / 2)?;
     let (first, _) = first.as_chunks::<ENTRY_BYTES>();
@@ -257,7 +253,7 @@ fn list(entries: &[Entry]) -> String {
     ids.join(" and key ")
 }
 
-/// The file is missing, though there are encrypted records.
+/// Returns the error for encrypted records without a `KEY_CHECK` file.
 fn lost(what_to_do: &str) -> StoreError {
     refuse(format!(
         "{KEY_CHECK_FILE} is missing in the data directory, and {what_to_do}"

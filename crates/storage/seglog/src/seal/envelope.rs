@@ -1,4 +1,4 @@
-//! The bytes around one sealed batch.
+//! The envelope: the stored format of an encrypted batch.
 //!
 //! | at | bytes | what |
 //! |---:|---:|---|
@@ -14,10 +14,9 @@
 //! | 61 | n | the batch, encrypted |
 //! | 61 + n | 16 | tag |
 //!
-//! Numbers are big-endian. The first 17 bytes have the layout of a record batch, so that one
-//! scanner walks over both. The checksum tells damage from forgery, and needs no key. The tag
-//! covers, besides the ciphertext: topic id (16 bytes), partition (4 bytes), and bytes 0 to 16 and
-//! 21 to 36 of the envelope.
+//! Integers are big-endian. The first 17 bytes have the layout of a record batch, so that one scanner handles both. The
+//! checksum needs no key, and distinguishes corruption from forgery. The tag authenticates the ciphertext, the topic id
+//! (16 bytes), the partition (4 bytes), and bytes 0 to 16 and 21 to 36 of the envelope.
 
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
@@ -27,9 +26,9 @@ use wire::Batch;
 use super::{KeyId, NONCE_BYTES, SealError, TAG_BYTES, Xaes};
 use crate::frame::{FrameError, be_i64, be_u32, field};
 
-/// Marks a sealed batch, where a plain one has its format version.
+/// The magic byte of an envelope, at the position of a plain batch's format version.
 pub(crate) const MAGIC: u8 = b'h';
-/// Bytes before the ciphertext; exactly as many as a plain batch has before its records.
+/// The size of the envelope before the ciphertext, which equals the size of a batch header.
 pub const ENVELOPE_HEAD_BYTES: usize = 61;
 /// Bytes by which a sealed batch is longer than a plain one.
 pub const ENVELOPE_OVERHEAD_BYTES: usize = ENVELOPE_HEAD_BYTES + TAG_BYTES;
@@ -41,14 +40,14 @@ const NONCE_AT: usize = 37;
 const PARTITION_BYTES: usize = 20;
 const ASSOCIATED_BYTES: usize = PARTITION_BYTES + CRC_AT + (NONCE_AT - CRC_END);
 
-/// One sealed batch whose size and checksum are right. Only its key can tell whether it is genuine.
+/// An encrypted batch whose size and checksum are verified. Authenticating it requires the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Envelope {
     bytes: Bytes,
     head: Head,
 }
 
-/// What an envelope says in clear.
+/// The plaintext fields of an envelope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) base_offset: Offset,
@@ -61,7 +60,7 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// Reads the head at the front of `bytes` without any checksum.
+    /// Reads the head at the start of `bytes` without verifying the checksum.
     pub(crate) fn peek(bytes: &[u8]) -> Result<Self, FrameError> {
         let base_offset = offset(be_i64(bytes, 0)?)?;
         let size = usize::try_from(be_u32(bytes, 8)?)
@@ -101,7 +100,7 @@ impl Head {
 }
 
 impl Envelope {
-    /// The envelope at the front of `bytes`, its checksum compared. Does not copy.
+    /// Parses the first envelope in `bytes` and verifies its checksum. Does not copy.
     pub(crate) fn first(bytes: &Bytes) -> Result<Self, FrameError> {
         let head = Head::peek(bytes)?;
         if bytes.len() < head.size {
@@ -127,7 +126,7 @@ impl Envelope {
         &self.bytes
     }
 
-    /// Whether the head says the same as the batch.
+    /// Returns true if the head matches the batch's header.
     pub(super) fn describes(&self, batch: &Batch) -> bool {
         self.head == head_of(batch, self.head.key_id)
     }
@@ -169,7 +168,7 @@ fn seal_with(
     })
 }
 
-/// The plain batch bytes, or `None` when the envelope is not genuine.
+/// Decrypts an envelope. Returns `None` if authentication fails.
 pub(super) fn open(partition: PartitionId, envelope: &Envelope, key: &Xaes) -> Option<Vec<u8>> {
     let bytes = &envelope.bytes;
     let associated = associated(partition, bytes)?;
@@ -194,7 +193,7 @@ fn head_of(batch: &Batch, key_id: KeyId) -> Head {
     }
 }
 
-/// Where the batch belongs and what the head says: changed or moved, the tag no longer fits.
+/// Builds the associated data, which binds the ciphertext to its partition and head.
 fn associated(partition: PartitionId, bytes: &[u8]) -> Option<Vec<u8>> {
     let mut associated = Vec::with_capacity(ASSOCIATED_BYTES);
     associated.extend_from_slice(partition.topic.as_bytes());

@@ -1,8 +1,8 @@
-//! Where keys come from: a file that other users cannot read, or a text.
+//! Parses a key ring from a private file or a string.
 //!
-//! One key per line, `KEYID:64 hexadecimal digits`, where the key id is a number from 1 to 2³² − 1;
-//! the first line seals, the others only open what was sealed before. A line of 64 digits alone is
-//! a key whose id is derived from the key. Empty lines and lines that begin with `#` mean nothing.
+//! Each line has one key, as `KEYID:64 hexadecimal digits`, with a key id from 1 to 2³² − 1. The first key encrypts;
+//! the others only decrypt older data. For a line with only the 64 digits, the id is derived from the key. Empty lines
+//! and lines that begin with `#` are ignored.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::Sealer;
 use super::xaes::{KEY_BYTES, Xaes};
 
-/// The number by which stored batches name their key. It is no secret.
+/// The id by which stored batches refer to their key. It is not secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub u32);
 
@@ -26,7 +26,7 @@ impl fmt::Display for KeyId {
 }
 
 impl Sealer {
-    /// The keys in a file, which other users must not be able to read (see [`files::text::read_secret`]).
+    /// Reads a key ring from a file, which other users must not be able to read (see [`files::text::read_secret`]).
     pub fn from_file(path: &Path) -> Result<Self, KeyRingError> {
         let text = files::text::read_secret(path, STORAGE_KEY_TEXT_BYTES_MAX);
         let text = text.map_err(|error| KeyRingError::File {
@@ -36,7 +36,7 @@ impl Sealer {
         Self::from_text(&text)
     }
 
-    /// The keys in a text, as a file would hold them; commas may stand for line ends.
+    /// Parses a key ring. Commas may be used instead of newlines.
     pub fn from_text(text: &str) -> Result<Self, KeyRingError> {
         if text.len() > STORAGE_KEY_TEXT_BYTES_MAX {
             return Err(KeyRingError::TooMany);
@@ -101,33 +101,21 @@ fn hex(digit: u8) -> Option<u8> {
     u8::try_from(value).ok()
 }
 
-/// Why keys were not taken. Never shows a key.
+/// An invalid key ring. Messages never contain a key.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum KeyRingError {
     /// The file cannot be read, or others can read it.
     #[error("encryption key file {path}: {reason}")]
-    File {
-        /// Which file.
-        path: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// A line that is not a key.
+    File { path: String, reason: String },
     #[error("line {line} of the encryption keys is not KEYID:64 hexadecimal digits")]
     Line {
         /// Counted from 1.
         line: usize,
     },
-    /// Two keys with one number.
     #[error("two encryption keys have the id {id}")]
-    Twice {
-        /// Which number.
-        id: KeyId,
-    },
-    /// More than a ring holds.
+    Twice { id: KeyId },
     #[error("at most {STORAGE_KEYS_MAX} encryption keys can be given")]
     TooMany,
-    /// No key at all.
     #[error("no encryption key was given")]
     Empty,
 }

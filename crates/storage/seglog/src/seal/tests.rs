@@ -97,7 +97,7 @@ fn every_flipped_bit_is_found_without_the_key() {
     }
 }
 
-/// As above by somebody who also repairs the checksum.
+/// The attacker also recomputes the checksum.
 #[test]
 fn every_forged_bit_is_found_with_the_key() {
     let sealer = one(1, KEY_A);
@@ -303,7 +303,7 @@ fn one_damaged_copy_of_the_key_check_is_survived() {
 }
 
 proptest! {
-    /// Nothing that stands on a disk makes the parser panic or say yes.
+    /// The parser must neither panic on random bytes nor accept them.
     #[test]
     fn random_bytes_are_no_frame(mut bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Some(magic) = bytes.get_mut(16) {

@@ -6,53 +6,54 @@ use model::{Offset, PartitionId};
 use rusqlite::Connection;
 
 use super::Fault;
-use super::growth::Growth;
+use super::growth::Preallocator;
 use super::schema::{VERSION_OF_GAPS, insert_batch, save_partition};
-use super::state::{Partition, Shared};
+use super::state::{Partition, SharedState};
 use crate::{Frame, PartitionSettings};
 
-/// A change of the set of partitions or of their bounds.
+/// A change other than an append.
 #[derive(Debug)]
 pub(super) enum Change {
-    /// Make partitions, or give them other settings.
+    /// Creates partitions, or updates their settings.
     Create {
         partitions: Vec<PartitionId>,
         settings: PartitionSettings,
     },
-    /// Remove partitions.
     Drop(Vec<PartitionId>),
-    /// Move first offsets forward.
-    MoveStarts(Vec<Move>),
-    /// Let a partition end here.
-    SetEnd { partition: PartitionId, end: Offset },
-    /// Put these batches in the place of all that hold these offsets.
+    /// Advances log start offsets.
+    MoveStarts(Vec<NewStart>),
+    /// Truncates or resets a partition to end at `end`.
+    SetEnd {
+        partition: PartitionId,
+        end: Offset,
+    },
+    /// Replaces the batches in `offsets` with their compacted version.
     Replace {
         partition: PartitionId,
         offsets: Range<Offset>,
         batches: Vec<Frame>,
     },
-    /// Put batches back, in place of whatever is there.
+    /// Overwrites damaged batches with data from another replica.
     Restore {
         partition: PartitionId,
         batches: Vec<Frame>,
     },
 }
 
-/// A partition's first offset, moved. Names the key too: the partition may be dropped and made
-/// again while the change waits.
+/// A new log start offset. It includes the row key, because the partition may be dropped and recreated while the change
+/// is queued.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Move {
+pub(super) struct NewStart {
     pub(super) partition: PartitionId,
     pub(super) key: i64,
     pub(super) start: Offset,
 }
 
-/// Makes a change durable, then visible. Gives the keys of partitions that may now hold rows to
-/// remove.
+/// Commits a change, then makes it visible. Returns the keys of the partitions that may now have rows to purge.
 pub(super) fn apply(
     connection: &Connection,
-    growth: &Growth,
-    shared: &Shared,
+    growth: &Preallocator,
+    shared: &SharedState,
     change: &Change,
 ) -> Result<Vec<i64>, Fault> {
     match change {
@@ -76,7 +77,7 @@ pub(super) fn apply(
 
 fn create(
     connection: &Connection,
-    shared: &Shared,
+    shared: &SharedState,
     ids: &[PartitionId],
     settings: PartitionSettings,
 ) -> Result<(), Fault> {
@@ -92,16 +93,16 @@ fn create(
     transaction.commit()?;
     let mut state = shared.lock();
     for (id, partition) in made {
-        // One that exists may have taken batches meanwhile: its bounds are not to be touched.
+        // An existing partition may have queued appends by now, so update only its settings.
         state.partitions.entry(id).or_insert(partition).settings = settings;
     }
     Ok(())
 }
 
-/// Only the rows of the partitions go now; their batches are purged in pieces.
+/// Deletes the partitions' rows. Their batches are purged incrementally afterwards.
 fn forget(
     connection: &Connection,
-    shared: &Shared,
+    shared: &SharedState,
     ids: &[PartitionId],
 ) -> Result<Vec<i64>, Fault> {
     let keys: Vec<i64> = {
@@ -137,8 +138,8 @@ fn delete_row(connection: &Connection, key: i64) -> Result<(), Fault> {
 
 fn move_starts(
     connection: &Connection,
-    shared: &Shared,
-    moves: &[Move],
+    shared: &SharedState,
+    moves: &[NewStart],
 ) -> Result<Vec<i64>, Fault> {
     let mut moved = Vec::with_capacity(moves.len());
     let transaction = connection.unchecked_transaction()?;
@@ -159,11 +160,11 @@ fn move_starts(
     Ok(moved.iter().map(|change| change.key).collect())
 }
 
-/// What lies behind the new end goes at once, and everything, if the new end is elsewhere, in pieces: the
-/// partition gets another key for that.
+/// Deletes the batches from `end` on. If `end` is outside the bounds, the partition gets a new key instead, and all its
+/// old batches are purged incrementally.
 fn set_end(
     connection: &Connection,
-    shared: &Shared,
+    shared: &SharedState,
     id: PartitionId,
     end: Offset,
 ) -> Result<Vec<i64>, Fault> {
@@ -193,8 +194,8 @@ fn set_end(
 
 fn restore(
     connection: &Connection,
-    growth: &Growth,
-    shared: &Shared,
+    growth: &Preallocator,
+    shared: &SharedState,
     id: PartitionId,
     batches: &[Frame],
 ) -> Result<(), Fault> {
@@ -216,11 +217,11 @@ fn restore(
     Ok(())
 }
 
-/// Gives the key of a partition that may have got rows below its start.
+/// Replaces compacted batches. Returns the partition's key, because new rows may lie below its start offset.
 fn replace(
     connection: &Connection,
-    growth: &Growth,
-    shared: &Shared,
+    growth: &Preallocator,
+    shared: &SharedState,
     id: PartitionId,
     (offsets, batches): (&Range<Offset>, &[Frame]),
 ) -> Result<Vec<i64>, Fault> {
@@ -228,7 +229,7 @@ fn replace(
         return Ok(Vec::new());
     };
     if partition.end < offsets.end {
-        // It has been cut meanwhile.
+        // The partition was truncated in the meantime.
         return Ok(Vec::new());
     }
     let transaction = connection.unchecked_transaction()?;
@@ -246,8 +247,8 @@ fn replace(
     Ok(vec![partition.key])
 }
 
-/// The partition that a move is for, when it is still there and the move still a move forward.
-fn current(shared: &Shared, change: &Move) -> Option<Partition> {
+/// Returns the partition that `change` refers to, if it still exists and the change still advances its start offset.
+fn current(shared: &SharedState, change: &NewStart) -> Option<Partition> {
     let partition = shared.lock().partitions.get(&change.partition).copied()?;
     (partition.key == change.key && partition.start < change.start).then_some(partition)
 }

@@ -1,4 +1,4 @@
-//! What an error of SQLite means for the store.
+//! Classifies SQLite errors.
 
 use std::io;
 
@@ -6,22 +6,21 @@ use rusqlite::{ErrorCode, ffi};
 
 use crate::{ReadError, StoreError};
 
-/// An error, sorted by what has to follow.
+/// An error, classified by the required reaction.
 #[derive(Debug)]
 pub(super) enum Fault {
-    /// No space: refuse, keep reading, try again later.
+    /// The disk is full. Reject appends, keep serving reads, and retry later.
     Full,
-    /// A write was refused, and nothing of it was kept. SQLite does not say whether it was for want of space, as when a
-    /// quota is used up; see [`Reserve::judge`](super::Reserve::judge).
+    /// A write failed and was rolled back. SQLite does not say whether a quota caused it; see
+    /// [`Reserve::judge`](super::Reserve::judge).
     Refused(String),
-    /// The file holds something that cannot be: tell readers, stop writing.
+    /// The database is corrupt. Report it to readers, and stop writing.
     Damaged(String),
-    /// Anything else: after a failed write or sync nothing may be acknowledged any more.
+    /// Any other error. After a failed write or sync, nothing more may be acknowledged.
     Failed(String),
 }
 
 impl Fault {
-    /// Whether it may be for want of space.
     pub(super) const fn may_be_full(&self) -> bool {
         matches!(self, Self::Full | Self::Refused(_))
     }
@@ -52,14 +51,14 @@ impl From<rusqlite::Error> for Fault {
         let message = error.to_string();
         match error.sqlite_error_code() {
             Some(ErrorCode::DiskFull) => Self::Full,
-            // The index of the WAL is in a file of its own, which could not grow. Nothing was written.
+            // The WAL index file could not grow. Nothing was written.
             _ if error.sqlite_extended_error_code() == Some(ffi::SQLITE_IOERR_SHMSIZE) => {
                 Self::Full
             }
             _ if statedb::may_be_full(&error) => Self::Refused(message),
             Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => Self::Damaged(message),
             Some(_) => Self::Failed(message),
-            // Not from SQLite itself: a column held what the schema does not allow.
+            // A conversion error in rusqlite: a column holds a value that the schema does not allow.
             None => Self::Damaged(message),
         }
     }

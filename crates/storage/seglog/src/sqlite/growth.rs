@@ -1,9 +1,8 @@
-//! Blocks for what the files will grow by.
+//! Preallocates disk space for the database file and the WAL.
 //!
-//! SQLite writes to the WAL first, and makes the database file longer when it copies the WAL. On a disk
-//! that is full by then the copy fails, the WAL cannot start over, and nothing can be written any more,
-//! not even a deletion. So the blocks are allocated before the commit. Those of the WAL are allocated at
-//! the start, for at least one commit of any kind.
+//! SQLite extends the database file only during a checkpoint. If the disk is full by then, the checkpoint fails, the
+//! WAL cannot restart, and not even a deletion can be written. So the database's blocks are allocated before each
+//! commit. The WAL's blocks are allocated at startup, enough for any single commit.
 
 use std::cell::Cell;
 use std::io;
@@ -15,32 +14,32 @@ use super::schema::DATABASE_FILE;
 use super::{Fault, SqliteOptions};
 use crate::{Disk, DiskFile};
 
-/// Allocated in steps of this size, so that few commits have to.
+/// The preallocation step, large enough that few commits need one.
 const STEP_BYTES: u64 = 8 << 20;
-/// The next step comes this early, for the pages that other changes add.
+/// Headroom for the pages that metadata changes add.
 const MARGIN_BYTES: u64 = 256 * 1024;
-/// A group of the largest size, with what its pages have unused.
+/// Enough for the largest group commit, including unused space in its pages.
 const WAL_BYTES_MIN: u64 = 8 << 20;
 
-/// Allocates blocks for the WAL, which is written over and over.
+/// Preallocates the WAL and disables copy-on-write for it.
 pub(super) fn allow_wal(disk: &dyn Disk) -> io::Result<()> {
     let wal = disk.open(&format!("{DATABASE_FILE}-wal"))?;
-    // It has checksums of its own, so nothing is lost by writing in place.
+    // The WAL has its own checksums, so it does not need those of the file system.
     wal.expect_rewrites();
     wal.reserve(WAL_BYTES_MIN)
 }
 
-/// The database file, beside SQLite's own handles.
+/// A second handle to the database file, for preallocation.
 ///
-/// Closing any handle gives up all locks that this process has on the file, so the store keeps one until
+/// Closing any handle releases all POSIX locks of this process on the file, so the store keeps this one open until
 /// SQLite has closed its own.
 #[derive(Debug)]
-pub(super) struct Growth {
+pub(super) struct Preallocator {
     file: Arc<dyn DiskFile>,
     allocated: Cell<u64>,
 }
 
-impl Growth {
+impl Preallocator {
     pub(super) const fn new(file: Arc<dyn DiskFile>) -> Self {
         Self {
             file,
@@ -48,7 +47,7 @@ impl Growth {
         }
     }
 
-    /// Makes sure of blocks for the database as the open transaction leaves it.
+    /// Preallocates the size that the database will have after the open transaction.
     pub(super) fn allow(&self, connection: &Connection) -> Result<(), Fault> {
         let pages: u32 = connection.pragma_query_value(None, "page_count", |row| row.get(0))?;
         let needed = u64::from(pages) * u64::from(SqliteOptions::PAGE_BYTES);
@@ -59,7 +58,7 @@ impl Growth {
             self.allocated.set(needed + STEP_BYTES);
             return Ok(());
         }
-        // Nothing at all when the batches found room in pages that others have left.
+        // Fall back to the exact size, which needs no space if the batches reused free pages.
         Ok(self.file.reserve(needed)?)
     }
 }

@@ -1,4 +1,4 @@
-//! Removal of rows that no longer count, in pieces that no append waits long for.
+//! Deletes obsolete rows in small chunks, so that appends are not delayed.
 
 use std::collections::BTreeSet;
 
@@ -6,25 +6,25 @@ use rusqlite::{Connection, OptionalExtension};
 
 use super::Fault;
 
-/// Most rows of one piece.
+/// The maximum rows per chunk.
 const PIECE_ROWS_MAX: i64 = 4096;
-/// Most bytes of one piece, give or take a batch.
+/// The approximate maximum bytes per chunk.
 const PIECE_BYTES_MAX: i64 = 4 << 20;
 
-/// Which partitions may hold rows to remove. Not stored: a start looks for itself.
+/// The keys of partitions that may have obsolete rows. Startup rebuilds this set.
 #[derive(Debug, Default)]
 pub(super) struct Purge {
     keys: BTreeSet<i64>,
 }
 
 impl Purge {
-    /// Looks at every partition once, also at those that are gone.
+    /// Schedules every partition key that has batches, including those of dropped partitions.
     pub(super) fn of_everything(connection: &Connection) -> Result<Self, Fault> {
         let mut keys = BTreeSet::new();
         let mut next =
             connection.prepare("SELECT min(partition) FROM batches WHERE partition > ?1")?;
         let mut after = i64::MIN;
-        // One step in the index for each partition, however many batches it has.
+        // This takes one index lookup per partition, regardless of the number of batches.
         while let Some(key) = next.query_row([after], |row| row.get::<_, Option<i64>>(0))? {
             keys.insert(key);
             after = key;
@@ -40,7 +40,7 @@ impl Purge {
         self.keys.is_empty()
     }
 
-    /// Removes one piece.
+    /// Deletes one chunk.
     pub(super) fn step(&mut self, connection: &Connection) -> Result<(), Fault> {
         let Some(key) = self.keys.first().copied() else {
             return Ok(());
@@ -50,7 +50,7 @@ impl Purge {
             self.keys.remove(&key);
             return Ok(());
         };
-        // The whole piece in one transaction: a statement is one by itself.
+        // A single statement is atomic, so no explicit transaction is needed.
         let mut delete =
             connection.prepare_cached("DELETE FROM batches WHERE partition = ?1 AND base <= ?2")?;
         delete.execute([key, upto])?;
@@ -58,13 +58,13 @@ impl Purge {
     }
 }
 
-/// First offset that the partition with this key keeps, as stored; `None` when it is gone.
+/// Returns the stored start offset of a partition, or `None` if it was dropped.
 fn start_of(connection: &Connection, key: i64) -> Result<Option<i64>, Fault> {
     let mut start = connection.prepare_cached("SELECT start FROM partitions WHERE key = ?1")?;
     Ok(start.query_row([key], |row| row.get(0)).optional()?)
 }
 
-/// Base offset of the last batch of the next piece; `None` when nothing is left to remove.
+/// Returns the base offset of the last batch in the next chunk, or `None` if nothing is left to delete.
 fn piece(connection: &Connection, key: i64, start: Option<i64>) -> Result<Option<i64>, Fault> {
     let below = start.unwrap_or(i64::MAX);
     let mut rows = connection.prepare_cached(

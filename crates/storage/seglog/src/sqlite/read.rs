@@ -1,4 +1,4 @@
-//! Reading, on connections of its own: readers never wait for the writer, nor it for them.
+//! The read path. Readers have their own connections, so they and the writer do not block each other.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -13,12 +13,12 @@ use super::sharing::Sharing;
 use super::state::PartitionView;
 use super::{Fault, schema};
 use crate::store::follows;
-use crate::{Frame, Part, ReadError, Sealer};
+use crate::{FinishedPart, Frame, ReadError, Sealer};
 
-/// Connections kept open between reads; more are opened when more threads read at once.
+/// The maximum number of idle connections. Concurrent reads open more as needed.
 const IDLE_MAX: usize = 8;
 
-/// The connections of the readers.
+/// A pool of read connections.
 pub(super) struct Readers {
     path: PathBuf,
     sharing: Sharing,
@@ -26,9 +26,9 @@ pub(super) struct Readers {
     idle: Mutex<Option<Vec<Connection>>>,
 }
 
-/// Why rows did not give batches.
-enum Trouble {
-    /// From this offset on they are not what was written.
+/// A failed scan.
+enum ScanError {
+    /// The batch at this offset is corrupt or missing.
     At(Offset),
     Fault(Fault),
 }
@@ -71,16 +71,16 @@ impl Readers {
                 max_bytes,
                 sealer,
             };
-            scan.run(connection, from).map_err(|trouble| match trouble {
-                Trouble::At(at) => damaged(connection, place, at),
-                // A page made no sense on the way; where exactly, only its rows could tell.
-                Trouble::Fault(Fault::Damaged(_)) => damaged(connection, place, from),
-                Trouble::Fault(fault) => fault.read_error(),
+            scan.run(connection, from).map_err(|error| match error {
+                ScanError::At(at) => damaged(connection, place, at),
+                // A page is malformed. The affected offsets are unknown, so report the start of the read.
+                ScanError::Fault(Fault::Damaged(_)) => damaged(connection, place, from),
+                ScanError::Fault(fault) => fault.read_error(),
             })
         })
     }
 
-    /// Walks along the index, which holds the timestamps, from the first offset kept.
+    /// Finds the first batch that reaches `timestamp`, by scanning the covering index from the start offset.
     pub(super) fn find_time(
         &self,
         place: &PartitionView,
@@ -107,17 +107,17 @@ impl Readers {
             .map(|base| base.max(start)))
     }
 
-    /// Bytes of the batches that the partition holds, without SQLite's own.
+    /// Returns the total size of the partition's batches, without SQLite's overhead.
     pub(super) fn size(&self, place: &PartitionView) -> Result<u64, ReadError> {
         self.query(|connection| stored_bytes(connection, place))
     }
 
-    /// All batches in parts of about this size; the newest, which may still grow, is left out.
+    /// Divides the batches into parts of about `part_bytes`, omitting the newest part, which may still grow.
     pub(super) fn finished(
         &self,
         place: &PartitionView,
         part_bytes: u64,
-    ) -> Result<Vec<Part>, ReadError> {
+    ) -> Result<Vec<FinishedPart>, ReadError> {
         self.query(|connection| {
             let mut rows = connection.prepare_cached(
                 "SELECT base, last, size FROM batches
@@ -125,12 +125,13 @@ impl Readers {
             )?;
             let first = first_base(connection, place)?;
             let mut rows = rows.query(params![place.key, first, place.bounds.end.to_wire()])?;
-            let (mut parts, mut open): (Vec<Part>, Option<Part>) = (Vec::new(), None);
+            let (mut parts, mut open): (Vec<FinishedPart>, Option<FinishedPart>) =
+                (Vec::new(), None);
             while let Some(row) = rows.next()? {
                 let (base, next) = (offset(row.get(0)?)?, offset(row.get(1)?)?.saturating_add(1));
                 let size = unsigned(row.get(2)?)?;
                 parts.extend(open.take_if(|it| it.bytes >= part_bytes || it.offsets.end != base));
-                let part = open.get_or_insert(Part {
+                let part = open.get_or_insert(FinishedPart {
                     offsets: base..next,
                     bytes: 0,
                 });
@@ -141,7 +142,7 @@ impl Readers {
         })
     }
 
-    /// Whether a batch begins at both ends of these offsets.
+    /// Returns true if both ends of the range are base offsets of batches.
     pub(super) fn is_run(
         &self,
         place: &PartitionView,
@@ -157,7 +158,7 @@ impl Readers {
         })
     }
 
-    /// The batch at an offset, or what is missing between two others.
+    /// Returns the offsets of the batch that holds `at`, or the missing range around `at`.
     pub(super) fn damage_around(
         &self,
         place: &PartitionView,
@@ -188,7 +189,7 @@ impl Readers {
         self.with(|connection| query(connection).map_err(Fault::read_error))
     }
 
-    /// Lends a connection.
+    /// Runs `read` with a pooled connection.
     fn with<T>(
         &self,
         read: impl FnOnce(&Connection) -> Result<T, ReadError>,
@@ -209,7 +210,7 @@ impl Readers {
     }
 }
 
-/// One read over rows that must follow each other.
+/// A read of consecutive batches.
 struct Scan<'a> {
     partition: PartitionId,
     place: &'a PartitionView,
@@ -218,7 +219,7 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    fn run(&self, connection: &Connection, from: Offset) -> Result<Vec<Batch>, Trouble> {
+    fn run(&self, connection: &Connection, from: Offset) -> Result<Vec<Batch>, ScanError> {
         let base = self.base_of(connection, from)?;
         let mut rows = connection.prepare_cached(
             "SELECT base, last, crc, frame FROM batches
@@ -231,7 +232,7 @@ impl Scan<'_> {
             let batch = match rows.next() {
                 Ok(Some(row)) => self.batch(row, expected),
                 // The last rows of the partition are missing.
-                Ok(None) => Err(Trouble::At(expected)),
+                Ok(None) => Err(ScanError::At(expected)),
                 Err(error) => Err(error.into()),
             };
             match batch {
@@ -244,16 +245,16 @@ impl Scan<'_> {
                     expected = batch.header().last_offset.saturating_add(1);
                     batches.push(batch);
                 }
-                // What came before is good; the next read begins at the trouble and tells of it.
+                // Return the valid batches so far. The next read starts at the error and reports it.
                 Err(_) if !batches.is_empty() => break,
-                Err(trouble) => return Err(trouble),
+                Err(error) => return Err(error),
             }
         }
         Ok(batches)
     }
 
-    /// Base offset of the batch that holds `from`.
-    fn base_of(&self, connection: &Connection, from: Offset) -> Result<Offset, Trouble> {
+    /// Returns the base offset of the batch that holds `from`.
+    fn base_of(&self, connection: &Connection, from: Offset) -> Result<Offset, ScanError> {
         let mut find = connection.prepare_cached(
             "SELECT base, last FROM batches WHERE partition = ?1 AND base <= ?2
              ORDER BY base DESC LIMIT 1",
@@ -265,19 +266,19 @@ impl Scan<'_> {
             .optional()?;
         match found {
             Some((base, last)) if last >= from.to_wire() => {
-                Offset::from_wire(base).ok_or(Trouble::At(from))
+                Offset::from_wire(base).ok_or(ScanError::At(from))
             }
-            // These offsets may never have been used.
-            _ => match next_base(connection, self.place, from).map_err(Trouble::Fault)? {
+            // The offset may have been skipped between two epochs.
+            _ => match next_base(connection, self.place, from).map_err(ScanError::Fault)? {
                 Some(next) if next.begins_epoch() => Ok(next),
-                _ => Err(Trouble::At(from)),
+                _ => Err(ScanError::At(from)),
             },
         }
     }
 
-    /// The batch of a row, when the row is one that can come now and holds what was written.
-    fn batch(&self, row: &Row<'_>, expected: Offset) -> Result<Batch, Trouble> {
-        let wrong = Trouble::At(expected);
+    /// Decodes a row, and verifies its checksum and that it follows offset `expected`.
+    fn batch(&self, row: &Row<'_>, expected: Offset) -> Result<Batch, ScanError> {
+        let wrong = ScanError::At(expected);
         let (base, last, crc): (i64, i64, u32) = (row.get(0)?, row.get(1)?, row.get(2)?);
         let Ok(frame) = row.get_ref(3)?.as_blob() else {
             return Err(wrong);
@@ -297,13 +298,13 @@ impl Scan<'_> {
     }
 }
 
-impl From<rusqlite::Error> for Trouble {
+impl From<rusqlite::Error> for ScanError {
     fn from(error: rusqlite::Error) -> Self {
         Self::Fault(Fault::from(error))
     }
 }
 
-/// Says where reading can go on: at the next row that there is.
+/// Returns the corruption error for `at`, with the next existing row as the resume offset.
 fn damaged(connection: &Connection, place: &PartitionView, at: Offset) -> ReadError {
     let next = next_base(connection, place, at).ok().flatten();
     ReadError::Damaged {
@@ -326,7 +327,7 @@ fn next_base(
     Ok(next.and_then(Offset::from_wire))
 }
 
-/// Base offset of the first batch that counts: it may begin before the first offset kept.
+/// Returns the base offset of the batch that contains the log start offset.
 pub(super) fn first_base(connection: &Connection, place: &PartitionView) -> Result<i64, Fault> {
     let mut find = connection.prepare_cached(
         "SELECT base FROM batches WHERE partition = ?1 AND base <= ?2 AND last >= ?2

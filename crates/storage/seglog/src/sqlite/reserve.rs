@@ -1,4 +1,4 @@
-//! Space set aside, so that a full disk still takes deletions and positions.
+//! Reserves disk space, so that deletions and metadata changes still work on a full disk.
 
 use std::io;
 
@@ -7,12 +7,12 @@ use crate::Disk;
 
 const RESERVE_FILE: &str = "hark-log.reserve";
 const PROBE_FILE: &str = "hark-log.probe";
-/// Where this does not fit, a write may have been refused for want of space: no single one is as large.
+/// Larger than any single write. If a probe of this size does not fit, a failed write is attributed to a full disk.
 const PROBE_BYTES: u64 = 8 << 20;
-/// Less is not worth keeping.
+/// The smallest useful reserve.
 const REST_BYTES_MIN: u64 = 64 * 1024;
 
-/// A file that holds nothing but blocks.
+/// A placeholder file that holds the reserved space.
 #[derive(Debug)]
 pub(super) struct Reserve {
     bytes: u64,
@@ -23,8 +23,8 @@ impl Reserve {
         Self { bytes }
     }
 
-    /// Takes the space, or half of it: the files may have grown into the rest a little. `StorageFull`
-    /// when there is less.
+    /// Allocates the reserve, or at least half of it, because the database may have used some of the space. Fails with
+    /// `StorageFull` otherwise.
     pub(super) fn take(&self, disk: &dyn Disk) -> io::Result<()> {
         if self.bytes == 0 || reserve(disk, self.bytes).is_ok() {
             return Ok(());
@@ -35,16 +35,15 @@ impl Reserve {
         Ok(())
     }
 
-    /// Takes the space again: a snapshot may have the old file too, and giving that up would free
-    /// nothing.
+    /// Recreates the reserve. Deleting a file that a snapshot shares would free nothing.
     pub(super) fn renew(&self, disk: &dyn Disk) -> io::Result<()> {
         self.release(disk)?;
         self.take(disk)
     }
 
-    /// Takes as much of the space as there is, so that nobody else does. Gives how much that is.
+    /// Allocates as much of the reserve as fits, and returns that size.
     pub(super) fn take_rest(&self, disk: &dyn Disk) -> io::Result<u64> {
-        // A reservation that failed may have taken a part.
+        // A failed allocation may have left a partial file.
         self.release(disk)?;
         let mut bytes = self.bytes;
         while bytes >= REST_BYTES_MIN {
@@ -57,7 +56,7 @@ impl Reserve {
         Ok(0)
     }
 
-    /// Finds out whether a refused write was for want of space.
+    /// Reclassifies a rejected write as `Full` or `Failed` by probing for free space.
     pub(super) fn judge(disk: &dyn Disk, fault: Fault) -> Fault {
         match fault {
             Fault::Refused(_) if is_full(disk) => Fault::Full,
@@ -66,18 +65,18 @@ impl Reserve {
         }
     }
 
-    /// Gives the space back.
+    /// Deletes the reserve file.
     pub(super) fn release(&self, disk: &dyn Disk) -> io::Result<()> {
         disk.remove(RESERVE_FILE)
     }
 }
 
-/// Whether there is no room for what one write may need.
+/// Returns true if the disk has no room for a probe of [`PROBE_BYTES`].
 pub(super) fn is_full(disk: &dyn Disk) -> bool {
     let made = disk
         .remove(PROBE_FILE)
         .and_then(|()| disk.create(PROBE_FILE)?.occupy(PROBE_BYTES));
-    // Its space comes back, however it ends.
+    // Remove the probe whether or not it succeeded.
     let _ = disk.remove(PROBE_FILE);
     made.is_err_and(|error| files::durable::is_full(&error))
 }

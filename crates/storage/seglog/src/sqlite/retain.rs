@@ -1,29 +1,27 @@
-//! What goes because it is too old or too much.
-//!
-//! Batches are what is counted here, not segments: those at the front go.
+//! Retention by time and size. This engine has no segments, so it works on single batches.
 
 use std::collections::BTreeMap;
 
 use model::{Offset, PartitionId, Timestamp};
 use rusqlite::params;
 
-use super::change::Move;
+use super::change::NewStart;
 use super::read::{Readers, first_base, offset, stored_bytes, unsigned};
-use super::state::{PartitionView, Shared};
-use crate::{Aged, ReadError};
+use super::state::{PartitionView, SharedState};
+use crate::{ReadError, RetentionCutoff};
 
-/// Times of records that are less apart are told as one.
-const APART_MS: i64 = 60_000;
+/// Timestamps closer than this are merged into one entry of [`Readers::written`].
+const MERGE_WINDOW_MS: i64 = 60_000;
 
-/// Where partitions have to begin now, of those that have to begin later than they do.
+/// Returns the new start offsets of the partitions that retention shortens.
 pub(super) fn moves(
-    shared: &Shared,
+    shared: &SharedState,
     readers: &Readers,
-    ages: &BTreeMap<PartitionId, Aged>,
-) -> Result<Vec<Move>, ReadError> {
+    ages: &BTreeMap<PartitionId, RetentionCutoff>,
+) -> Result<Vec<NewStart>, ReadError> {
     let mut moves = Vec::new();
     for partition in shared.partitions() {
-        // One that was dropped since is not in need of retention.
+        // Skip partitions that were dropped in the meantime.
         let Ok(place) = shared.place(partition) else {
             continue;
         };
@@ -34,7 +32,7 @@ pub(super) fn moves(
         };
         let start = too_old.min(place.bounds.end).max(enough);
         if start > place.bounds.start {
-            moves.push(Move {
+            moves.push(NewStart {
                 partition,
                 key: place.key,
                 start,
@@ -45,7 +43,7 @@ pub(super) fn moves(
 }
 
 impl Readers {
-    /// Where a partition can begin and still hold `bytes_min`. The newest batch always stays.
+    /// Returns the highest start offset that retains at least `bytes_min`. The newest batch always stays.
     fn enough_from(&self, place: &PartitionView, bytes_min: u64) -> Result<Offset, ReadError> {
         self.query(|connection| {
             let (mut bytes, mut from) = (stored_bytes(connection, place)?, place.bounds.start);
@@ -67,7 +65,7 @@ impl Readers {
         })
     }
 
-    /// When records were stored, as far as their publishers say: none before those in front of it.
+    /// Implements [`crate::Store::written`] with the running maximum of the record timestamps.
     pub(super) fn written(
         &self,
         place: &PartitionView,
@@ -80,15 +78,17 @@ impl Readers {
             let first = first_base(connection, place)?;
             let mut rows = rows.query(params![place.key, first, place.bounds.end.to_wire()])?;
             let mut written: Vec<(Offset, Timestamp)> = Vec::new();
-            let (mut newest, mut told) = (0, i64::MIN);
+            let (mut newest, mut entry_start) = (0, i64::MIN);
             while let Some(row) = rows.next()? {
                 let end = offset(row.get(0)?)?.saturating_add(1);
                 newest = row.get::<_, i64>(1)?.max(newest);
                 let at = Timestamp::from_millis(newest).unwrap_or_default();
                 match written.last_mut() {
-                    Some(last) if newest < told.saturating_add(APART_MS) => *last = (end, at),
+                    Some(last) if newest < entry_start.saturating_add(MERGE_WINDOW_MS) => {
+                        *last = (end, at)
+                    }
                     _ => {
-                        told = newest;
+                        entry_start = newest;
                         written.push((end, at));
                     }
                 }

@@ -1,12 +1,11 @@
-//! The database file: its tables, and how connections to it are set up.
+//! The database schema and connection settings.
 //!
-//! `partitions` has one row for each partition; `start` is the first offset kept and `crc` the
-//! CRC32C of the other columns. `batches` has one row for each batch; `frame` is the batch or its
-//! sealed envelope, `crc` the CRC32C of it. The index holds everything but frames, so that looking
-//! for offsets, times and sizes never touches them.
+//! `partitions` has one row per partition. `start` is the log start offset, and `crc` is the CRC32C of the other
+//! columns. `batches` has one row per batch. `frame` is the batch or its encrypted envelope, and `crc` is its CRC32C. A
+//! covering index serves lookups of offsets, timestamps and sizes without reading frames.
 //!
-//! A row below its partition's `start`, or of a partition that is gone, no longer counts and is
-//! removed in small pieces (`purge`). Partition keys are never used again.
+//! Rows below their partition's `start`, and rows of dropped partitions, are obsolete; `purge` deletes them
+//! incrementally. Partition keys are never reused.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,12 +24,12 @@ use crate::{Frame, PartitionSettings, StoreError, seal};
 /// Name of the database file in the data directory. SQLite puts `-wal` and `-shm` beside it.
 pub const DATABASE_FILE: &str = "hark-log.sqlite";
 
-/// `HARK` in ASCII: tells a Hark log from any other SQLite file.
+/// `HARK` in ASCII, which identifies the file as a Hark log.
 const APPLICATION_ID: i32 = 0x4841_524b;
 const VERSION: i32 = 1;
-/// Of a file in which compaction has left gaps, which earlier programs cannot read.
+/// The version of a database with compaction gaps, which earlier releases cannot read.
 pub(super) const VERSION_OF_GAPS: i32 = 2;
-/// How long a statement waits for a foreign process that holds the file, such as a backup.
+/// The timeout for locks held by another process, such as a backup.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 const TABLES: &str = "
@@ -59,7 +58,7 @@ const TABLES: &str = "
     CREATE TABLE probe (id INTEGER PRIMARY KEY, filler BLOB NOT NULL) STRICT;
 ";
 
-/// Opens the one connection that writes, and makes the tables when the file is new.
+/// Opens the only write connection, and creates the tables in a new file.
 pub(super) fn open_writer(
     path: &Path,
     options: &SqliteOptions,
@@ -101,7 +100,6 @@ pub(super) fn open_writer(
     Ok(connection)
 }
 
-/// Opens a connection that only reads.
 pub(super) fn open_reader(path: &Path, sharing: Sharing) -> Result<Connection, Fault> {
     let flags = sharing.reading() | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags_and_vfs(path, flags, sharing.vfs())?;
@@ -112,7 +110,6 @@ pub(super) fn open_reader(path: &Path, sharing: Sharing) -> Result<Connection, F
     Ok(connection)
 }
 
-/// Stores a batch.
 pub(super) fn insert_batch(
     connection: &Connection,
     partition: i64,
@@ -136,7 +133,6 @@ pub(super) fn insert_batch(
     Ok(())
 }
 
-/// Whether any batch is stored.
 pub(super) fn has_records(connection: &Connection) -> Result<bool, StoreError> {
     let found = connection
         .query_row("SELECT 1 FROM batches LIMIT 1", [], |_| Ok(()))
@@ -146,9 +142,11 @@ pub(super) fn has_records(connection: &Connection) -> Result<bool, StoreError> {
         .map_err(|error| Fault::from(error).store_error("open the log"))
 }
 
-/// Shows the first and the last batch of each partition, until the visitor has seen enough. What is damaged is left
-/// out.
-pub(super) fn show_some(connection: &Connection, visit: seal::Visit<'_>) -> Result<(), StoreError> {
+/// Visits the first and last batch of each partition, until the visitor returns false. Corrupt batches are skipped.
+pub(super) fn visit_samples(
+    connection: &Connection,
+    visit: seal::Visit<'_>,
+) -> Result<(), StoreError> {
     let mut show = || -> Result<(), Fault> {
         let mut partitions = connection.prepare("SELECT topic, number, key FROM partitions")?;
         let mut find = connection.prepare(
@@ -175,7 +173,7 @@ pub(super) fn show_some(connection: &Connection, visit: seal::Visit<'_>) -> Resu
     show().map_err(|fault| fault.store_error("open the log"))
 }
 
-/// Every partition with its bounds.
+/// Loads all partitions with their bounds.
 pub(super) fn load(
     connection: &Connection,
 ) -> Result<BTreeMap<PartitionId, Partition>, StoreError> {
@@ -201,7 +199,7 @@ pub(super) fn load(
     read().map_err(|fault| fault.store_error("open the log"))
 }
 
-/// Stores a partition, new or changed, and gives its key.
+/// Inserts or updates a partition, and returns its key.
 pub(super) fn save_partition(
     connection: &Connection,
     id: PartitionId,
@@ -238,13 +236,13 @@ fn prepare(
         let mode =
             connection.pragma_update_and_check(None, "journal_mode", "WAL", |row| row.get(0))?;
         connection.pragma_update(None, "synchronous", "FULL")?;
-        // The writer runs checkpoints itself, so that their errors are seen.
+        // The writer runs checkpoints itself, so that it notices their errors.
         no_checkpoint_on_close(connection)?;
         connection.pragma_update(None, "wal_autocheckpoint", 0)?;
         connection.pragma_update(None, "journal_size_limit", 64 << 20)?;
-        // A whole group commit fits, so that its pages go to the WAL once.
+        // The cache holds a whole group commit, so each page is written to the WAL only once.
         connection.pragma_update(None, "cache_size", -16 * 1024)?;
-        // 2³² − 2 is SQLite's own limit, and the one to set where the last run had a smaller one.
+        // Without a limit, use SQLite's maximum of 2³² − 2, which overrides any earlier setting.
         let pages = options.pages_max.unwrap_or(u32::MAX - 1);
         connection.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(()))?;
         if new {
@@ -263,13 +261,13 @@ fn prepare(
     }
 }
 
-/// Else the last connection to close would sync once more, also after a sync that failed.
+/// Disables the checkpoint on close, which would sync again even after a failed sync.
 fn no_checkpoint_on_close(connection: &Connection) -> Result<(), Fault> {
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     Ok(())
 }
 
-/// All or nothing: a crash in the middle leaves an empty file, which is new again.
+/// Creates the tables in one transaction, so a crash leaves an empty database.
 fn make_tables(connection: &Connection) -> Result<(), Fault> {
     let transaction = connection.unchecked_transaction()?;
     transaction.execute_batch(TABLES)?;
@@ -306,7 +304,7 @@ fn end(start: Offset, last: Option<i64>) -> Result<Offset, Fault> {
     Ok(start.max(last.saturating_add(1)))
 }
 
-/// The columns that a partition's checksum covers, besides its name.
+/// The columns that a partition's checksum covers, besides its id.
 struct Columns {
     segment_bytes: i64,
     retention_ms: Option<i64>,
@@ -341,7 +339,7 @@ impl Columns {
         bytes.extend_from_slice(&id.index.0.to_be_bytes());
         bytes.extend_from_slice(&self.segment_bytes.to_be_bytes());
         for limit in [self.retention_ms, self.retention_bytes] {
-            // No limit is stored as -1, which no limit is.
+            // An absent limit is hashed as -1, which is not a valid limit.
             bytes.extend_from_slice(&limit.unwrap_or(-1).to_be_bytes());
         }
         bytes.extend_from_slice(&self.start.to_be_bytes());

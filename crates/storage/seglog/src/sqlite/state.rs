@@ -1,5 +1,4 @@
-//! What callers and the writer share: bounds of the partitions, the queue, and whether the store
-//! is well.
+//! The state shared by callers and the writer thread: partition bounds, the job queue and the store's health.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::Sender;
@@ -16,11 +15,11 @@ use crate::{
     AppendError, Bounds, Done, Frame, Health, PartitionSettings, ReadError, StoreError, Wait,
 };
 
-/// How often the writer looks whether a full disk has space again.
-const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// The interval at which the writer probes a full disk for free space.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state behind its lock, which is never held across a call to SQLite or to a `done`.
-pub(super) struct Shared {
+/// The shared state. Its lock is never held across a call to SQLite or a `done` callback.
+pub(super) struct SharedState {
     state: Mutex<State>,
     work: Condvar,
 }
@@ -28,46 +27,46 @@ pub(super) struct Shared {
 pub(super) struct State {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
     pub(super) health: Health,
-    /// How long groups took to be stored.
+    /// The commit times of groups.
     pub(super) disk: Wait,
     queue: VecDeque<Job>,
     closing: bool,
 }
 
-/// One partition in memory.
+/// The in-memory state of a partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Partition {
-    /// Its number in the tables; a partition made again under the same id gets another.
+    /// The partition's row key. A recreated partition gets a new key.
     pub(super) key: i64,
     pub(super) settings: PartitionSettings,
-    /// First offset kept.
+    /// The log start offset.
     pub(super) start: Offset,
-    /// One past the last durable record.
+    /// The offset after the last durable record.
     pub(super) end: Offset,
-    /// One past the last queued record.
+    /// The offset after the last queued record.
     next: Offset,
-    /// Asked to go: gone for callers, and in the tables until the writer has come to it.
+    /// True while a drop is queued. Callers already see the partition as gone.
     pub(super) dropping: bool,
 }
 
-/// Something for the writer to do, in the order of arrival.
+/// A queued job for the writer.
 pub(super) enum Job {
     Append(Append),
     Change(Change, Reply),
 }
 
-/// Where the writer tells how a change went.
+/// The channel on which the writer reports the result of a change.
 pub(super) type Reply = Sender<Result<(), StoreError>>;
 
 pub(super) struct Append {
     pub(super) partition: PartitionId,
-    /// Key of the partition that took the batch.
+    /// The partition's row key at the time of the append.
     pub(super) key: i64,
     pub(super) frame: Frame,
     pub(super) done: Done,
 }
 
-/// A partition as a reader found it.
+/// A reader's snapshot of a partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PartitionView {
     pub(super) key: i64,
@@ -75,16 +74,16 @@ pub(super) struct PartitionView {
     pub(super) settings: PartitionSettings,
 }
 
-/// What the writer does next.
+/// The writer's next task.
 pub(super) enum Work {
-    /// Commit these together.
+    /// Commits these appends in one transaction.
     Group(Vec<Append>),
     Change(Change, Reply),
-    /// Remove a piece of what no longer counts.
+    /// Deletes one chunk of obsolete rows.
     Purge,
-    /// See whether a full disk has space again.
+    /// Checks whether a full disk has space again.
     Probe,
-    /// Everything is done and the store was closed.
+    /// The store is closed and the queue is empty.
     Stop,
 }
 
@@ -106,7 +105,7 @@ impl Partition {
     }
 }
 
-impl Shared {
+impl SharedState {
     pub(super) fn new(partitions: BTreeMap<PartitionId, Partition>) -> Self {
         let health = Health::Ok;
         let state = State {
@@ -126,7 +125,7 @@ impl Shared {
         self.state.lock()
     }
 
-    /// Queues a batch that continues its partition.
+    /// Queues a batch, which must continue its partition.
     pub(super) fn append(
         &self,
         partition: PartitionId,
@@ -134,7 +133,7 @@ impl Shared {
         done: Done,
     ) -> Result<(), AppendError> {
         let mut state = self.lock();
-        state.takes_appends()?;
+        state.check_appendable()?;
         let place = state
             .partitions
             .get_mut(&partition)
@@ -159,10 +158,10 @@ impl Shared {
         Ok(())
     }
 
-    /// Queues a change. Partitions to drop are gone for callers from here on.
+    /// Queues a change. A drop hides its partitions from callers immediately.
     pub(super) fn submit(&self, change: Change, reply: Reply) -> Result<(), StoreError> {
         let mut state = self.lock();
-        state.takes_changes()?;
+        state.check_changeable()?;
         if let Change::Drop(partitions) = &change {
             state.mark(partitions, true);
         }
@@ -171,14 +170,14 @@ impl Shared {
         Ok(())
     }
 
-    /// Every partition that callers may know of.
+    /// Returns all partitions that are not being dropped.
     pub(super) fn partitions(&self) -> Vec<PartitionId> {
         let state = self.lock();
         let known = state.partitions.iter().filter(|(_, place)| !place.dropping);
         known.map(|(id, _)| *id).collect()
     }
 
-    /// Where a partition stands, for reading.
+    /// Returns a snapshot of a partition for a read.
     pub(super) fn place(&self, partition: PartitionId) -> Result<PartitionView, ReadError> {
         let state = self.lock();
         let found = state
@@ -197,7 +196,7 @@ impl Shared {
         })
     }
 
-    /// What a failed read means by now: rows that went away while it ran are no damage.
+    /// Reinterprets a read error: rows that were deleted during the read are not corruption.
     pub(super) fn explain(
         &self,
         partition: PartitionId,
@@ -216,7 +215,7 @@ impl Shared {
         }
     }
 
-    /// Waits for something to do. With `purging`, there are rows to remove when nothing else is.
+    /// Waits for the next task. With `purging`, returns [`Work::Purge`] instead of waiting.
     pub(super) fn next_work(&self, purging: bool) -> Work {
         let mut state = self.lock();
         loop {
@@ -229,7 +228,7 @@ impl Shared {
             match state.health {
                 Health::Ok if purging => return Work::Purge,
                 Health::Full => {
-                    if self.work.wait_for(&mut state, PROBE_EVERY).timed_out() {
+                    if self.work.wait_for(&mut state, PROBE_INTERVAL).timed_out() {
                         return Work::Probe;
                     }
                 }
@@ -238,7 +237,7 @@ impl Shared {
         }
     }
 
-    /// Makes a group readable, which took this long to be stored.
+    /// Makes a committed group readable, and records its commit time.
     pub(super) fn committed(&self, group: &[Append], took: Duration) {
         let mut state = self.lock();
         state.disk.note(took);
@@ -247,15 +246,14 @@ impl Shared {
                 Some(place) if place.key == append.key => {
                     place.end = append.frame.head().next_offset();
                 }
-                // Dropped after the batch was queued: stored, acknowledged, and gone with it.
+                // The partition was dropped after the append was queued. The batch is acknowledged and then purged.
                 _ => {}
             }
         }
     }
 
-    /// Refuses `group` and every queued append, as after a failed write. None is taken until the
-    /// last `done` has returned: the health says so, and only the caller of this function, the
-    /// writer, can make it well again.
+    /// Fails `group` and all queued appends. No append is accepted before the last `done` callback has returned,
+    /// because only the calling writer thread can restore the store's health.
     pub(super) fn refuse(&self, group: Vec<Append>, fault: Fault) {
         let (error, health) = verdict(fault);
         let mut refused = group;
@@ -286,13 +284,13 @@ impl Shared {
             (append.done)(Err(error.clone()));
         }
         for reply in changes {
-            // The caller may have gone.
+            // The caller may have stopped waiting.
             drop(reply.send(Err(StoreError::Stopped(error.to_string()))));
         }
     }
 
-    /// Whether nothing has failed and the disk is not full.
-    pub(super) fn is_well(&self) -> bool {
+    /// Returns true if nothing has failed and the disk is not full.
+    pub(super) fn is_healthy(&self) -> bool {
         self.lock().health == Health::Ok
     }
 
@@ -300,12 +298,11 @@ impl Shared {
         self.lock().health == Health::Full
     }
 
-    /// Whether a write or sync failed.
     pub(super) fn has_failed(&self) -> bool {
         matches!(self.lock().health, Health::Failed(_))
     }
 
-    /// Takes appends again after a full disk.
+    /// Accepts appends again after a full disk.
     pub(super) fn recovered(&self) {
         let mut state = self.lock();
         if state.health == Health::Full {
@@ -320,7 +317,7 @@ impl Shared {
 }
 
 impl State {
-    /// Sets whether these partitions are about to go.
+    /// Sets the `dropping` flag of these partitions.
     pub(super) fn mark(&mut self, partitions: &[PartitionId], dropping: bool) {
         for id in partitions {
             if let Some(place) = self.partitions.get_mut(id) {
@@ -329,7 +326,7 @@ impl State {
         }
     }
 
-    fn takes_appends(&self) -> Result<(), AppendError> {
+    fn check_appendable(&self) -> Result<(), AppendError> {
         match &self.health {
             _ if self.closing => Err(AppendError::Stopped("it was closed".to_owned())),
             Health::Ok => Ok(()),
@@ -338,8 +335,8 @@ impl State {
         }
     }
 
-    /// A full disk does not stop changes: some of them make room.
-    fn takes_changes(&self) -> Result<(), StoreError> {
+    /// Checks that changes are accepted. A full disk does not block them, because some free space.
+    fn check_changeable(&self) -> Result<(), StoreError> {
         match &self.health {
             _ if self.closing => Err(StoreError::Stopped("it was closed".to_owned())),
             Health::Ok | Health::Full => Ok(()),
@@ -347,7 +344,7 @@ impl State {
         }
     }
 
-    /// `first` and the appends right behind it, as many as one commit takes.
+    /// Returns `first` and the queued appends directly after it, up to the group commit limit.
     fn take_group(&mut self, first: Append) -> Vec<Append> {
         let mut bytes = first.frame.head().size;
         let mut group = vec![first];
@@ -388,12 +385,12 @@ mod tests {
             index: PartitionIndex(0),
         };
         let partition = Partition::new(1, PartitionSettings::default(), Offset::ZERO);
-        let shared = Shared::new(BTreeMap::from([(id, partition)]));
-        let (reply, answer) = mpsc::channel();
+        let shared = SharedState::new(BTreeMap::from([(id, partition)]));
+        let (reply, response) = mpsc::channel();
         shared.submit(Change::Drop(vec![id]), reply).unwrap();
         assert_eq!(shared.place(id).unwrap_err(), ReadError::NoPartition);
         shared.refuse(Vec::new(), Fault::Failed("a failed sync".to_owned()));
-        assert!(matches!(answer.recv(), Ok(Err(StoreError::Stopped(_)))));
+        assert!(matches!(response.recv(), Ok(Err(StoreError::Stopped(_)))));
         assert!(shared.place(id).is_ok());
     }
 }

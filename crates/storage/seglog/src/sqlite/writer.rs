@@ -1,4 +1,4 @@
-//! The one thread that writes: group commits, changes, purging, checkpoints.
+//! The writer thread: group commits, metadata changes, purging and checkpoints.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -7,45 +7,45 @@ use std::time::{Duration, Instant};
 use rusqlite::Connection;
 
 use super::change::{self, Change};
-use super::growth::{self, Growth};
+use super::growth::{self, Preallocator};
 use super::purge::Purge;
 use super::reserve::Reserve;
 use super::schema::insert_batch;
-use super::state::{Append, Reply, Shared, Work};
+use super::state::{Append, Reply, SharedState, Work};
 use super::{Fault, SqliteOptions};
 use crate::{Disk, StoreError};
 
-/// Bytes written to the WAL after which it is copied into the database file.
+/// The WAL is checkpointed after about this many written bytes.
 const CHECKPOINT_BYTES: usize = 16 << 20;
-/// Pages in the WAL from which on a checkpoint waits for readers, so that it can start over.
+/// Above this many WAL pages, a checkpoint waits for readers so that the WAL can restart.
 const WAL_PAGES_MAX: i64 = 16 * 1024;
-/// How long such a checkpoint waits.
+/// The time that such a checkpoint waits for readers.
 const READERS_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long a statement waits for a foreign process.
+/// The timeout for locks held by another process.
 const FOREIGN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes that must fit before a full disk counts as having space again.
+/// The size of the test row that must fit before a full disk counts as recovered.
 const PROBE_BYTES: u32 = 256 * 1024;
-/// What removing a piece counts as: the pages of the index, and the lists of free pages.
+/// The estimated WAL bytes per purged chunk, for index and freelist pages.
 const PURGED_BYTES: usize = 256 * 1024;
 
 pub(super) struct Writer {
     connection: Connection,
-    growth: Growth,
-    shared: Arc<Shared>,
+    growth: Preallocator,
+    shared: Arc<SharedState>,
     disk: Arc<dyn Disk>,
     reserve: Reserve,
     purge: Purge,
     /// Bytes written since the last checkpoint.
     unchecked_bytes: usize,
-    /// Appends and purging take turns while both have work.
+    /// True if the last write was a purge. Appends and purging alternate while both have work.
     purged_last: bool,
 }
 
 impl Writer {
     pub(super) fn new(
         connection: Connection,
-        growth: Growth,
-        shared: Arc<Shared>,
+        growth: Preallocator,
+        shared: Arc<SharedState>,
         disk: Arc<dyn Disk>,
         options: &SqliteOptions,
     ) -> Result<Self, StoreError> {
@@ -57,7 +57,7 @@ impl Writer {
             .and_then(|()| growth::allow_wal(&*disk));
         match taken.map_err(Fault::from) {
             Ok(()) => {}
-            // Readers are served, and appends wait until there is space for it.
+            // Start in the disk-full state: serve reads, and reject appends until the reserve fits.
             Err(Fault::Full) => shared.refuse(Vec::new(), Fault::Full),
             Err(fault) => return Err(fault.store_error("reserve space")),
         }
@@ -73,8 +73,7 @@ impl Writer {
         })
     }
 
-    /// Works until the store is closed. A `done` that panics stops the store instead of leaving
-    /// callers to wait forever.
+    /// Runs until the store is closed. A panic in a `done` callback stops the store, so that no caller waits forever.
     pub(super) fn run(self) {
         let shared = Arc::clone(&self.shared);
         if catch_unwind(AssertUnwindSafe(|| self.work())).is_err() {
@@ -98,7 +97,7 @@ impl Writer {
             self.checkpoint_when_due();
         }
         if !self.shared.has_failed() {
-            // What cannot be copied now stays in the WAL for the next start.
+            // If the checkpoint fails, the data stays in the WAL for the next startup.
             drop(checkpoint(&self.connection, "TRUNCATE"));
         }
     }
@@ -107,7 +106,7 @@ impl Writer {
         let began = Instant::now();
         let mut stored = insert(&self.connection, &self.growth, &group);
         if stored.as_ref().is_err_and(Fault::may_be_full) && self.lend_reserve(|| Ok(())).is_ok() {
-            // The files may have room where the disk has none.
+            // Retry, because the restarted WAL and the database's free pages may have room.
             stored = insert(&self.connection, &self.growth, &group);
         }
         match stored {
@@ -121,14 +120,14 @@ impl Writer {
         }
     }
 
-    /// Refuses appends, and from a failure on everything.
+    /// Fails the group and the queued appends. Any fault other than a full disk stops the store.
     fn refuse(&self, group: Vec<Append>, fault: Fault) {
         self.shared
             .refuse(group, Reserve::judge(&*self.disk, fault));
     }
 
     fn change(&mut self, change: &Change, reply: &Reply) {
-        // It may be what makes room.
+        // The change may free space, so it may use the reserve.
         let made = self
             .with_reserve(|| change::apply(&self.connection, &self.growth, &self.shared, change));
         let result = match made {
@@ -142,7 +141,7 @@ impl Writer {
                 Err(StoreError::Stopped(why))
             }
         };
-        // The caller may have gone.
+        // The caller may have stopped waiting.
         drop(reply.send(result));
         if self.shared.is_full() {
             self.probe();
@@ -164,16 +163,14 @@ impl Writer {
         done
     }
 
-    /// A step of purging between two groups, so that appends without end do not fill the disk with
-    /// rows that no longer count.
+    /// Purges one chunk between two groups, so that continuous appends cannot starve purging and fill the disk.
     fn take_turns(&mut self) {
-        if !self.purged_last && !self.purge.is_empty() && self.shared.is_well() {
+        if !self.purged_last && !self.purge.is_empty() && self.shared.is_healthy() {
             self.purge();
         }
     }
 
-    /// Does `work`, and on a full disk, which then refuses appends, once more with the space of the
-    /// reserve.
+    /// Runs `work`. On a full disk, rejects appends and retries once with the reserve's space.
     fn with_reserve<T>(&self, mut work: impl FnMut() -> Result<T, Fault>) -> Result<T, Fault> {
         match work() {
             Err(fault) if fault.may_be_full() => {
@@ -184,11 +181,11 @@ impl Writer {
         }
     }
 
-    /// Does `work` with the space of the reserve. The WAL starts over before, so that hardly any of it
-    /// is needed for good, and the next time finds it whole.
+    /// Runs `work` with the reserve released. The WAL is restarted first, so that `work` needs little new space and
+    /// most of the reserve can be restored.
     fn lend_reserve<T>(&self, mut work: impl FnMut() -> Result<T, Fault>) -> Result<T, Fault> {
         self.reserve.release(&*self.disk)?;
-        let done = match self.start_wal_over() {
+        let done = match self.restart_wal() {
             Err(fault) if !fault.may_be_full() => Err(fault),
             _ => work(),
         };
@@ -197,12 +194,12 @@ impl Writer {
         done
     }
 
-    /// Appends are taken again once the reserve is whole, a good piece fits beside it, and the WAL can
-    /// be copied. Purging goes on meanwhile: it may be what makes the space.
+    /// Accepts appends again if the reserve and a test row fit, and a checkpoint succeeds. Purges one chunk first,
+    /// which may free the space.
     fn probe(&mut self) {
         let step = self.purge_step();
         let space = step.and_then(|()| {
-            self.with_reserve(|| self.start_wal_over())?;
+            self.with_reserve(|| self.restart_wal())?;
             self.reserve.take(&*self.disk)?;
             growth::allow_wal(&*self.disk)?;
             fill(&self.connection, &self.growth)?;
@@ -215,13 +212,13 @@ impl Writer {
     }
 
     fn checkpoint_when_due(&mut self) {
-        if self.unchecked_bytes < CHECKPOINT_BYTES || !self.shared.is_well() {
+        if self.unchecked_bytes < CHECKPOINT_BYTES || !self.shared.is_healthy() {
             return;
         }
         self.unchecked_bytes = 0;
         let result = checkpoint(&self.connection, "PASSIVE").and_then(|pages| {
             if pages > WAL_PAGES_MAX {
-                self.start_wal_over()
+                self.restart_wal()
             } else {
                 Ok(())
             }
@@ -237,8 +234,8 @@ impl Writer {
         }
     }
 
-    /// Lets the WAL start over although there is always some reader.
-    fn start_wal_over(&self) -> Result<(), Fault> {
+    /// Runs a checkpoint that waits briefly for readers, so that the WAL restarts even under constant reads.
+    fn restart_wal(&self) -> Result<(), Fault> {
         self.connection.busy_timeout(READERS_TIMEOUT)?;
         let copied = checkpoint(&self.connection, "RESTART");
         self.connection.busy_timeout(FOREIGN_TIMEOUT)?;
@@ -246,8 +243,7 @@ impl Writer {
     }
 }
 
-/// Copies the WAL that the last run left into the database file. On a full disk the start serves
-/// readers from it as it is.
+/// Checkpoints the WAL left by the previous process. On a full disk the WAL stays, and reads are served from it.
 pub(super) fn empty_wal(connection: &Connection, disk: &dyn Disk) -> Result<(), StoreError> {
     let copied = checkpoint(connection, "TRUNCATE");
     match copied.map_err(|fault| Reserve::judge(disk, fault)) {
@@ -256,13 +252,17 @@ pub(super) fn empty_wal(connection: &Connection, disk: &dyn Disk) -> Result<(), 
     }
 }
 
-/// Stores a group in one transaction and gives about how many bytes that wrote.
-fn insert(connection: &Connection, growth: &Growth, group: &[Append]) -> Result<usize, Fault> {
+/// Inserts a group in one transaction, and returns an estimate of the bytes written.
+fn insert(
+    connection: &Connection,
+    growth: &Preallocator,
+    group: &[Append],
+) -> Result<usize, Fault> {
     let transaction = connection.unchecked_transaction()?;
     let mut bytes = 0;
     for append in group {
         insert_batch(&transaction, append.key, &append.frame)?;
-        // The row, and at worst a page of the table and one of the index.
+        // Count the row, plus at worst one table page and one index page.
         bytes += append.frame.head().size + 2 * SqliteOptions::PAGE_BYTES as usize;
     }
     growth.allow(&transaction)?;
@@ -270,15 +270,15 @@ fn insert(connection: &Connection, growth: &Growth, group: &[Append]) -> Result<
     Ok(bytes)
 }
 
-/// Copies what it can from the WAL into the database file and syncs it. Gives the pages in the WAL.
+/// Runs a WAL checkpoint, and returns the number of pages in the WAL.
 fn checkpoint(connection: &Connection, mode: &str) -> Result<i64, Fault> {
     let sql = format!("PRAGMA wal_checkpoint({mode})");
-    // The first column only says whether some reader kept it from finishing; that is no fault.
+    // Ignore the first column, which only says whether a reader kept the checkpoint from finishing.
     Ok(connection.query_row(&sql, [], |row| row.get(1))?)
 }
 
-/// Writes a row of some size, durably, and removes it again.
-fn fill(connection: &Connection, growth: &Growth) -> Result<(), Fault> {
+/// Commits a test row and deletes it again.
+fn fill(connection: &Connection, growth: &Preallocator) -> Result<(), Fault> {
     let transaction = connection.unchecked_transaction()?;
     transaction.execute(
         "INSERT OR REPLACE INTO probe VALUES (1, zeroblob(?1))",

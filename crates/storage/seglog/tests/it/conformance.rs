@@ -1,5 +1,5 @@
-//! One suite for all engines: each promise of [`seglog::Store`] is a function here, run for each
-//! engine: plain, sealed, and with portable system calls.
+//! The conformance suite of [`seglog::Store`]. Each test runs on both engines: plain, encrypted, and with portable
+//! system calls.
 
 mod append;
 mod compaction;
@@ -43,7 +43,7 @@ suite! {
         acks_come_in_the_order_of_appends,
         an_append_out_of_order_is_refused,
         a_batch_is_readable_when_its_ack_comes,
-        what_appends_wait_for_is_counted,
+        append_waits_are_counted,
         batches_of_all_sizes_come_back_byte_for_byte,
         concurrent_appenders_keep_order_and_lose_nothing;
     read::
@@ -54,15 +54,15 @@ suite! {
         a_time_is_found,
         size_counts_what_is_stored;
     partitions::
-        unknown_partitions_are_told,
+        unknown_partitions_are_reported,
         create_is_idempotent_and_changes_settings_only,
         a_dropped_partition_is_gone_and_starts_again,
         many_partitions_at_one_go;
     ends::
-        an_end_moves_back_again_and_again,
-        an_end_that_stays_changes_nothing,
-        a_partition_begins_where_it_is_told,
-        an_end_that_cannot_be_is_refused;
+        a_partition_is_truncated_repeatedly,
+        truncating_at_the_end_changes_nothing,
+        an_end_outside_the_bounds_resets_the_partition,
+        an_invalid_end_is_rejected;
     epochs::
         a_later_epoch_leaves_offsets_out,
         only_the_beginning_of_an_epoch_leaves_offsets_out,
@@ -70,14 +70,14 @@ suite! {
     compaction::
         finished_parts_are_rewritten,
         a_read_inside_a_gap_begins_there,
-        what_does_not_fit_changes_nothing;
+        an_invalid_replacement_changes_nothing;
     retention::
         delete_before_moves_the_start,
         delete_before_refuses_what_is_past_the_end,
         delete_before_everything_keeps_the_end,
         retention_by_time,
-        records_do_not_wait_for_others_to_become_too_old,
-        a_store_tells_when_records_were_stored,
+        retention_by_time_rolls_the_active_segment,
+        a_store_reports_when_records_were_stored,
         retention_by_size,
         retention_by_size_keeps_little_more_than_asked_for,
         without_retention_everything_stays;
@@ -92,8 +92,8 @@ suite! {
         a_lost_key_check_is_written_again_for_the_right_keys,
         only_a_sealed_store_hides_its_records;
     damage::
-        a_flipped_bit_is_told_and_never_served,
+        a_flipped_bit_is_reported_and_never_served,
         damage_at_both_ends_leaves_the_middle,
-        what_another_copy_has_is_put_back,
-        a_damaged_end_can_be_cut_off;
+        damage_is_repaired_from_another_replica,
+        a_damaged_end_can_be_truncated;
 }

@@ -12,8 +12,8 @@ use seglog::log::{LogOptions, LogStore};
 use seglog::{Frame, FrameHead, Sealer, SqliteOptions, SqliteStore, Store, StoreError};
 use system::os::{NATIVE, PORTABLE};
 
-/// Opens a store that nobody else has open. A program that another test starts holds, until it runs, all that this
-/// process had open or locked.
+/// Retries `open` while the directory is locked. A child process that another test forks inherits this process's locks
+/// until it calls `exec`.
 pub(crate) fn once_unlocked<S>(open: impl Fn() -> Result<S, StoreError>) -> Result<S, StoreError> {
     let started = Instant::now();
     loop {
@@ -26,7 +26,7 @@ pub(crate) fn once_unlocked<S>(open: impl Fn() -> Result<S, StoreError>) -> Resu
     }
 }
 
-/// One way to store batches.
+/// An engine configuration under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Engine {
     pub(crate) kind: Kind,
@@ -42,7 +42,6 @@ pub(crate) enum Kind {
 }
 
 impl Engine {
-    /// Opens the store in a directory, as this engine does it.
     pub(crate) fn open(self, directory: &Path) -> Result<Box<dyn Store>, StoreError> {
         self.open_with(directory, self.sealed.then(|| key(1)))
     }
@@ -79,7 +78,7 @@ impl Engine {
         }
     }
 
-    /// Flips a bit in the stored batch that begins at `base`, of a store that is closed.
+    /// Flips a bit in the stored batch at `base`. The store must be closed.
     pub(crate) fn damage(self, directory: &Path, partition: PartitionId, base: Offset) {
         match self.kind {
             Kind::Log => damage_segment(directory, partition, base),
@@ -88,7 +87,7 @@ impl Engine {
     }
 }
 
-/// Small files, so that a test of a few hundred kilobytes goes around the ring.
+/// Returns options with small journal files, so that tests wrap around the ring.
 fn log_options() -> LogOptions {
     LogOptions {
         journal_file_bytes: 2 << 20,
@@ -99,7 +98,7 @@ fn log_options() -> LogOptions {
     }
 }
 
-/// A ring of one key with this number, made from the number.
+/// Returns a key ring with one key, derived from its id.
 pub(crate) fn key(id: u32) -> Sealer {
     Sealer::from_text(&key_line(id)).unwrap()
 }
@@ -134,7 +133,7 @@ fn damage_row(directory: &Path, partition: PartitionId, base: Offset) {
     );
 }
 
-/// Finds the batch by its own bytes, whatever the layout of the files around it is.
+/// Corrupts a batch, locating it by its bytes so that the test does not depend on the file layout.
 fn damage_segment(directory: &Path, partition: PartitionId, base: Offset) {
     let of_partition = |path: &PathBuf| path.to_string_lossy().contains(&partition.to_string());
     let mut hits = 0;
@@ -160,7 +159,7 @@ fn find_frame(bytes: &[u8], base: Offset) -> Option<(usize, usize)> {
         .enumerate()
         .filter(|(_, window)| *window == wanted);
     for (at, _) in starts {
-        // Zeros look like offset 0 everywhere: only a sound frame counts.
+        // Any run of zeros looks like offset 0, so require a valid frame.
         if FrameHead::peek(&bytes[at..]).is_ok_and(|head| head.base_offset == base)
             && let Ok(frame) = Frame::first(&Bytes::copy_from_slice(&bytes[at..]))
         {

@@ -1,4 +1,4 @@
-//! A store in a temporary directory, and short words for what tests do with it.
+//! A store in a temporary directory, and helpers for tests.
 
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
@@ -12,24 +12,22 @@ use wire::{Batch, BatchBuilder};
 
 use crate::engines::Engine;
 
-/// Longer than anything takes that works.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Small segments, everything kept.
+/// Settings with small segments and unlimited retention.
 pub(crate) const KEEP: PartitionSettings = PartitionSettings {
     segment_bytes: model::limits::SEGMENT_BYTES_MIN,
     retention: None,
     retention_bytes: None,
 };
 
-/// An open store in a directory of its own.
-pub(crate) struct Bench {
+pub(crate) struct TestStore {
     pub(crate) engine: Engine,
     directory: TempDir,
     store: Option<Box<dyn Store>>,
 }
 
-impl Bench {
+impl TestStore {
     pub(crate) fn new(engine: Engine) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let store = Some(engine.open(directory.path()).unwrap());
@@ -40,7 +38,7 @@ impl Bench {
         }
     }
 
-    /// With partition 0, which keeps everything.
+    /// Creates a store with partition 0.
     pub(crate) fn with_partition(engine: Engine) -> Self {
         let bench = Self::new(engine);
         bench
@@ -58,7 +56,7 @@ impl Bench {
         self.directory.path()
     }
 
-    /// Closes the store, and leaves the directory.
+    /// Closes the store and keeps its directory.
     pub(crate) fn shut(&mut self) {
         self.store().close();
         self.store = None;
@@ -68,7 +66,7 @@ impl Bench {
         self.store = Some(self.engine.open(self.directory.path()).unwrap());
     }
 
-    /// Goes on with a store that the test opened itself.
+    /// Uses a store that the test has opened itself.
     pub(crate) fn take(&mut self, store: Box<dyn Store>) {
         self.store = Some(store);
     }
@@ -83,7 +81,7 @@ impl Bench {
         self.append_batch(partition, values(&[value]))
     }
 
-    /// The same with a batch of any kind, which gets its offset here.
+    /// Assigns the next offset to a batch, appends it, and waits until it is durable.
     pub(crate) fn append_batch(&self, partition: PartitionId, batch: Batch) -> Batch {
         let end = self.store().bounds(partition).unwrap().end;
         let batch = batch.placed_at(end, LeaderEpoch(0));
@@ -91,7 +89,7 @@ impl Bench {
         batch
     }
 
-    /// Everything that the partition holds, read in pieces of `max_bytes`.
+    /// Reads the whole partition, `max_bytes` at a time.
     pub(crate) fn read_all(&self, partition: PartitionId, max_bytes: usize) -> Vec<Batch> {
         let Bounds { start, end } = self.store().bounds(partition).unwrap();
         let mut batches: Vec<Batch> = Vec::new();
@@ -105,8 +103,7 @@ impl Bench {
         batches
     }
 
-    /// Everything from an offset on. A single read may stop early, for instance where records
-    /// come from another file: what is promised is that the next one goes on.
+    /// Reads from an offset to the end. A single read may stop early, for example at a segment boundary.
     pub(crate) fn read(&self, partition: PartitionId, from: u64) -> Result<Vec<Batch>, ReadError> {
         let end = self.store().bounds(partition)?.end;
         let mut batches = self.store().read(partition, offset(from), usize::MAX)?;
@@ -130,7 +127,7 @@ pub(crate) fn queue(
 ) -> Result<Receiver<Result<(), AppendError>>, AppendError> {
     let (sender, receiver) = channel();
     let done = Box::new(move |result| {
-        // A test that no longer listens does not care.
+        // The test may have dropped the receiver.
         let _ = sender.send(result);
     });
     store.append(partition, batch, done).map(|()| receiver)
@@ -138,9 +135,7 @@ pub(crate) fn queue(
 
 /// Waits for the result of an append.
 pub(crate) fn acked(receiver: &Receiver<Result<(), AppendError>>) -> Result<(), AppendError> {
-    receiver
-        .recv_timeout(PATIENCE)
-        .expect("done was not called")
+    receiver.recv_timeout(TIMEOUT).expect("done was not called")
 }
 
 pub(crate) const fn partition(index: u32) -> PartitionId {
@@ -158,12 +153,12 @@ pub(crate) fn at(millis: i64) -> Timestamp {
     Timestamp::from_millis(millis).unwrap()
 }
 
-/// A batch at offset 0 with one record for each value.
+/// Builds a batch at offset 0 with one record per value.
 pub(crate) fn values(values: &[&str]) -> Batch {
     values_at(1_000, values)
 }
 
-/// The same with a time.
+/// Like [`values`], with a timestamp.
 pub(crate) fn values_at(millis: i64, values: &[&str]) -> Batch {
     let mut builder = BatchBuilder::new(at(millis));
     for value in values {
@@ -178,7 +173,7 @@ pub(crate) fn values_at(millis: i64, values: &[&str]) -> Batch {
     builder.build().unwrap()
 }
 
-/// A batch of one record of `bytes` bytes that no other batch has.
+/// Builds a batch with one record of `bytes` bytes, whose contents depend on `seed`.
 pub(crate) fn blob(bytes: usize, seed: usize) -> Batch {
     let text: Vec<u8> = (0..bytes)
         .map(|at| b'a' + ((at * 7 + at / 251 + seed) % 26) as u8)
@@ -194,7 +189,7 @@ pub(crate) fn next_of(batch: &Batch) -> Offset {
     batch.header().last_offset.checked_add(1).unwrap()
 }
 
-/// The values in a batch.
+/// Returns the record values of a batch.
 pub(crate) fn texts(batch: &Batch) -> Vec<String> {
     let records = batch.records_in(batch.payload());
     let value = |record: Record| String::from_utf8(record.value.unwrap().to_vec()).unwrap();

@@ -1,5 +1,4 @@
-//! A full disk from beginning to end, on real file systems: some need space to write again what
-//! exists.
+//! Full-disk scenarios on real file systems, including those where overwrites need free space.
 
 use std::collections::BTreeMap;
 use std::fs::{remove_dir_all, remove_file};
@@ -19,7 +18,7 @@ use wire::Batch;
 use crate::engines::Kind;
 use crate::fixture::{KEEP, acked, blob, next_of, offset, partition, queue};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const BATCH_BYTES: usize = 300_000;
 
 const KEPT: PartitionId = partition(0);
@@ -27,37 +26,37 @@ const LARGE: PartitionId = partition(1);
 
 #[test]
 fn log_on_ext4() {
-    tell(Kind::Log, FileSystem::Ext4, "full_disk::log_on_ext4");
+    check_native(Kind::Log, FileSystem::Ext4, "full_disk::log_on_ext4");
 }
 
 #[test]
 fn log_on_xfs() {
-    tell(Kind::Log, FileSystem::Xfs, "full_disk::log_on_xfs");
+    check_native(Kind::Log, FileSystem::Xfs, "full_disk::log_on_xfs");
 }
 
 #[test]
 fn log_on_btrfs() {
-    tell(Kind::Log, FileSystem::Btrfs, "full_disk::log_on_btrfs");
+    check_native(Kind::Log, FileSystem::Btrfs, "full_disk::log_on_btrfs");
 }
 
 #[test]
 fn log_on_tmpfs() {
-    tell(Kind::Log, FileSystem::Tmpfs, "full_disk::log_on_tmpfs");
+    check_native(Kind::Log, FileSystem::Tmpfs, "full_disk::log_on_tmpfs");
 }
 
 #[test]
 fn sqlite_on_ext4() {
-    tell(Kind::Sqlite, FileSystem::Ext4, "full_disk::sqlite_on_ext4");
+    check_native(Kind::Sqlite, FileSystem::Ext4, "full_disk::sqlite_on_ext4");
 }
 
 #[test]
 fn sqlite_on_xfs() {
-    tell(Kind::Sqlite, FileSystem::Xfs, "full_disk::sqlite_on_xfs");
+    check_native(Kind::Sqlite, FileSystem::Xfs, "full_disk::sqlite_on_xfs");
 }
 
 #[test]
 fn sqlite_on_btrfs() {
-    tell(
+    check_native(
         Kind::Sqlite,
         FileSystem::Btrfs,
         "full_disk::sqlite_on_btrfs",
@@ -66,7 +65,7 @@ fn sqlite_on_btrfs() {
 
 #[test]
 fn sqlite_on_btrfs_with_a_quota() {
-    tell(
+    check_native(
         Kind::Sqlite,
         FileSystem::BtrfsQuota,
         "full_disk::sqlite_on_btrfs_with_a_quota",
@@ -75,7 +74,7 @@ fn sqlite_on_btrfs_with_a_quota() {
 
 #[test]
 fn sqlite_on_tmpfs() {
-    tell(
+    check_native(
         Kind::Sqlite,
         FileSystem::Tmpfs,
         "full_disk::sqlite_on_tmpfs",
@@ -121,35 +120,35 @@ fn check_copy_on_write(kind: Kind, test: &str) {
     });
 }
 
-fn tell(kind: Kind, file_system: FileSystem, test: &str) {
+fn check_native(kind: Kind, file_system: FileSystem, test: &str) {
     check(NATIVE, kind, file_system, test);
 }
 
 fn check(platform: &'static dyn Platform, kind: Kind, file_system: FileSystem, test: &str) {
     on_small_disk(file_system, test, |root| {
         let mut user = User::new(platform, kind, root);
-        filled_by_somebody_else(&mut user, file_system);
+        filled_by_another_program(&mut user, file_system);
         filled_by_its_own_records(&mut user);
         filled_and_deleted_at_once(&mut user);
     });
 }
 
-/// What is deleted right after it was written is still open, and takes space for as long as it is.
+/// A segment that is dropped right after it was written is still open. Its space must be freed anyway.
 fn filled_and_deleted_at_once(user: &mut User<'_>) {
     user.create(LARGE);
     while user.append(LARGE, BATCH_BYTES).is_ok() {}
     user.drop_partition(LARGE);
     (0..20).for_each(|_| user.is_accepted());
-    eventually("there is room for large ones", PATIENCE, || {
+    eventually("there is room for large ones", TIMEOUT, || {
         user.append(KEPT, BATCH_BYTES).is_ok()
     });
 }
 
-/// Filled, refused, read, opened again, a topic less, and written again.
+/// Fills the disk with records, restarts, drops a topic, and writes again.
 fn filled_by_its_own_records(user: &mut User<'_>) {
     user.create(LARGE);
     while user.append(LARGE, BATCH_BYTES).is_ok() {}
-    // Somebody else takes what the last batch was too large for.
+    // Another program takes the remaining space.
     fill_disk(&user.root.join("crumbs"));
     user.is_refused();
     user.reopen();
@@ -160,23 +159,23 @@ fn filled_by_its_own_records(user: &mut User<'_>) {
     user.has_small_journal();
 }
 
-/// Where blocks can be shared, a copy of the running store shares all of them.
-fn filled_by_somebody_else(user: &mut User<'_>, file_system: FileSystem) {
+/// Fills the disk with another program's file, while a reflink copy or snapshot shares the store's blocks.
+fn filled_by_another_program(user: &mut User<'_>, file_system: FileSystem) {
     user.create(LARGE);
     let count = match user.kind {
-        // More than the log keeps back, which somebody else may get.
+        // Write more than the log's reserve, whose space the other program may take.
         Kind::Log => 30,
         Kind::Sqlite => 20,
     };
     (0..count).for_each(|_| user.append(LARGE, BATCH_BYTES).unwrap());
     let other = user.root.join("other");
-    let copy = Copy::make(user, file_system);
+    let copy = ReflinkCopy::make(user, file_system);
     user.reopen();
     fill_disk(&other);
     user.is_refused();
     user.drop_partition(LARGE);
     user.reopen();
-    // Until then it has what was dropped.
+    // The copy pins the dropped partition's blocks until it is removed.
     copy.remove();
     user.is_accepted();
     user.reopen();
@@ -184,7 +183,7 @@ fn filled_by_somebody_else(user: &mut User<'_>, file_system: FileSystem) {
     user.is_accepted();
 }
 
-/// Knows what was acknowledged.
+/// A store and the batches that it has acknowledged.
 struct User<'a> {
     platform: &'static dyn Platform,
     kind: Kind,
@@ -202,7 +201,7 @@ impl<'a> User<'a> {
             store: None,
             acknowledged: BTreeMap::new(),
         };
-        // Less to fill.
+        // A ballast file reduces the space that the test must fill.
         run(&["fallocate", "-l", "150M"], &[&root.join("ballast")]);
         user.open();
         user.create(KEPT);
@@ -216,7 +215,7 @@ impl<'a> User<'a> {
     }
 
     fn is_refused(&mut self) {
-        eventually("small records are refused", PATIENCE, || {
+        eventually("small records are refused", TIMEOUT, || {
             self.append(KEPT, 1_000) == Err(AppendError::Full)
         });
         assert_eq!(self.store().health(), Health::Full);
@@ -224,13 +223,13 @@ impl<'a> User<'a> {
     }
 
     fn is_accepted(&mut self) {
-        eventually("records are taken again", PATIENCE, || {
+        eventually("records are taken again", TIMEOUT, || {
             self.append(KEPT, 1_000).is_ok()
         });
         self.check();
     }
 
-    /// One file is an eighth of the disk already.
+    /// Checks that the ring has one file, which is already an eighth of the disk.
     fn has_small_journal(&self) {
         if self.kind == Kind::Log {
             let files = std::fs::read_dir(self.data().join("journal")).unwrap();
@@ -238,7 +237,7 @@ impl<'a> User<'a> {
         }
     }
 
-    /// Whatever the disk is like.
+    /// Reopens the store, which must work even on a full disk.
     fn reopen(&mut self) {
         self.close();
         self.open();
@@ -253,7 +252,7 @@ impl<'a> User<'a> {
         &**self.store.as_ref().unwrap()
     }
 
-    /// Opens the store as the product does.
+    /// Opens the store with production options.
     fn open(&mut self) {
         let data = self.data();
         let disk = Arc::new(RealDisk::open(&data).unwrap().with_platform(self.platform));
@@ -286,7 +285,7 @@ impl<'a> User<'a> {
         self.acknowledged.remove(&partition);
     }
 
-    /// Everything acknowledged is there, and nothing else.
+    /// Checks that the store holds exactly the acknowledged batches.
     fn check(&self) {
         let known: Vec<PartitionId> = self.acknowledged.keys().copied().collect();
         assert_eq!(self.store().partitions(), known);
@@ -304,13 +303,13 @@ impl<'a> User<'a> {
     }
 }
 
-/// A copy that shares all blocks with the data directory, until one of the two is written to.
-struct Copy {
+/// A reflink copy or snapshot of the data directory.
+struct ReflinkCopy {
     path: PathBuf,
     file_system: FileSystem,
 }
 
-impl Copy {
+impl ReflinkCopy {
     fn make(user: &User<'_>, file_system: FileSystem) -> Self {
         let path = user.root.join("copy");
         match file_system {
@@ -319,7 +318,7 @@ impl Copy {
                 let mut copy = Command::new("cp");
                 copy.args(["-a", "--reflink=always"])
                     .args([&user.data(), &path]);
-                // Some files go while it copies.
+                // Ignore the exit status, because files may disappear during the copy.
                 copy.output().unwrap();
             }
             FileSystem::Btrfs | FileSystem::BtrfsQuota => {
@@ -332,8 +331,8 @@ impl Copy {
     fn remove(self) {
         match self.file_system {
             FileSystem::Ext4 | FileSystem::Tmpfs => {}
-            // Which needs a little space itself.
-            FileSystem::Xfs => eventually("the copy is removed", PATIENCE, || {
+            // Retry, because the removal itself needs a little space.
+            FileSystem::Xfs => eventually("the copy is removed", TIMEOUT, || {
                 remove_dir_all(&self.path).is_ok()
             }),
             FileSystem::Btrfs | FileSystem::BtrfsQuota => {

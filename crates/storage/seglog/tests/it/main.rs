@@ -1,4 +1,4 @@
-//! What every storage engine must do, and what only one of them does.
+//! The conformance suite for all storage engines, and engine-specific tests.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! What only the SQLite engine does.
+//! Tests specific to the SQLite engine.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use seglog::{AppendError, Health, Reader, SqliteOptions, SqliteStore, Store, Sto
 use test_support::eventually;
 
 use crate::engines::{Engine, Kind, once_unlocked};
-use crate::fixture::{Bench, KEEP, acked, blob, offset, partition, queue, texts, values};
+use crate::fixture::{KEEP, TestStore, acked, blob, offset, partition, queue, texts, values};
 
 const SQLITE: Engine = Engine {
     kind: Kind::Sqlite,
     sealed: false,
     portable: false,
 };
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn open(directory: &Path, options: SqliteOptions) -> Result<SqliteStore, StoreError> {
     once_unlocked(|| {
@@ -28,12 +28,12 @@ fn open(directory: &Path, options: SqliteOptions) -> Result<SqliteStore, StoreEr
     })
 }
 
-/// Opens the database of a closed store, to do it harm.
+/// Opens the database directly, to inspect or corrupt it.
 fn database(directory: &Path) -> Connection {
     Connection::open(directory.join(DATABASE_FILE)).unwrap()
 }
 
-/// A limit on the file stands for a full disk: SQLite reports both alike.
+/// A page limit simulates a full disk, because SQLite reports both with the same error.
 #[test]
 fn a_full_disk_refuses_and_recovers() {
     let directory = tempfile::tempdir().unwrap();
@@ -48,7 +48,7 @@ fn a_full_disk_refuses_and_recovers() {
     acked(&queue(&store, partition(1), values(&["x"])).unwrap()).unwrap();
     let mut end = 0;
     let refused = loop {
-        // Two at once: the second is refused with the first.
+        // Queue two appends. If the first fails, the second must fail too.
         let place = |base: u64| blob(50_000, 1).placed_at(offset(base), LeaderEpoch(0));
         let first = queue(&store, partition(0), place(end)).unwrap();
         let second = queue(&store, partition(0), place(end + 1));
@@ -70,20 +70,20 @@ fn a_full_disk_refuses_and_recovers() {
         queue(&store, partition(1), next.clone()).unwrap_err(),
         AppendError::Full
     );
-    // Reads go on, and so does what makes room.
+    // Reads and deletions still work.
     let held = store.read(partition(0), offset(0), usize::MAX).unwrap();
     assert_eq!(held.len() as u64, end);
     store.delete_before(partition(0), offset(end / 2)).unwrap();
-    eventually("space again", PATIENCE, || store.health() == Health::Ok);
+    eventually("space again", TIMEOUT, || store.health() == Health::Ok);
     acked(&queue(&store, partition(1), next).unwrap()).unwrap();
     let next = blob(50_000, 1).placed_at(offset(end), LeaderEpoch(0));
     acked(&queue(&store, partition(0), next).unwrap()).unwrap();
 }
 
-/// What is deleted makes room without a full disk, and a drop in the middle of it is no matter.
+/// Purging also runs when the disk is not full, and a concurrent drop does not disturb it.
 #[test]
 fn deleted_rows_go_and_their_pages_are_used_again() {
-    let mut bench = Bench::with_partition(SQLITE);
+    let mut bench = TestStore::with_partition(SQLITE);
     bench
         .store()
         .create_partitions(&[partition(1)], KEEP)
@@ -97,7 +97,7 @@ fn deleted_rows_go_and_their_pages_are_used_again() {
         .delete_before(partition(0), offset(29))
         .unwrap();
     bench.store().drop_partitions(&[partition(1)]).unwrap();
-    // The next start removes what this one did not come to.
+    // Purging resumes after a restart.
     bench.reopen();
     let watch = database(bench.path());
     let count = "SELECT count(*) FROM batches";
@@ -106,8 +106,8 @@ fn deleted_rows_go_and_their_pages_are_used_again() {
             .query_row(count, [], |row| row.get::<_, i64>(0))
             .unwrap()
     };
-    eventually("rows removed", PATIENCE, || rows() == 1);
-    let pages = |bench: &Bench| {
+    eventually("rows removed", TIMEOUT, || rows() == 1);
+    let pages = |bench: &TestStore| {
         std::fs::metadata(bench.path().join(DATABASE_FILE))
             .unwrap()
             .len()
@@ -125,10 +125,10 @@ fn deleted_rows_go_and_their_pages_are_used_again() {
     );
 }
 
-/// As after a kill: the files as they stand, with a WAL that was never copied.
+/// Simulates a killed process by copying the files with an uncheckpointed WAL.
 #[test]
 fn a_copy_of_the_files_holds_everything_acked() {
-    let bench = Bench::with_partition(SQLITE);
+    let bench = TestStore::with_partition(SQLITE);
     for seed in 0..20 {
         bench.append_batch(partition(0), blob(10_000, seed));
     }
@@ -140,15 +140,15 @@ fn a_copy_of_the_files_holds_everything_acked() {
     let store = SQLITE.open(copy.path()).unwrap();
     let held = store.read(partition(0), offset(0), usize::MAX).unwrap();
     assert_eq!(held, bench.read_all(partition(0), usize::MAX));
-    // What is served is in the database, synced, and not only in what was read back of a WAL.
+    // Startup has checkpointed the WAL, so all served data is synced in the database file.
     let wal = std::fs::metadata(copy.path().join(format!("{DATABASE_FILE}-wal")));
     assert_eq!(wal.unwrap().len(), 0);
 }
 
-/// A torn end of the WAL takes only what was never acknowledged.
+/// A truncated WAL loses only a suffix of the batches.
 #[test]
 fn a_torn_wal_loses_only_its_tail() {
-    let bench = Bench::with_partition(SQLITE);
+    let bench = TestStore::with_partition(SQLITE);
     for seed in 0..20 {
         bench.append_batch(partition(0), blob(10_000, seed));
     }
@@ -181,7 +181,7 @@ fn a_torn_wal_loses_only_its_tail() {
 
 #[test]
 fn a_missing_row_is_damage() {
-    let mut bench = Bench::with_partition(SQLITE);
+    let mut bench = TestStore::with_partition(SQLITE);
     for seed in 0..5 {
         bench.append_batch(partition(0), blob(100, seed));
     }
@@ -203,18 +203,18 @@ fn a_missing_row_is_damage() {
     assert_eq!(bench.read(partition(0), 3).unwrap().len(), 2);
 }
 
-/// Bytes that this thread has written with system calls.
+/// Returns the bytes that this thread has written with system calls.
 fn written() -> u64 {
     let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
     let count = counts.lines().find_map(|line| line.strip_prefix("wchar: "));
     count.unwrap().parse().unwrap()
 }
 
-/// After a failed sync the system may give back from its cache what the disk does not hold.
+/// After a failed sync, the page cache may hold data that is not on disk.
 #[test]
-fn a_log_that_a_crash_left_is_written_again_before_it_is_used() {
-    let bench = Bench::with_partition(SQLITE);
-    // Few pages, each of them many times.
+fn the_wal_is_rewritten_after_a_crash() {
+    let bench = TestStore::with_partition(SQLITE);
+    // Write a few pages many times each.
     for _ in 0..100 {
         bench.append(partition(0), "x");
     }
@@ -231,7 +231,7 @@ fn a_log_that_a_crash_left_is_written_again_before_it_is_used() {
 
 #[test]
 fn a_changed_partition_row_refuses_the_start() {
-    let mut bench = Bench::with_partition(SQLITE);
+    let mut bench = TestStore::with_partition(SQLITE);
     bench.append(partition(0), "x");
     bench.shut();
     database(bench.path())
@@ -284,7 +284,7 @@ fn a_directory_of_the_log_engine_is_refused() {
 
 #[test]
 fn the_log_engine_refuses_the_directory_of_this_one() {
-    let mut bench = Bench::with_partition(SQLITE);
+    let mut bench = TestStore::with_partition(SQLITE);
     bench.append(partition(0), "x");
     bench.shut();
     let log = Engine {
@@ -299,7 +299,7 @@ fn the_log_engine_refuses_the_directory_of_this_one() {
     assert!(!bench.path().join("journal").exists());
     bench.open();
     assert_eq!(bench.bounds(partition(0)), (0, 1));
-    // A file in which nothing was ever begun is no database.
+    // An empty database file does not count as a SQLite log.
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join(DATABASE_FILE), "").unwrap();
     drop(log.open(directory.path()).unwrap());
@@ -307,7 +307,7 @@ fn the_log_engine_refuses_the_directory_of_this_one() {
 
 #[test]
 fn a_newer_version_is_refused() {
-    let mut bench = Bench::with_partition(SQLITE);
+    let mut bench = TestStore::with_partition(SQLITE);
     bench.shut();
     database(bench.path())
         .execute_batch("PRAGMA user_version = 3")
@@ -320,8 +320,8 @@ fn a_newer_version_is_refused() {
 }
 
 #[test]
-fn a_page_that_makes_no_sense_is_told() {
-    let mut bench = Bench::with_partition(SQLITE);
+fn a_malformed_page_is_reported() {
+    let mut bench = TestStore::with_partition(SQLITE);
     for seed in 0..50 {
         bench.append_batch(partition(0), blob(2_000, seed));
     }
@@ -334,7 +334,7 @@ fn a_page_that_makes_no_sense_is_told() {
         let mut bytes = good.clone();
         bytes[broken * page..][..page].fill(0x55);
         std::fs::write(&path, bytes).unwrap();
-        // Refused, or every answer is either right or says that it is not there.
+        // Either the open fails, or every read returns correct data or an error.
         let Ok(store) = SQLITE.open(bench.path()) else {
             continue;
         };
@@ -350,14 +350,14 @@ fn a_page_that_makes_no_sense_is_told() {
 }
 
 #[test]
-fn a_done_that_panics_stops_the_store_and_nobody_waits() {
-    let bench = Bench::with_partition(SQLITE);
+fn a_panicking_callback_stops_the_store() {
+    let bench = TestStore::with_partition(SQLITE);
     let store = bench.store();
     let panicking = Box::new(|_| panic!("this panic is part of the test"));
     store
         .append(partition(0), values(&["x"]), panicking)
         .unwrap();
-    eventually("stopped", PATIENCE, || {
+    eventually("stopped", TIMEOUT, || {
         matches!(store.health(), Health::Failed(_))
     });
     let next = values(&["y"]).placed_at(offset(1), LeaderEpoch(0));
@@ -372,10 +372,10 @@ fn a_done_that_panics_stops_the_store_and_nobody_waits() {
     assert_eq!(texts(&bench.read(partition(0), 0).unwrap()[0]), ["x"]);
 }
 
-/// A trigger stands for a disk that fails: the statement is refused for no reason of its own.
+/// A trigger simulates a failing disk.
 #[test]
 fn a_failed_write_stops_the_store_and_reads_go_on() {
-    let mut bench = Bench::with_partition(SQLITE);
+    let mut bench = TestStore::with_partition(SQLITE);
     let batch = bench.append(partition(0), "x");
     let harm = database(bench.path());
     harm.execute_batch(
@@ -389,7 +389,7 @@ fn a_failed_write_stops_the_store_and_reads_go_on() {
             queue(bench.store(), partition(0), batch)
         })
         .collect();
-    // Nothing from the failed group on is acknowledged, whatever was queued when it failed.
+    // No append from the failed group onwards is acknowledged.
     let results = waiting
         .into_iter()
         .map(|queued| queued.and_then(|receiver| acked(&receiver)));
@@ -414,10 +414,10 @@ fn a_failed_write_stops_the_store_and_reads_go_on() {
     assert_eq!(bench.store().health(), Health::Ok);
 }
 
-/// Readers while rows are written, deleted and purged: every answer is right or out of range.
+/// While rows are written, deleted and purged, every read is correct or out of range.
 #[test]
 fn reading_while_the_start_moves() {
-    let bench = Bench::with_partition(SQLITE);
+    let bench = TestStore::with_partition(SQLITE);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for n in 0..150 {

@@ -1,8 +1,8 @@
-//! Writing past the system's cache.
+//! Direct I/O, which bypasses the page cache.
 //!
-//! A large group written through the cache is copied and looked up page by page, and its sync waits
-//! while segments are being written back. Written directly it is on its way at once, and its sync
-//! only empties the disk's own cache: the slowest seconds of a long run are a third faster.
+//! A large buffered write is copied page by page, and its sync competes with the writeback of segments. A direct write
+//! starts at once, and its sync only flushes the drive's cache. This makes the slowest seconds of a long run a third
+//! faster.
 
 use std::fs::File;
 use std::io;
@@ -14,36 +14,35 @@ use system::os::Platform;
 
 use super::shortage::with_descriptor;
 
-/// Positions, lengths and memory are multiples of this, which is enough for every disk known.
+/// The alignment of file positions, lengths and buffers. It satisfies all known disks.
 const ALIGN: usize = 4096;
-/// Bytes of one write.
+/// The maximum size of one direct write.
 const PIECE_BYTES: usize = 4 << 20;
 
-/// The way past the cache to one file.
+/// A lazily opened `O_DIRECT` handle for a file.
 #[derive(Debug, Default)]
 pub(super) struct Direct(OnceLock<Option<File>>);
 
 impl Direct {
-    /// The same file, opened for direct writes; `None` where the file system has none.
+    /// Returns the direct handle, or `None` if the file system does not support direct I/O.
     pub(super) fn file(&self, of: &File, platform: &dyn Platform) -> Option<&File> {
         let open = || with_descriptor(|| platform.open_direct(of)).ok();
         self.0.get_or_init(open).as_ref()
     }
 }
 
-/// Whether parts can be written directly at `position`: groups of the journal always, what goes to a
-/// segment by chance.
+/// Returns true if the write is aligned for direct I/O. Journal groups always are; segment writes rarely are.
 pub(super) fn fits(parts: &[&[u8]], position: u64) -> bool {
     let bytes: usize = parts.iter().map(|part| part.len()).sum();
     bytes.is_multiple_of(ALIGN) && position.is_multiple_of(ALIGN as u64)
 }
 
-/// Aligned memory, made when it is first needed and shared by all files of a disk.
+/// An aligned buffer, allocated on first use and shared by all files of a disk.
 #[derive(Debug, Default)]
 pub(super) struct Staging(Mutex<Vec<u8>>);
 
 impl Staging {
-    /// Writes all parts back to back from `position`. An error may leave any of it written.
+    /// Writes all parts back to back from `position`. An error may leave a partial write.
     pub(super) fn write(&self, file: &File, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let mut memory = self.0.lock();
         let piece = aligned_piece(&mut memory).ok_or(io::ErrorKind::OutOfMemory)?;
@@ -66,7 +65,7 @@ impl Staging {
     }
 }
 
-/// As much of `memory` as one write takes, from an aligned address on.
+/// Returns an aligned slice of `memory` that holds one write.
 fn aligned_piece(memory: &mut Vec<u8>) -> Option<&mut [u8]> {
     memory.resize(PIECE_BYTES + ALIGN, 0);
     let from = memory.as_ptr().align_offset(ALIGN);

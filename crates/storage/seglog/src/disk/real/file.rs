@@ -1,4 +1,4 @@
-//! One file of this machine.
+//! [`DiskFile`] on the local file system.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
@@ -16,7 +16,7 @@ use super::RealDisk;
 use super::direct::{self, Direct, Staging};
 use crate::DiskFile;
 
-/// Parts that one `pwritev` takes (`IOV_MAX` of Linux and macOS).
+/// The maximum number of buffers per `pwritev` (`IOV_MAX` of Linux and macOS).
 const PARTS_PER_CALL: usize = 1024;
 const PAGE_BYTES: u64 = 4096;
 
@@ -26,7 +26,7 @@ pub(super) struct RealFile {
     platform: &'static dyn Platform,
     direct: Direct,
     staging: Arc<Staging>,
-    /// The file system knows nothing of writing directly.
+    /// Set once the file system has rejected direct I/O.
     never_direct: AtomicBool,
     /// The file system does not support [`Platform::write_uncached`].
     always_caches: AtomicBool,
@@ -56,13 +56,13 @@ impl RealFile {
         Ok(())
     }
 
-    /// Drops pages that are not dirty from the system's cache, and begins to write those that are.
+    /// Evicts the clean pages of a range from the page cache, and starts writeback of the dirty ones.
     fn drop_pages(&self, from: u64, to: u64) {
         self.platform
             .evict(&self.file, from, to.saturating_sub(from));
     }
 
-    /// Writes past the cache; false where that cannot be done, with any part of it written.
+    /// Writes with direct I/O. Returns false if that is not possible, perhaps after a partial write.
     fn write_directly(&self, parts: &[&[u8]], position: u64) -> io::Result<bool> {
         if self.never_direct.load(Ordering::Relaxed) || !direct::fits(parts, position) {
             return Ok(false);
@@ -71,10 +71,10 @@ impl RealFile {
             return Ok(false);
         };
         let written = self.staging.write(file, parts, position);
-        unless_unknown(written, &self.never_direct)
+        unless_unsupported(written, &self.never_direct)
     }
 
-    /// Writes through the cache and on; false where that cannot be asked for.
+    /// Writes through the page cache without keeping the pages. Returns false if that is unsupported.
     fn write_through(&self, parts: &[&[u8]], position: u64) -> io::Result<bool> {
         if self.always_caches.load(Ordering::Relaxed) {
             return Ok(false);
@@ -83,12 +83,15 @@ impl RealFile {
         let written = Self::write_parts(parts, position, |parts, at| {
             self.platform.write_uncached(&self.file, parts, at)
         });
-        unless_unknown(written, &self.always_caches)
+        unless_unsupported(written, &self.always_caches)
     }
 }
 
-/// False, and `unknown` is noted, when the error only says that the system has no such way.
-pub(super) fn unless_unknown(written: io::Result<()>, unknown: &AtomicBool) -> io::Result<bool> {
+/// Converts an "unsupported" error to `Ok(false)`, and sets the flag so that the call is not tried again.
+pub(super) fn unless_unsupported(
+    written: io::Result<()>,
+    unknown: &AtomicBool,
+) -> io::Result<bool> {
     let Err(error) = written else {
         return Ok(true);
     };
@@ -134,19 +137,19 @@ impl DiskFile for RealFile {
     }
 
     fn begin_sending(&self, range: Range<u64>) {
-        // Linux begins to write the pages, and keeps them until that has ended. Whole ones only: the last, half-filled
-        // one is written to again.
+        // On Linux, evicting dirty pages starts their writeback. Skip the last partial page, which the next append
+        // writes again.
         let whole = |position: u64| position - position % PAGE_BYTES;
         self.drop_pages(whole(range.start), whole(range.end));
     }
 
     fn forget(&self, len: u64) {
-        // Whole pages only: the last, half-filled one is written to again.
+        // Keep the last partial page, which the next append writes again.
         self.drop_pages(0, len - len % PAGE_BYTES);
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {
-        // What is written has its blocks, and xfs wants as much free space as the whole range is long.
+        // Allocate only beyond the current length: XFS demands free space for the whole range, even where blocks exist.
         let from = self.len()?;
         let Some(more) = len.checked_sub(from).filter(|more| *more > 0) else {
             return Ok(());
@@ -178,7 +181,7 @@ impl DiskFile for RealFile {
     }
 }
 
-/// Writes all parts, however little the system takes at a time; returns how many bytes.
+/// Writes all parts, continuing after short writes. Returns the number of bytes written.
 fn write_all(
     parts: &[&[u8]],
     position: u64,
@@ -186,7 +189,7 @@ fn write_all(
 ) -> io::Result<u64> {
     let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
     let mut rest = slices.as_mut_slice();
-    // Empty parts at the front would look like a write of nothing.
+    // Skip leading empty parts, whose zero-length write would look like an error.
     IoSlice::advance_slices(&mut rest, 0);
     let mut at = position;
     while !rest.is_empty() {

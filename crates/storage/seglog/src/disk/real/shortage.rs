@@ -1,7 +1,7 @@
-//! Waiting for a file descriptor.
+//! Retries an open while file descriptors are exhausted.
 //!
-//! A node leaves the store more descriptors than it needs. Should there be none all the same, because the whole system
-//! has run out of them, the store waits: nothing is lost, and an open that failed says nothing about the disk.
+//! A node reserves enough descriptors for the store, but the whole system can still run out. That says nothing about
+//! the disk and loses no data, so the store waits instead of failing.
 
 use std::io;
 use std::thread;
@@ -9,27 +9,27 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
-/// How often it is tried again.
-const TRY_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Repeats an operation that opens something until it does not fail for want of a descriptor. Never give it a sync.
+/// Retries `open` for as long as it fails for lack of a file descriptor. `open` must not sync, because a sync must
+/// never be retried.
 pub(super) fn with_descriptor<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    let mut has_told = false;
+    let mut has_logged = false;
     loop {
         match open() {
             Err(error) if is_shortage(&error) => {
-                if !has_told {
+                if !has_logged {
                     tracing::warn!(%error, "the store waits for a file descriptor");
                 }
-                has_told = true;
-                thread::sleep(TRY_AGAIN_AFTER);
+                has_logged = true;
+                thread::sleep(RETRY_INTERVAL);
             }
             opened => return opened,
         }
     }
 }
 
-/// Of the process, or of the system.
+/// Returns true if the process or the system is out of file descriptors.
 fn is_shortage(error: &io::Error) -> bool {
     let raw = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(raw, Some(Errno::MFILE | Errno::NFILE))

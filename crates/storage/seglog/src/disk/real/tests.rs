@@ -49,10 +49,10 @@ fn streaming_moves_the_same_bytes() {
 }
 
 #[test]
-fn whole_pages_streamed_are_what_is_read_whatever_the_cache_held() {
+fn direct_writes_replace_cached_pages() {
     for (_dir, disk) in disks() {
         let file = disk.create("unfinished").unwrap();
-        // More than one write takes, in parts that begin and end anywhere.
+        // Exceed one direct write, using unaligned parts.
         let bytes: Vec<u8> = (0..(5 << 20)).map(|n: u32| (n % 251) as u8).collect();
         file.write_at(&[&vec![9; bytes.len() + 8192]], 0).unwrap();
         disk.rename("unfinished", "f").unwrap();
@@ -70,13 +70,13 @@ fn whole_pages_streamed_are_what_is_read_whatever_the_cache_held() {
 }
 
 #[test]
-fn a_way_that_the_file_system_lacks_is_not_tried_again() {
+fn an_unsupported_write_mode_is_not_tried_again() {
     let unknown = AtomicBool::new(false);
     let fails = |errno: Errno| Err(errno.into());
-    assert!(file::unless_unknown(Ok(()), &unknown).unwrap());
-    file::unless_unknown(fails(Errno::IO), &unknown).unwrap_err();
+    assert!(file::unless_unsupported(Ok(()), &unknown).unwrap());
+    file::unless_unsupported(fails(Errno::IO), &unknown).unwrap_err();
     assert!(!unknown.load(Ordering::Relaxed));
-    assert!(!file::unless_unknown(fails(Errno::INVAL), &unknown).unwrap());
+    assert!(!file::unless_unsupported(fails(Errno::INVAL), &unknown).unwrap());
     assert!(unknown.load(Ordering::Relaxed));
 }
 
@@ -103,7 +103,7 @@ fn a_lock_is_taken_once() {
 }
 
 #[test]
-fn what_is_no_directory_is_refused() {
+fn a_path_that_is_no_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (file, link, looped) = (
         dir.path().join("file"),
@@ -130,7 +130,7 @@ fn a_link_in_place_of_a_file_is_not_followed() {
 }
 
 #[test]
-fn many_files_are_synced_and_one_error_is_told() {
+fn many_files_are_synced_concurrently() {
     for (_dir, disk) in disks() {
         let files: Vec<Arc<dyn DiskFile>> = (0..9)
             .map(|n| Arc::from(disk.create(&format!("f{n}")).unwrap()))

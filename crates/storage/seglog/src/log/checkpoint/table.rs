@@ -35,7 +35,7 @@ use super::super::segment::{Extent, SegmentName};
 
 const MAGIC: &[u8; 8] = b"HARKCKPT";
 const VERSION: u16 = 1;
-/// Of a store in which compaction has rewritten segments.
+/// The version for a store with compacted segments.
 const VERSION_OF_GENERATIONS: u16 = 2;
 /// The size of a segment takes the lower 48 bits, its generation the bits above.
 const SIZE_BITS: u32 = 48;
@@ -46,7 +46,7 @@ const PARTITION_BYTES: usize = 16 + 4 + 4 + SETTINGS_BYTES + 8 + 8;
 const SEGMENT_BYTES: usize = 32;
 const CHECKSUM_BYTES: usize = 4;
 
-/// What a checkpoint says.
+/// The contents of a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in super::super) struct Table {
     pub(in super::super) generation: u64,
@@ -57,7 +57,6 @@ pub(in super::super) struct Table {
     pub(in super::super) partitions: Vec<PartitionRow>,
 }
 
-/// One partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in super::super) struct PartitionRow {
     pub(in super::super) id: PartitionId,
@@ -67,7 +66,7 @@ pub(in super::super) struct PartitionRow {
     pub(in super::super) segments: Vec<SegmentRow>,
 }
 
-/// One segment and its durable end.
+/// A segment and its durable extent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) struct SegmentRow {
     pub(in super::super) base: Offset,
@@ -76,7 +75,7 @@ pub(in super::super) struct SegmentRow {
 }
 
 impl Table {
-    /// Of a store in which nothing has happened yet.
+    /// Returns the checkpoint of a new, empty store.
     pub(in super::super) const fn fresh(journal: u64) -> Self {
         Self {
             generation: 0,
@@ -111,7 +110,7 @@ impl Table {
         out
     }
 
-    /// Reads and checks the checkpoint in the file `name`.
+    /// Decodes and verifies a checkpoint. `name` is its file name, for errors.
     pub(in super::super) fn decode(bytes: &[u8], name: &str) -> Result<Self, StoreError> {
         let damaged = || StoreError::Damaged(format!("{name} is not what was written"));
         let (content, checksum) = bytes
@@ -159,7 +158,7 @@ impl Table {
 }
 
 impl Table {
-    /// The oldest that can say all of it.
+    /// Returns the oldest format version that can represent this checkpoint.
     fn version(&self) -> u16 {
         let segments = self.partitions.iter().flat_map(|row| &row.segments);
         match segments.map(|segment| segment.generation).max() {
@@ -239,7 +238,7 @@ impl SegmentRow {
     }
 }
 
-/// There are limits far below 2³² on both things counted.
+/// Converts a count of partitions or segments, which is always far below 2³².
 fn count(items: usize) -> u32 {
     u32::try_from(items).unwrap_or(u32::MAX)
 }
@@ -310,7 +309,7 @@ mod tests {
         let bytes = table.encode();
         assert_eq!(bytes[8..10], [0, 2]);
         assert_eq!(Table::decode(&bytes, "c").unwrap(), table);
-        // As the first release with them wrote it.
+        // The encoding must match that of the first release with compaction.
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, VERSION_2);
     }

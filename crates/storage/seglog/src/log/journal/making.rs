@@ -1,4 +1,4 @@
-//! Makes the next journal file while the current one fills: no commit waits for its zeros.
+//! Preallocates the next journal file in the background, so that commits do not wait for it to be zero-filled.
 
 use std::io;
 
@@ -7,34 +7,34 @@ use crate::{Disk, DiskFile, Progress};
 use super::super::Log;
 use super::super::group::GROUP_ALIGN;
 use super::super::poison::Failure;
-use super::super::queue::Refused;
+use super::super::queue::RejectScope;
 use super::{JOURNAL_DIR, RingFile, path};
 
-/// A file that is not full of zeros yet.
+/// The temporary name of a file that is being zero-filled.
 const UNFINISHED: &str = "journal/unfinished";
 
-/// Pieces of a file, each synced, so that the journal's own sync never waits for much of it.
+/// A file is written and synced in this many pieces, so that it never delays the journal's sync for long.
 const PIECES: u64 = 32;
 
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 
-/// The file under way.
-pub(in super::super) struct Making {
+/// A journal file that is being zero-filled.
+pub(in super::super) struct Preallocation {
     number: u32,
     file: Box<dyn DiskFile>,
     written: u64,
 }
 
-/// How a file goes on.
-enum Next {
-    Piece(Making),
-    /// It is full of zeros, and its name is durable.
+/// The state of the file after one piece.
+enum PreallocationStep {
+    Piece(Preallocation),
+    /// The file is zero-filled, and its name is durable.
     Done(RingFile),
 }
 
 impl Log {
-    /// Writes one more piece of the next journal file, if the ring needs one. `Blocked` when the disk has no room for
-    /// it: then the files that there are come free sooner or later.
+    /// Writes one piece of the next journal file, if the ring needs one. Returns `Blocked` if the disk is full; commits
+    /// then wait for a checkpoint to free an existing file.
     pub fn make_journal_step(&self) -> Progress {
         let mut making = self.making.lock();
         if self.poison.is_set() {
@@ -42,24 +42,24 @@ impl Log {
         }
         let bytes = self.options.journal_file_bytes;
         let next = if let Some(begun) = making.take() {
-            begun.go_on(&*self.disk, bytes)
+            begun.write_piece(&*self.disk, bytes)
         } else {
             let missing = self.journal.lock().missing(self.covered());
             let Some(number) = missing else {
                 return Progress::Idle;
             };
-            Making::begin(&*self.disk, number, bytes)
+            Preallocation::begin(&*self.disk, number, bytes)
         };
         match next {
-            Ok(Next::Piece(begun)) => *making = Some(begun),
-            Ok(Next::Done(made)) => {
+            Ok(PreallocationStep::Piece(begun)) => *making = Some(begun),
+            Ok(PreallocationStep::Done(made)) => {
                 self.journal.lock().add(made);
                 self.wakes.commit.notify();
             }
             Err(Failure::Full) => {
                 let journal = self.journal.lock();
                 return match journal.file_count() {
-                    0 => self.enter_full_between_groups(&journal, Refused::All),
+                    0 => self.enter_full_between_groups(&journal, RejectScope::All),
                     _ => Progress::Blocked,
                 };
             }
@@ -69,8 +69,8 @@ impl Log {
     }
 }
 
-impl Making {
-    fn begin(disk: &dyn Disk, number: u32, bytes: u64) -> Result<Next, Failure> {
+impl Preallocation {
+    fn begin(disk: &dyn Disk, number: u32, bytes: u64) -> Result<PreallocationStep, Failure> {
         remove_unfinished(disk).map_err(|error| failed(&error))?;
         let file = disk.create(UNFINISHED).map_err(|error| failed(&error))?;
         file.expect_rewrites();
@@ -80,13 +80,13 @@ impl Making {
             written: 0,
         };
         match begun.file.reserve(bytes) {
-            Ok(()) => Ok(Next::Piece(begun)),
+            Ok(()) => Ok(PreallocationStep::Piece(begun)),
             Err(error) => begun.give_up(disk, &error),
         }
     }
 
-    /// The name comes last, so a file that has it is whole.
-    fn go_on(mut self, disk: &dyn Disk, bytes: u64) -> Result<Next, Failure> {
+    /// Writes one piece. The rename comes last, so a file with its final name is always complete.
+    fn write_piece(mut self, disk: &dyn Disk, bytes: u64) -> Result<PreallocationStep, Failure> {
         let fatal = |error: io::Error| Failure::fatal("cannot make a journal file", error);
         let piece = (bytes / PIECES).next_multiple_of(GROUP_ALIGN);
         let piece = piece.min(bytes - self.written);
@@ -96,19 +96,19 @@ impl Making {
         self.file.sync_data().map_err(fatal)?;
         self.written += piece;
         if self.written < bytes {
-            return Ok(Next::Piece(self));
+            return Ok(PreallocationStep::Piece(self));
         }
         disk.rename(UNFINISHED, &path(self.number)).map_err(fatal)?;
         disk.sync_dir(JOURNAL_DIR).map_err(fatal)?;
-        Ok(Next::Done(RingFile {
+        Ok(PreallocationStep::Done(RingFile {
             number: self.number,
             file: self.file,
             last: 0,
         }))
     }
 
-    fn give_up(self, disk: &dyn Disk, error: &io::Error) -> Result<Next, Failure> {
-        // An open file keeps its space.
+    fn give_up(self, disk: &dyn Disk, error: &io::Error) -> Result<PreallocationStep, Failure> {
+        // Close the file first, or its space would not be freed.
         drop(self.file);
         remove_unfinished(disk)
             .map_err(|error| Failure::fatal("cannot make a journal file", error))?;
@@ -116,7 +116,7 @@ impl Making {
     }
 }
 
-/// Gives back the space of a file that was never finished.
+/// Removes a partly filled journal file.
 pub(in super::super) fn remove_unfinished(disk: &dyn Disk) -> io::Result<()> {
     disk.remove(UNFINISHED)
 }

@@ -1,4 +1,4 @@
-//! Some of the stored batches, for a start that has to find out with which keys they were encrypted.
+//! Samples stored batches, so that startup can determine their encryption keys when `KEY_CHECK` is missing.
 
 use std::io;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use super::super::stored::check;
 use super::io_error;
 use super::tail::Tail;
 
-/// Shows the first batch of each segment, those that only the journal has, and the last one of each partition, until
-/// the visitor has seen enough. What is damaged is left out.
+/// Visits the first batch of each segment, all batches in the journal, and the last batch of each partition, until the
+/// visitor returns false. Corrupt batches are skipped.
 pub(super) fn show(
     disk: &Arc<dyn Disk>,
     table: &Table,
@@ -78,7 +78,7 @@ fn segment(partition: PartitionId, row: &SegmentRow) -> Arc<Segment> {
     Arc::new(segment.of_generation(row.generation))
 }
 
-/// The frame that holds `offset`, or the next sound one; looked for from a position on.
+/// Scans from `position` for the frame that holds `offset`, or the next one with a valid header.
 fn frame_from(
     files: &Files,
     segment: &Arc<Segment>,

@@ -1,9 +1,8 @@
-//! Finding the journal's end, and telling a torn tail from damage.
+//! Finds the end of the journal, and distinguishes a torn write from corruption.
 //!
-//! Groups are strictly serial: a group is only written once the one before it is durable. So where
-//! the chain of sequence numbers breaks, either nothing with a higher number exists anywhere, and
-//! what is there is a torn write that nobody was told of; or something does, and then the group
-//! that is missing was durable once, and this is damage.
+//! A group is written only after its predecessor is durable. So if the chain of sequence numbers breaks and no higher
+//! number exists, the break is a torn write that was never acknowledged. If a higher number exists, the missing group
+//! was once durable and is now corrupt.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,23 +20,23 @@ use super::super::journal;
 use super::super::stored::check;
 use super::{Group, io_error, read_exact};
 
-/// Pages looked at with one read when searching.
+/// The size of one read when searching for group headers.
 const SEARCH_BYTES: u64 = 1 << 20;
 
 /// The groups that the checkpoint does not cover.
 pub(super) struct Tail {
     /// Oldest first, without gaps.
     pub(super) groups: Vec<GroupHead>,
-    /// One more than the last of them.
+    /// The sequence number after the last group.
     pub(super) next_sequence: u64,
-    /// Partitions that one of them drops.
+    /// The partitions that these groups drop.
     pub(super) dropped: BTreeSet<PartitionId>,
     journal: u64,
     /// Number and length of every journal file.
     files: Vec<(u32, u64)>,
 }
 
-/// The journal files while they are looked through.
+/// The open journal files during the scan.
 struct Search<'a> {
     journal: u64,
     files: Vec<SearchFile>,
@@ -48,12 +47,12 @@ struct SearchFile {
     number: u32,
     file: Box<dyn DiskFile>,
     length: u64,
-    /// The group at its beginning, if it is sound.
+    /// The file's first group, if it is valid.
     first: Option<GroupHead>,
 }
 
-/// A group whose header and table are sound.
-struct Sound {
+/// A group with a valid header and table.
+struct ValidGroup {
     head: GroupHead,
     dropped: Vec<PartitionId>,
 }
@@ -71,7 +70,7 @@ fn failed(error: io::Error) -> StoreError {
 }
 
 impl Tail {
-    /// Looks the journal through and changes nothing.
+    /// Scans the journal without modifying it.
     pub(super) fn find(
         disk: &dyn Disk,
         table: &Table,
@@ -108,7 +107,6 @@ impl Tail {
         Ok(tail)
     }
 
-    /// Reads a whole group.
     pub(super) fn read(&self, disk: &dyn Disk, head: &GroupHead) -> Result<Group, StoreError> {
         let place = head.place;
         let file = disk.open(&journal::path(place.file)).map_err(failed)?;
@@ -132,11 +130,10 @@ impl Tail {
         })
     }
 
-    /// Makes the last group durable, for a start that cannot write a checkpoint: where a sync had
-    /// failed, the system may give back what the disk does not hold, and readers must not see that.
-    /// Those before it were synced before it was written. The bytes are the same, so a crash in the
-    /// middle harms nothing.
-    pub(super) fn write_last_again(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+    /// Rewrites and syncs the last group. After a failed sync it may exist only in the page cache, and readers must not
+    /// see data that is not durable. Earlier groups were synced before it was written. The bytes do not change, so a
+    /// crash during the rewrite is harmless.
+    pub(super) fn rewrite_last_group(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let Some(last) = self.groups.last() else {
             return Ok(());
         };
@@ -150,7 +147,7 @@ impl Tail {
         file.sync_data().map_err(failed)
     }
 
-    /// Files of the ring that have the right size.
+    /// Returns the numbers of the files that have the configured size.
     pub(super) fn reusable(&self, file_bytes: u64) -> Vec<u32> {
         let right = self
             .files
@@ -159,7 +156,7 @@ impl Tail {
         right.map(|(number, _)| *number).collect()
     }
 
-    /// Removes the others, once nothing in them is needed.
+    /// Removes the files of any other size. Call this only after a checkpoint covers them.
     pub(super) fn remove_unusable(&self, disk: &dyn Disk, file_bytes: u64) -> io::Result<()> {
         let wrong = self
             .files
@@ -170,21 +167,21 @@ impl Tail {
             .try_for_each(|path| disk.remove(&path))
     }
 
-    /// The last group may be torn behind a sound table: its sync had perhaps not returned.
+    /// Discards the last group if its frames are corrupt, because its sync may never have completed.
     fn drop_torn(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         let Some(last) = self.groups.last().copied() else {
             return Ok(());
         };
         let group = self.read(disk, &last)?;
-        if !frames_are_sound(&last, &group) {
+        if !frames_are_valid(&last, &group) {
             self.groups.pop();
-            // The number stays used; what is torn must never be taken for a group that counts.
+            // Its sequence number stays used, so that the torn group is never mistaken for a valid one.
         }
         Ok(())
     }
 }
 
-fn frames_are_sound(head: &GroupHead, group: &Group) -> bool {
+fn frames_are_valid(head: &GroupHead, group: &Group) -> bool {
     let mut at = usize::try_from(head.table_end()).unwrap_or(usize::MAX);
     group.entries.iter().all(|entry| {
         let EntryChange::Append(header) = entry.change else {
@@ -218,8 +215,8 @@ impl<'a> Search<'a> {
         Ok(search)
     }
 
-    /// The group with this sequence number: at `place`, or at the beginning of another file.
-    fn next(&self, place: JournalPosition, sequence: u64) -> io::Result<Option<Sound>> {
+    /// Finds the group with this sequence number, at `place` or at the start of another file.
+    fn next(&self, place: JournalPosition, sequence: u64) -> io::Result<Option<ValidGroup>> {
         let here = self.files.iter().find(|file| file.number == place.file);
         if let Some(file) = here
             && let Some(group) = self.group(file, u64::from(place.position))?
@@ -234,10 +231,10 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// A group with a number above `sequence`, wherever it is. The chain ended at `end`.
+    /// Searches all files for a group with a number above `sequence`. The chain ended at `end`.
     ///
-    /// A file is filled from its beginning, so one that begins with an older group holds nothing
-    /// newer, except the file in which the chain ended.
+    /// Files are filled from the start, so a file that begins with an older group has no newer ones, unless the chain
+    /// ended in that file.
     fn later(&self, end: JournalPosition, sequence: u64) -> io::Result<Option<GroupHead>> {
         for file in &self.files {
             let from = match file.first {
@@ -265,7 +262,7 @@ impl<'a> Search<'a> {
             let window = read_exact(&*file.file, window_at, bytes)?;
             for (page, bytes) in (0..).zip(window.chunks(GROUP_ALIGN as usize)) {
                 let position = window_at + page * GROUP_ALIGN;
-                // Most pages are no header: decided without another read.
+                // Most pages are not headers, and are ruled out without another read.
                 let Some(head) = self.peek(file, position, bytes) else {
                     continue;
                 };
@@ -286,8 +283,8 @@ impl<'a> Search<'a> {
         GroupHead::peek(bytes, self.journal, place, file.length)
     }
 
-    /// The group at `position`, if its header and table are sound.
-    fn group(&self, file: &SearchFile, position: u64) -> io::Result<Option<Sound>> {
+    /// Reads the group at `position`, if its header and table are valid.
+    fn group(&self, file: &SearchFile, position: u64) -> io::Result<Option<ValidGroup>> {
         if position + GROUP_HEADER_BYTES as u64 > file.length {
             return Ok(None);
         }
@@ -302,7 +299,7 @@ impl<'a> Search<'a> {
         let drops = entries
             .iter()
             .filter(|entry| entry.change == EntryChange::Drop);
-        Ok(Some(Sound {
+        Ok(Some(ValidGroup {
             head,
             dropped: drops.map(|entry| entry.partition).collect(),
         }))

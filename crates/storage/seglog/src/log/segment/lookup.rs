@@ -1,4 +1,4 @@
-//! Finds batches of a segment by offset and time: its index, and where the last reader stopped.
+//! Finds batches in a segment by offset and time, using the index and the read hint.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::super::scan::Scan;
 use super::{Extent, Segment, SegmentState};
 
 impl Segment {
-    /// Where to begin looking for the batch that holds `offset`, and whether it begins there.
+    /// Returns the position from which to scan for `offset`, and whether the batch starts exactly there.
     pub(in super::super) fn locate(
         self: &Arc<Self>,
         files: &Files,
@@ -34,14 +34,14 @@ impl Segment {
         }
     }
 
-    /// What the segment holds before `end`; `None` when no batch begins or ends there.
+    /// Returns the segment's extent if truncated at `end`, or `None` if `end` is not a batch boundary.
     pub(in super::super) fn extent_before(
         self: &Arc<Self>,
         files: &Files,
         end: Offset,
     ) -> io::Result<Option<Extent>> {
         self.load_index(files)?;
-        let (mut position, mut max_timestamp) = self.state.lock().index.line_before(end);
+        let (mut position, mut max_timestamp) = self.state.lock().index.entry_before(end);
         let mut scan = self.scan(files, Scan::HEADERS)?;
         let mut next = self.base;
         while let Some((at, header)) = scan.next_from(position)?
@@ -63,7 +63,7 @@ impl Segment {
         }))
     }
 
-    /// Where to begin looking for the first batch that reaches `timestamp`.
+    /// Returns the position from which to scan for the first batch with a timestamp of at least `timestamp`.
     pub(in super::super) fn locate_time(
         self: &Arc<Self>,
         files: &Files,
@@ -78,7 +78,7 @@ impl Segment {
             .unwrap_or(FIRST_BATCH))
     }
 
-    /// Where the last read ended, if that was not behind `offset`.
+    /// Returns the read hint if it is at or before `offset`.
     pub(in super::super) fn hint_before(&self, offset: Offset) -> Option<(Offset, u64)> {
         let hint = self.state.lock().hint;
         hint.filter(|(end, _)| *end <= offset)
@@ -88,8 +88,8 @@ impl Segment {
         self.state.lock().hint = Some((offset, position));
     }
 
-    /// Forgets what index and hint said if that came from a file: it may have been a stale one.
-    /// False when there was nothing to forget.
+    /// Discards the index and its file if the index was loaded from that file, which may be stale. Returns true if it
+    /// did.
     pub(in super::super) fn distrust_index(&self, disk: &dyn Disk) -> io::Result<bool> {
         let distrusted = {
             let mut state = self.state.lock();
@@ -105,24 +105,24 @@ impl Segment {
         Ok(distrusted)
     }
 
-    /// Gives the index back to memory; it is loaded again when it is needed.
+    /// Frees the in-memory index. It is reloaded on demand.
     pub(in super::super) fn unload_index(&self) {
         self.state.lock().forget_index();
     }
 
-    /// The index as a file, if all of it is known.
+    /// Encodes the index, unless it is only partly loaded.
     pub(in super::super) fn encode_index(&self) -> Option<Vec<u8>> {
         let state = self.state.lock();
         state.index.is_complete().then(|| state.index.encode())
     }
 
-    /// Whether this run of the log has added to the segment.
+    /// Returns true if batches were appended since the segment was opened or its index was unloaded.
     pub(in super::super) fn has_grown(&self) -> bool {
         let state = self.state.lock();
         state.index.known_from() < state.extent.bytes
     }
 
-    /// Completes the index, from its file or from the segment itself.
+    /// Loads the missing part of the index, from its file or by scanning the segment.
     pub(in super::super) fn load_index(self: &Arc<Self>, files: &Files) -> io::Result<()> {
         let _one_loads = self.loading.lock();
         let known_from = {
@@ -141,7 +141,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The index file, or `None` when it is missing or damaged.
+    /// Reads the index file. Returns `None` if it is missing or corrupt.
     fn read_index(&self, files: &Files, segment_bytes: u64) -> Option<Index> {
         let file = files.open_path(&self.index_path()).ok()?;
         let bytes = file
@@ -153,7 +153,7 @@ impl Segment {
         Index::decode(&buffer).filter(|index| index.last_position() < segment_bytes)
     }
 
-    /// Adds what a cut-off or missing index file lacks, by going over the segment.
+    /// Extends a partial or missing index up to position `until` by scanning the segment.
     fn rest_of_index(
         self: &Arc<Self>,
         files: &Files,

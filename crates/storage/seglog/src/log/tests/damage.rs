@@ -1,15 +1,15 @@
-//! Damage below the durable end, and indexes that lie.
+//! Corruption of durable data, and wrong indexes.
 
 use super::*;
 
 #[test]
-fn damage_in_a_segment_is_told_and_all_else_is_served() {
+fn damage_in_a_segment_is_reported_and_the_rest_is_served() {
     let rig = Rig::new();
     // Seven batches of 500 bytes and their headers make a segment of 4 KiB.
     rig.append(0..20, 500);
     rig.flush_and_save();
     let path = rig.file("0000.segment");
-    // In the stored header of the third batch, in its own header, in its records.
+    // Corrupt the third batch's stored header, batch header and records in turn.
     let third = 64 + 2 * (32 + batch(0, 500).header().size as u64);
     for byte in [
         third,
@@ -19,13 +19,13 @@ fn damage_in_a_segment_is_told_and_all_else_is_served() {
         third + 32 + 300,
     ] {
         rig.flip(&path, byte);
-        let told = ReadError::Damaged {
+        let expected = ReadError::Damaged {
             at: offset(2),
             resume_at: offset(3),
         };
         assert_eq!(
             rig.log.read(partition(0), offset(2), 100),
-            Err(told),
+            Err(expected),
             "byte {byte}"
         );
         let before = rig.log.read(partition(0), offset(0), 9000).unwrap();
@@ -107,29 +107,29 @@ fn a_lost_newest_segment_costs_its_own_records_only() {
         rig.flush_and_save();
         assert_eq!(rig.log.health(), Health::Ok);
         let rig = rig.crash(Crash::LoseAll);
-        let told = ReadError::Damaged {
+        let expected = ReadError::Damaged {
             at: offset(8),
             resume_at: offset(9),
         };
-        assert_eq!(rig.log.read(partition(0), offset(8), 100), Err(told));
+        assert_eq!(rig.log.read(partition(0), offset(8), 100), Err(expected));
         rig.check_records(9..14, 500);
     }
 }
 
 #[test]
-fn lost_headers_files_and_ends_are_put_back_where_they_were() {
+fn corrupt_missing_and_truncated_segments_are_restored() {
     let rig = Rig::new();
     rig.append(0..20, 500);
     rig.flush_and_save();
     let files = rig.disk.files().into_iter().map(|(path, _)| path);
     let segments: Vec<String> = files.filter(|path| path.ends_with(".segment")).collect();
-    // Each has six.
+    // Each segment holds six batches.
     let [first, second] = &segments[..2] else {
         panic!("{segments:?}")
     };
     let whole = [first, second].map(|path| contents(&rig.disk, path));
     let stored = 32 + batch(0, 500).header().size as u64;
-    // Two batches whose headers are gone.
+    // Corrupt the stored headers of two adjacent batches.
     rig.flip(first, 64 + 2 * stored);
     rig.flip(first, 64 + 3 * stored);
     let lost = rig.log.damage_around(partition(0), offset(3)).unwrap();
@@ -139,7 +139,7 @@ fn lost_headers_files_and_ends_are_put_back_where_they_were() {
     assert!(matches!(wrong, Err(StoreError::Invalid(_))), "{wrong:?}");
     restore(&rig, 2..4);
     rig.check_records(0..20, 500);
-    // A whole file, and the end of another one.
+    // Remove one segment file and truncate another.
     rig.disk.remove(first).unwrap();
     let file = rig.disk.open(second).unwrap();
     file.set_len(64 + 4 * stored).unwrap();
@@ -148,7 +148,7 @@ fn lost_headers_files_and_ends_are_put_back_where_they_were() {
         let read = rig.log.read(partition(0), offset(at), 100);
         assert!(matches!(read, Err(ReadError::Damaged { .. })), "{read:?}");
     }
-    // As much at a time as fits into a message.
+    // Restore in several calls, as size-limited responses from a replica would.
     restore(&rig, 0..3);
     restore(&rig, 3..6);
     restore(&rig, 10..12);
@@ -172,7 +172,7 @@ fn contents(disk: &SimDisk, path: &str) -> Vec<u8> {
 }
 
 #[test]
-fn without_key_check_the_journal_tells_that_records_are_encrypted() {
+fn without_key_check_encryption_is_detected_from_the_journal() {
     let key = || {
         Some(Arc::new(
             Sealer::from_text(&format!("1:{:064x}", 5)).unwrap(),

@@ -40,14 +40,14 @@ fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
         rig.log.flush_step();
     }
     assert_eq!(rig.acked(), []);
-    // The caller rolled back to what it was told is there.
+    // The caller resumes from the durable end offset.
     rig.append(end..end + 3, 3000);
     let rig = rig.crash(Crash::LoseAll);
     rig.check_sizes(0..end + 3);
 }
 
 #[test]
-fn a_start_on_a_full_disk_serves_what_is_there() {
+fn startup_on_a_full_disk_serves_existing_records() {
     let rig = Rig::new();
     rig.append(0..9, 2000);
     let disk = rig.disk.crash(Crash::LoseAll, 1);
@@ -55,7 +55,7 @@ fn a_start_on_a_full_disk_serves_what_is_there() {
     let rig = Rig::on(disk);
     assert_eq!(rig.log.health(), Health::Full);
     rig.check_records(0..9, 2000);
-    // Partitions come and go before any checkpoint covers what was found.
+    // Create and drop partitions before any checkpoint covers the recovered groups.
     rig.log
         .create_partitions(&[partition(1), partition(2)], settings(4096))
         .unwrap();
@@ -117,7 +117,7 @@ fn a_failed_segment_sync_ends_the_log_too() {
 }
 
 #[test]
-fn a_done_that_panics_ends_the_log_and_nobody_waits() {
+fn a_panicking_callback_poisons_the_log() {
     let store = LogStore::open(Arc::new(SimDisk::new(1)), options(), None).unwrap();
     store
         .create_partitions(&[partition(0)], settings(4096))
@@ -136,7 +136,7 @@ fn a_done_that_panics_ends_the_log_and_nobody_waits() {
 }
 
 #[test]
-fn a_full_disk_does_not_stop_what_makes_room() {
+fn a_full_disk_allows_changes_that_free_space() {
     let rig = Rig::new();
     rig.log
         .create_partitions(&[partition(1)], settings(4096))
@@ -166,7 +166,7 @@ fn a_full_disk_does_not_stop_what_makes_room() {
     assert_eq!(bounds.start, offset(1));
     rig.log.drop_partitions(&[partition(1)]).unwrap();
     for _ in 0..5 {
-        rig.log.make_way();
+        rig.log.run_background_steps();
     }
     assert_eq!(rig.log.health(), Health::Ok, "a topic less, and no room");
     let end = rig.end();
@@ -180,7 +180,7 @@ fn a_full_disk_does_not_stop_what_makes_room() {
 fn the_reserve_outlasts_restarts_on_a_disk_that_others_fill() {
     let options = || LogOptions {
         reserve_bytes: 16 * 4096,
-        // Each start on the full disk adds a group to the current file.
+        // Each restart on the full disk adds a group to the current file.
         journal_file_bytes: 1 << 20,
         ..options()
     };
@@ -219,7 +219,7 @@ fn the_reserve_is_kept_for_checkpoints() {
     rig.flush_and_save();
     rig.append(3..6, 500);
     assert!(reserved(&rig));
-    // Flushing does not take it.
+    // Flushing does not use the reserve.
     rig.disk.set_capacity(Some(rig.disk.used()));
     while rig.log.health() == Health::Ok {
         let end = rig.end();
@@ -230,7 +230,7 @@ fn the_reserve_is_kept_for_checkpoints() {
     rig.disk.set_capacity(None);
     rig.log.flush_step();
     assert_eq!(rig.log.health(), Health::Ok);
-    // A checkpoint does; then appends wait until there is another.
+    // A checkpoint uses the reserve. Appends are then rejected until it is recreated.
     let end = rig.end();
     rig.append(end..end + 1, 500);
     rig.log.flush_step();
@@ -267,7 +267,7 @@ fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
         let end = log.bounds(partition(0)).unwrap().end;
         end == offset(20) && !log.journal.lock().is_unmarked() && log.unflushed().is_none()
     });
-    // Too little for the checkpoint that retention asks for.
+    // Leave no space for the checkpoint that retention triggers.
     disk.set_capacity(Some(disk.used()));
     store.retain(&BTreeMap::new()).unwrap();
     test_support::eventually("it is full", soon, || store.health() == Health::Full);
@@ -276,7 +276,7 @@ fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
 }
 
 #[test]
-fn a_change_lost_behind_a_panic_is_told() {
+fn a_change_queued_behind_a_panicking_callback_fails() {
     let rig = Rig::new();
     let done: Done = Box::new(|_| panic!("a caller's mistake"));
     rig.log.append(partition(0), batch(0, 10), done).unwrap();
@@ -289,7 +289,7 @@ fn a_change_lost_behind_a_panic_is_told() {
     assert!(matches!(ticket.result(), Some(Err(StoreError::Stopped(_)))));
 }
 
-/// Batches of which the first stays, for the same offsets.
+/// Returns compacted batches for `offsets`: the first batch, then a gap.
 fn compacted(offsets: &std::ops::Range<Offset>, bytes: usize) -> Vec<Result<Batch, ReadError>> {
     let first = batch(offsets.start.get(), bytes);
     let gap = Gap {
@@ -303,7 +303,7 @@ fn compacted(offsets: &std::ops::Range<Offset>, bytes: usize) -> Vec<Result<Batc
         .collect()
 }
 
-/// A log that has filled its disk itself.
+/// Returns a log that has filled its disk with records.
 fn filled() -> Rig {
     let options = LogOptions {
         reserve_bytes: 32 * 1024,
@@ -320,9 +320,9 @@ fn filled() -> Rig {
         let end = rig.end();
         rig.queue(0, end, 500).unwrap();
         rig.log.commit_step();
-        // Space that the journal gives back is used too.
+        // Also use up the space that shrinking the journal frees.
         for _ in 0..5 {
-            rig.log.make_way();
+            rig.log.run_background_steps();
         }
         rig.acked();
     }
@@ -347,7 +347,7 @@ fn compaction_makes_room_on_a_full_disk() {
     let segments = segments.filter(|(path, _)| path.ends_with(".segment"));
     assert_eq!(segments.count(), parts.len(), "the newest one too");
     for _ in 0..5 {
-        rig.log.make_way();
+        rig.log.run_background_steps();
     }
     assert_eq!(rig.log.health(), Health::Ok);
     rig.append(end..end + 1, 500);
@@ -361,7 +361,7 @@ fn compaction_makes_room_on_a_full_disk() {
 }
 
 #[test]
-fn what_does_not_fit_into_the_reserve_changes_nothing() {
+fn a_compaction_larger_than_the_reserve_changes_nothing() {
     let rig = filled();
     let parts = rig.log.finished(partition(0)).unwrap();
     let offsets = parts[0].offsets.start..parts[1].offsets.end;
@@ -378,21 +378,21 @@ fn what_does_not_fit_into_the_reserve_changes_nothing() {
         assert!(matches!(replaced, Err(StoreError::Full)), "{replaced:?}");
         assert_eq!(files(), before);
     }
-    // The reserve is whole again.
+    // The reserve was restored, so the drop succeeds.
     rig.log.drop_partitions(&[partition(0)]).unwrap();
     for _ in 0..5 {
-        rig.log.make_way();
+        rig.log.run_background_steps();
     }
     assert_eq!(rig.log.health(), Health::Ok);
 }
 
-/// A log whose journal has three files on a disk that can hold more of them.
+/// Returns a log with three journal files on an unlimited disk.
 fn with_whole_ring() -> Rig {
     let rig = Rig::new();
     for base in 0..60 {
         rig.queue(0, base, 3000).unwrap();
         while rig.commit() == Progress::Blocked {
-            assert_eq!(rig.log.make_way(), Progress::Worked);
+            assert_eq!(rig.log.run_background_steps(), Progress::Worked);
         }
     }
     rig.acked();
@@ -402,9 +402,9 @@ fn with_whole_ring() -> Rig {
 }
 
 #[test]
-fn the_journal_gives_back_what_a_small_disk_needs() {
+fn the_journal_shrinks_on_a_small_disk() {
     let rig = with_whole_ring();
-    // Two files are an eighth of this.
+    // Two journal files are an eighth of this capacity.
     rig.disk
         .set_capacity(Some(rig.disk.used() + 14 * 32 * 1024));
     for files in [2, 1, 1] {
@@ -417,7 +417,7 @@ fn the_journal_gives_back_what_a_small_disk_needs() {
     let end = rig.end();
     let rig = rig.crash(Crash::Reordered);
     assert_eq!(rig.end(), end);
-    // It goes around one file for as long as the disk is small, and grows again on a large one.
+    // The ring reuses a single file while the disk is small, and grows again when it is large.
     let room = 5 * 32 * 1024;
     rig.disk.set_capacity(Some(rig.disk.used() + room));
     rig.append(end..end + 40, 3000);
@@ -432,11 +432,11 @@ fn a_full_disk_gets_space_from_the_journal() {
     let rig = with_whole_ring();
     rig.disk.set_capacity(Some(rig.disk.used()));
     let end = rig.end();
-    // Two files of the journal hold as many records, less the reserve and the rest of a segment.
+    // The two freed journal files hold about 15 records, after the reserve and a partial segment.
     for _ in 0..100 {
         let _refused_for_a_moment = rig.queue(0, rig.end(), 3000);
         rig.log.commit_step();
-        rig.log.make_way();
+        rig.log.run_background_steps();
     }
     assert!(rig.end() >= end + 15, "{} records", rig.end() - end);
     assert_eq!(rig.log.stats().journal_files, 1);

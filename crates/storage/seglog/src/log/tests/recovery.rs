@@ -1,4 +1,4 @@
-//! What a start makes of journals and checkpoints.
+//! Recovery from journals and checkpoints.
 
 use super::*;
 
@@ -50,7 +50,7 @@ fn a_clean_end_leaves_nothing_to_replay() {
     rig.check_records(0..33, 500);
 }
 
-/// The journal with two groups: its path, and where the second begins.
+/// Returns a log with two appended groups, the journal's path, and the position of the second group.
 fn two_groups(marked: bool) -> (Rig, String, u64) {
     let rig = Rig::new();
     rig.append(0..2, 3000);
@@ -98,22 +98,22 @@ fn a_bad_table_below_the_durable_end_refuses_the_start_and_changes_nothing() {
             .iter()
             .map(|(path, _)| disk.contents(path))
             .collect();
-        // The lock file is the only thing that may have come.
+        // The failed startup may have added only the lock file.
         assert!(before.iter().all(|contents| after.contains(contents)));
     }
 }
 
 #[test]
-fn a_bad_frame_below_the_durable_end_is_told_to_readers_only() {
+fn a_corrupt_durable_frame_fails_reads_but_not_startup() {
     let (rig, path, second) = two_groups(true);
     rig.flip(&path, second - 4096 + 2000);
     let rig = rig.crash(Crash::KeepAll);
     assert_eq!(rig.end(), 2);
-    let told = ReadError::Damaged {
+    let expected = ReadError::Damaged {
         at: offset(0),
         resume_at: offset(1),
     };
-    assert_eq!(rig.log.read(partition(0), offset(0), 100), Err(told));
+    assert_eq!(rig.log.read(partition(0), offset(0), 100), Err(expected));
     rig.check_records(1..2, 3000);
     assert_eq!(rig.log.stats().damaged_segments, 1);
 }

@@ -1,4 +1,4 @@
-//! The three threads at once, with partitions that come and go under them, and a power cut anywhere.
+//! Power cuts at random moments while the log's threads run and partitions are created and dropped.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -10,11 +10,11 @@ const WRITERS: u32 = 3;
 const ROUNDS: u32 = 6;
 const BATCHES: u64 = 40;
 
-/// For each partition that is surely there: how often it was made, and up to where it was acked.
-type Known = Mutex<BTreeMap<u32, (u32, u64)>>;
+/// For each partition known to exist: its creation round and its acknowledged end offset.
+type AckedPartitions = Mutex<BTreeMap<u32, (u32, u64)>>;
 
-/// Fills a partition, moves its start, drops it and makes it again under the same id.
-fn write(store: &LogStore, index: u32, known: &Arc<Known>) {
+/// Repeatedly creates a partition, fills it, advances its start offset and drops it.
+fn write(store: &LogStore, index: u32, known: &Arc<AckedPartitions>) {
     let settings = PartitionSettings {
         retention_bytes: Some(8 * 1024),
         ..settings(4096)
@@ -39,7 +39,7 @@ fn write(store: &LogStore, index: u32, known: &Arc<Known>) {
     }
 }
 
-fn fill(store: &LogStore, index: u32, known: &Arc<Known>) {
+fn fill(store: &LogStore, index: u32, known: &Arc<AckedPartitions>) {
     for base in 0..BATCHES {
         let known = Arc::clone(known);
         let done = Box::new(move |result: Result<(), AppendError>| {
@@ -64,7 +64,7 @@ fn size_in(index: u32) -> usize {
     300 + 100 * index as usize
 }
 
-/// Everything from wherever it starts up to `end` at least.
+/// Checks all records from the start offset, and that they reach at least `end`.
 fn check_records(read: impl Fn(Offset) -> Result<Vec<Batch>, ReadError>, index: u32, end: u64) {
     let mut at = 0;
     loop {
@@ -83,14 +83,14 @@ fn check_records(read: impl Fn(Offset) -> Result<Vec<Batch>, ReadError>, index: 
     assert!(at >= end, "{index} ends at {at}, acked was up to {end}");
 }
 
-/// Cuts the power now, and looks for all that was known before.
-fn cut(disk: &SimDisk, known: &Known, how: Crash, seed: u64) {
+/// Simulates a power cut, and checks that all acknowledged records survive.
+fn cut(disk: &SimDisk, known: &AckedPartitions, how: Crash, seed: u64) {
     let before = known.lock().clone();
     let found = disk.crash(how, seed);
     let after = known.lock().clone();
     let rig = Rig::on(found);
     for (index, (round, end)) in before {
-        // Where that is not so, a drop may have come in between.
+        // Skip partitions that may have been dropped around the power cut.
         if after.get(&index).is_some_and(|now| now.0 == round) {
             check_records(|at| rig.log.read(partition(index), at, 3000), index, end);
         }
@@ -98,9 +98,9 @@ fn cut(disk: &SimDisk, known: &Known, how: Crash, seed: u64) {
 }
 
 #[test]
-fn nothing_acked_is_lost_whatever_the_threads_are_at() {
+fn acked_records_survive_power_cuts_while_threads_run() {
     let disk = SimDisk::new(5);
-    let known = Arc::new(Known::default());
+    let known = Arc::new(AckedPartitions::default());
     let store = LogStore::open(Arc::new(disk.another_process()), options(), None).unwrap();
     let writing = AtomicBool::new(true);
     thread::scope(|scope| {

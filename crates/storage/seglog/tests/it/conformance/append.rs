@@ -7,10 +7,10 @@ use seglog::AppendError;
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{Bench, acked, base_of, blob, offset, partition, queue, texts, values};
+use crate::fixture::{TestStore, acked, base_of, blob, offset, partition, queue, texts, values};
 
 pub(super) fn acked_batches_read_back_in_order(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     let stored: Vec<Batch> = (0..20)
         .map(|n| bench.append_batch(partition(0), values(&[&format!("a{n}"), &format!("b{n}")])))
         .collect();
@@ -22,7 +22,7 @@ pub(super) fn acked_batches_read_back_in_order(engine: Engine) {
 }
 
 pub(super) fn acks_come_in_the_order_of_appends(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     let order = Arc::new(Mutex::new(Vec::new()));
     let (sender, receiver) = std::sync::mpsc::channel();
     for n in 0..200 {
@@ -41,10 +41,10 @@ pub(super) fn acks_come_in_the_order_of_appends(engine: Engine) {
 }
 
 pub(super) fn an_append_out_of_order_is_refused(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     let place = |base| values(&["x", "y"]).placed_at(offset(base), LeaderEpoch(0));
     let first = queue(bench.store(), partition(0), place(0)).unwrap();
-    // What is queued counts, also before it is on disk.
+    // The expected offset includes queued batches that are not durable yet.
     for given in [0, 1, 3, (1 << 40) + 1] {
         let error = queue(bench.store(), partition(0), place(given)).unwrap_err();
         let expected = offset(2);
@@ -63,7 +63,7 @@ pub(super) fn an_append_out_of_order_is_refused(engine: Engine) {
 }
 
 pub(super) fn a_batch_is_readable_when_its_ack_comes(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     for n in 0..50 {
         let batch = values(&["x"]).placed_at(offset(n), LeaderEpoch(0));
         acked(&queue(bench.store(), partition(0), batch.clone()).unwrap()).unwrap();
@@ -72,11 +72,11 @@ pub(super) fn a_batch_is_readable_when_its_ack_comes(engine: Engine) {
     }
 }
 
-pub(super) fn what_appends_wait_for_is_counted(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+pub(super) fn append_waits_are_counted(engine: Engine) {
+    let bench = TestStore::with_partition(engine);
     bench.append_batch(partition(0), values(&["x"]));
     let started = Instant::now();
-    // The acknowledgement comes first.
+    // The statistics are updated after the acknowledgement.
     while bench.store().waits().disk.count == 0 {
         assert!(started.elapsed() < Duration::from_secs(10), "not counted");
         thread::sleep(Duration::from_millis(1));
@@ -86,7 +86,7 @@ pub(super) fn what_appends_wait_for_is_counted(engine: Engine) {
 }
 
 pub(super) fn batches_of_all_sizes_come_back_byte_for_byte(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let sizes = [0, 1, 1_000, 4_096, 8_192, 65_536, 100_000, 1 << 20];
     let stored: Vec<Batch> = sizes
         .iter()
@@ -101,7 +101,7 @@ pub(super) fn batches_of_all_sizes_come_back_byte_for_byte(engine: Engine) {
 pub(super) fn concurrent_appenders_keep_order_and_lose_nothing(engine: Engine) {
     const THREADS: u32 = 4;
     const PARTITIONS: u32 = 6;
-    let mut bench = Bench::new(engine);
+    let mut bench = TestStore::new(engine);
     let ids: Vec<PartitionId> = (0..THREADS * PARTITIONS).map(partition).collect();
     bench
         .store()
@@ -125,7 +125,7 @@ pub(super) fn concurrent_appenders_keep_order_and_lose_nothing(engine: Engine) {
     }
 }
 
-/// Keeps all partitions of one thread in flight at the same time.
+/// Appends to all partitions without waiting, then checks the acknowledgements.
 fn append_to_all(store: &dyn seglog::Store, ids: &[PartitionId], count: u64) {
     let mut waiting = Vec::new();
     for n in 0..count {

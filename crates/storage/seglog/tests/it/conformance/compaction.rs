@@ -1,21 +1,21 @@
-//! Finished parts, rewritten with fewer records for the same offsets.
+//! Replacing finished parts with compacted batches.
 
 use std::ops::Range;
 
 use model::{LeaderEpoch, Offset};
-use seglog::{Part, ReadError, StoreError};
+use seglog::{FinishedPart, ReadError, StoreError};
 use test_support::eventually;
 use wire::{Batch, Gap};
 
 use crate::engines::Engine;
-use crate::fixture::{Bench, PATIENCE, offset, partition, values};
+use crate::fixture::{TIMEOUT, TestStore, offset, partition, values};
 
-/// So large that every few of them fill a part.
+/// Large enough that a few values fill a part.
 const VALUE_BYTES: usize = 20_000;
 
-/// A partition with several finished parts.
-fn filled(engine: Engine) -> (Bench, Vec<Batch>, Vec<Part>) {
-    let bench = Bench::with_partition(engine);
+/// Returns a partition with several finished parts.
+fn filled(engine: Engine) -> (TestStore, Vec<Batch>, Vec<FinishedPart>) {
+    let bench = TestStore::with_partition(engine);
     let all = (0..40).map(|n| {
         let word = format!("{n}.");
         let value = word.repeat(VALUE_BYTES / word.len());
@@ -24,8 +24,8 @@ fn filled(engine: Engine) -> (Bench, Vec<Batch>, Vec<Part>) {
     let all = all.collect();
     let end = bench.store().bounds(partition(0)).unwrap().end;
     let mut parts = Vec::new();
-    // Parts are finished in the background. All are as large as the first, so less than that is left for the open one.
-    eventually("all parts but the last are finished", PATIENCE, || {
+    // Parts are finished in the background. All have the same length, so wait until at most one part's length is left.
+    eventually("all parts but the last are finished", TIMEOUT, || {
         parts = bench.store().finished(partition(0)).unwrap();
         let length = |offsets: Range<Offset>| offsets.end.get() - offsets.start.get();
         let last = parts.last().map(|part| part.offsets.end..end);
@@ -35,7 +35,7 @@ fn filled(engine: Engine) -> (Bench, Vec<Batch>, Vec<Part>) {
     (bench, all, parts)
 }
 
-/// Those of the batches that stay, and gaps where the others were.
+/// Returns the batches selected by `stays`, with gaps in place of the others.
 fn thinned(all: &[Batch], offsets: &Range<Offset>, stays: impl Fn(&Batch) -> bool) -> Vec<Batch> {
     let mut thinned = Vec::new();
     let mut next = offsets.start;
@@ -55,7 +55,11 @@ fn thinned(all: &[Batch], offsets: &Range<Offset>, stays: impl Fn(&Batch) -> boo
     thinned
 }
 
-fn replace(bench: &Bench, offsets: &Range<Offset>, batches: &[Batch]) -> Result<(), StoreError> {
+fn replace(
+    bench: &TestStore,
+    offsets: &Range<Offset>,
+    batches: &[Batch],
+) -> Result<(), StoreError> {
     let mut batches = batches.iter().cloned().map(Ok::<_, ReadError>);
     let store = bench.store();
     store.replace(partition(0), offsets.clone(), &mut batches)
@@ -64,7 +68,7 @@ fn replace(bench: &Bench, offsets: &Range<Offset>, batches: &[Batch]) -> Result<
 pub(super) fn finished_parts_are_rewritten(engine: Engine) {
     let (mut bench, all, parts) = filled(engine);
     let before = bench.store().size(partition(0)).unwrap();
-    // One alone, one without any record left, and two together.
+    // Replace one part, one part with only a gap, and two parts at once.
     let few = |batch: &Batch| batch.header().base_offset.get().is_multiple_of(8);
     let together = parts[2].offsets.start..parts[3].offsets.end;
     let mut expected = thinned(&all, &parts[0].offsets, few);
@@ -90,7 +94,7 @@ pub(super) fn finished_parts_are_rewritten(engine: Engine) {
     bench.reopen();
     assert_eq!(bench.read_all(partition(0), 1 << 20), expected);
     expected.push(bench.append(partition(0), "new"));
-    // Once more, over what was rewritten.
+    // Compact the compacted range again.
     let again = parts[0].offsets.start..together.end;
     let kept = thinned(&all, &again, few);
     replace(&bench, &again, &kept).unwrap();
@@ -98,7 +102,7 @@ pub(super) fn finished_parts_are_rewritten(engine: Engine) {
     expected.splice(0..0, kept);
     bench.reopen();
     assert_eq!(bench.read_all(partition(0), 1 << 20), expected);
-    // The end can be moved to where records are.
+    // Truncation still works after compaction.
     let end = together.end;
     bench.store().set_end(partition(0), end).unwrap();
     expected.retain(|batch| batch.header().base_offset < end);
@@ -117,7 +121,7 @@ pub(super) fn a_read_inside_a_gap_begins_there(engine: Engine) {
     }
 }
 
-pub(super) fn what_does_not_fit_changes_nothing(engine: Engine) {
+pub(super) fn an_invalid_replacement_changes_nothing(engine: Engine) {
     let (mut bench, all, parts) = filled(engine);
     let offsets = parts[0].offsets.clone();
     let whole = thinned(&all, &offsets, |_| true);

@@ -3,10 +3,10 @@ use seglog::ReadError;
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{Bench, base_of, blob, next_of, offset, partition};
+use crate::fixture::{TestStore, base_of, blob, next_of, offset, partition};
 
-pub(super) fn a_flipped_bit_is_told_and_never_served(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+pub(super) fn a_flipped_bit_is_reported_and_never_served(engine: Engine) {
+    let mut bench = TestStore::with_partition(engine);
     bench
         .store()
         .create_partitions(&[partition(1)], crate::fixture::KEEP)
@@ -18,7 +18,7 @@ pub(super) fn a_flipped_bit_is_told_and_never_served(engine: Engine) {
     bench.open();
 
     let (served, holes) = walk(&bench);
-    // At most the rest of a segment is out of reach behind the damage; nothing before it is.
+    // The damage affects at most the rest of one segment, and nothing before it.
     assert_eq!(holes.len(), 1);
     let (at, resume_at) = holes[0];
     assert_eq!(at, 12);
@@ -30,7 +30,7 @@ pub(super) fn a_flipped_bit_is_told_and_never_served(engine: Engine) {
     assert_eq!(bench.bounds(partition(0)), (0, 30));
     assert_eq!(bench.read(partition(1), 0), Ok(vec![other]));
 
-    // It is neither repaired nor cut off: the same answer after a restart, and appends go on.
+    // The damage is neither repaired nor truncated: it persists across a restart, and appends continue.
     let next = bench.append_batch(partition(0), blob(9_000, 99));
     assert_eq!(base_of(&next), 30);
     bench.reopen();
@@ -40,7 +40,7 @@ pub(super) fn a_flipped_bit_is_told_and_never_served(engine: Engine) {
 }
 
 pub(super) fn damage_at_both_ends_leaves_the_middle(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let stored = fill(&bench, 30);
     bench.shut();
     engine.damage(bench.path(), partition(0), offset(0));
@@ -58,8 +58,8 @@ pub(super) fn damage_at_both_ends_leaves_the_middle(engine: Engine) {
     };
 }
 
-pub(super) fn what_another_copy_has_is_put_back(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+pub(super) fn damage_is_repaired_from_another_replica(engine: Engine) {
+    let mut bench = TestStore::with_partition(engine);
     let stored = fill(&bench, 30);
     bench.shut();
     for base in [0, 12, 13, 29] {
@@ -75,7 +75,7 @@ pub(super) fn what_another_copy_has_is_put_back(engine: Engine) {
             Err(ReadError::Damaged { at, .. }) => {
                 let lost = store.damage_around(partition(0), at).unwrap();
                 assert!(lost.contains(&at), "{lost:?} {at}");
-                // A copy sends what fits into a message.
+                // Restore one batch at a time, as size-limited responses from a replica would.
                 let lent = &stored[place(lost.start)];
                 store.restore(partition(0), vec![lent.clone()]).unwrap();
             }
@@ -90,8 +90,8 @@ pub(super) fn what_another_copy_has_is_put_back(engine: Engine) {
     assert_eq!(served, [stored, vec![next]].concat());
 }
 
-pub(super) fn a_damaged_end_can_be_cut_off(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+pub(super) fn a_damaged_end_can_be_truncated(engine: Engine) {
+    let mut bench = TestStore::with_partition(engine);
     let stored = fill(&bench, 30);
     bench.shut();
     engine.damage(bench.path(), partition(0), offset(29));
@@ -107,14 +107,14 @@ pub(super) fn a_damaged_end_can_be_cut_off(engine: Engine) {
     assert!(served.starts_with(&stored[..29]) && served.ends_with(&[next]));
 }
 
-fn fill(bench: &Bench, count: usize) -> Vec<Batch> {
+fn fill(bench: &TestStore, count: usize) -> Vec<Batch> {
     (0..count)
         .map(|seed| bench.append_batch(partition(0), blob(9_000, seed)))
         .collect()
 }
 
-/// Reads on behind every damage; gives what was served, and the holes.
-fn walk(bench: &Bench) -> (Vec<Batch>, Vec<(u64, u64)>) {
+/// Reads the whole partition, resuming after each damaged range. Returns the batches and the damaged ranges.
+fn walk(bench: &TestStore) -> (Vec<Batch>, Vec<(u64, u64)>) {
     let (mut served, mut holes) = (Vec::new(), Vec::new());
     let end = bench.store().bounds(partition(0)).unwrap().end;
     let mut next = Offset::ZERO;

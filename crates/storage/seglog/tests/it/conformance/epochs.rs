@@ -3,10 +3,10 @@ use seglog::AppendError;
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{Bench, acked, at, offset, partition, queue, values, values_at};
+use crate::fixture::{TestStore, acked, at, offset, partition, queue, values, values_at};
 
 /// Appends a batch at the beginning of an epoch.
-fn begin(bench: &Bench, epoch: u64, value: &str) -> Batch {
+fn begin(bench: &TestStore, epoch: u64, value: &str) -> Batch {
     let base = offset(epoch * OFFSETS_PER_EPOCH);
     let batch = values_at(epoch as i64, &[value]).placed_at(base, LeaderEpoch(0));
     acked(&queue(bench.store(), partition(0), batch.clone()).unwrap()).unwrap();
@@ -14,7 +14,7 @@ fn begin(bench: &Bench, epoch: u64, value: &str) -> Batch {
 }
 
 pub(super) fn a_later_epoch_leaves_offsets_out(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let mut expected = vec![bench.append(partition(0), "before")];
     for epoch in [1, 5, 6, 1_000_000] {
         expected.push(begin(&bench, epoch, "first"));
@@ -27,7 +27,7 @@ pub(super) fn a_later_epoch_leaves_offsets_out(engine: Engine) {
     }
     let end = 1_000_000 * OFFSETS_PER_EPOCH + 3;
     assert_eq!(bench.bounds(partition(0)), (0, end));
-    // A reader between two epochs goes on with the next.
+    // A read between two epochs continues with the next epoch.
     let from = 2 * OFFSETS_PER_EPOCH + 7;
     assert_eq!(bench.read(partition(0), from), Ok(expected[3..].to_vec()));
     let found = bench.store().find_time(partition(0), at(4)).unwrap();
@@ -35,7 +35,7 @@ pub(super) fn a_later_epoch_leaves_offsets_out(engine: Engine) {
 }
 
 pub(super) fn only_the_beginning_of_an_epoch_leaves_offsets_out(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     let end = bench.append(partition(0), "a").header().last_offset;
     for base in [end, offset(2), offset(OFFSETS_PER_EPOCH + 1)] {
         let batch = values(&["b"]).placed_at(base, LeaderEpoch(0));
@@ -52,7 +52,7 @@ pub(super) fn only_the_beginning_of_an_epoch_leaves_offsets_out(engine: Engine) 
 }
 
 pub(super) fn an_epoch_can_be_deleted(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     bench.append(partition(0), "a");
     let kept = begin(&bench, 2, "b");
     let between = offset(OFFSETS_PER_EPOCH);

@@ -4,10 +4,10 @@ use seglog::seal::KEY_CHECK_FILE;
 use seglog::{Sealer, StoreError};
 
 use crate::engines::{Engine, key, key_line};
-use crate::fixture::{Bench, partition};
+use crate::fixture::{TestStore, partition};
 
 pub(super) fn wrong_keys_are_refused_at_open(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let batch = bench.append(partition(0), "x");
     bench.shut();
     let other = Sealer::from_text(&key_line(2).replacen('2', "1", 1)).unwrap();
@@ -30,12 +30,12 @@ pub(super) fn wrong_keys_are_refused_at_open(engine: Engine) {
     assert_eq!(bench.read(partition(0), 0), Ok(vec![batch]));
 }
 
-/// A directory whose `KEY_CHECK` is lost must not be taken for one in clear.
+/// A directory that lost its `KEY_CHECK` must not be mistaken for an unencrypted one.
 pub(super) fn a_lost_key_check_is_written_again_for_the_right_keys(engine: Engine) {
     if !engine.sealed {
         return;
     }
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let old = bench.append(partition(0), "sealed with key 1");
     bench.shut();
     let ring = |lines: &[String]| Sealer::from_text(&lines.join("\n")).unwrap();
@@ -76,7 +76,7 @@ pub(super) fn a_key_is_rotated(engine: Engine) {
     if !engine.sealed {
         return;
     }
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let old = bench.append(partition(0), "sealed with key 1");
     bench.shut();
     let rotated = || Sealer::from_text(&[key_line(2), key_line(1)].join("\n")).unwrap();
@@ -91,7 +91,7 @@ pub(super) fn a_key_is_rotated(engine: Engine) {
 }
 
 pub(super) fn only_a_sealed_store_hides_its_records(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     bench.append(partition(0), "attack at dawn");
     bench.reopen();
     bench.append(partition(0), "attack at dusk");
@@ -105,7 +105,7 @@ pub(super) fn only_a_sealed_store_hides_its_records(engine: Engine) {
     }
 }
 
-/// Whether any file below the directory holds these bytes.
+/// Returns true if any file below the directory contains these bytes.
 fn anywhere(directory: &Path, bytes: &[u8]) -> bool {
     std::fs::read_dir(directory).unwrap().any(|entry| {
         let path = entry.unwrap().path();

@@ -3,10 +3,10 @@ use seglog::{AppendError, Health, StoreError};
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{Bench, KEEP, acked, blob, offset, partition, queue, values};
+use crate::fixture::{KEEP, TestStore, acked, blob, offset, partition, queue, values};
 
 pub(super) fn a_reopened_store_has_everything(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     bench
         .store()
         .create_partitions(&[partition(1)], KEEP)
@@ -25,7 +25,7 @@ pub(super) fn a_reopened_store_has_everything(engine: Engine) {
 }
 
 pub(super) fn a_second_open_is_locked_out(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let error = engine.open_at_once(bench.path(), None).unwrap_err();
     assert!(matches!(&error, StoreError::Locked(_)), "{error}");
     assert!(error.to_string().contains("--data"), "{error}");
@@ -37,7 +37,7 @@ pub(super) fn a_second_open_is_locked_out(engine: Engine) {
 }
 
 pub(super) fn a_closed_store_refuses(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     bench.append(partition(0), "x");
     let store = bench.store();
     store.close();
@@ -66,7 +66,7 @@ pub(super) fn a_closed_store_refuses(engine: Engine) {
 }
 
 pub(super) fn close_finishes_what_is_queued(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let waiting: Vec<_> = (0..100)
         .map(|n| {
             let batch = values(&["x"]).placed_at(offset(n), LeaderEpoch(0));
@@ -86,7 +86,7 @@ pub(super) fn close_finishes_what_is_queued(engine: Engine) {
     assert_eq!(acked(&queue_next(&bench)), Ok(()));
 }
 
-fn queue_next(bench: &Bench) -> std::sync::mpsc::Receiver<Result<(), AppendError>> {
+fn queue_next(bench: &TestStore) -> std::sync::mpsc::Receiver<Result<(), AppendError>> {
     let batch = values(&["x"]).placed_at(offset(100), LeaderEpoch(0));
     queue(bench.store(), partition(0), batch).unwrap()
 }

@@ -2,10 +2,10 @@ use model::{LeaderEpoch, PartitionId};
 use seglog::{AppendError, PartitionSettings, ReadError, StoreError};
 
 use crate::engines::Engine;
-use crate::fixture::{Bench, KEEP, acked, at, offset, partition, queue, texts, values};
+use crate::fixture::{KEEP, TestStore, acked, at, offset, partition, queue, texts, values};
 
-pub(super) fn unknown_partitions_are_told(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+pub(super) fn unknown_partitions_are_reported(engine: Engine) {
+    let bench = TestStore::with_partition(engine);
     let (store, unknown) = (bench.store(), partition(9));
     assert_eq!(
         queue(store, unknown, values(&["x"])).unwrap_err(),
@@ -21,7 +21,7 @@ pub(super) fn unknown_partitions_are_told(engine: Engine) {
 }
 
 pub(super) fn create_is_idempotent_and_changes_settings_only(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let batch = bench.append(partition(0), "kept");
     let settings = PartitionSettings {
         retention_bytes: Some(1),
@@ -40,7 +40,7 @@ pub(super) fn create_is_idempotent_and_changes_settings_only(engine: Engine) {
 }
 
 pub(super) fn a_dropped_partition_is_gone_and_starts_again(engine: Engine) {
-    let mut bench = Bench::new(engine);
+    let mut bench = TestStore::new(engine);
     let ids = [partition(0), partition(1), partition(2)];
     bench.store().create_partitions(&ids, KEEP).unwrap();
     for id in ids {
@@ -66,7 +66,7 @@ pub(super) fn a_dropped_partition_is_gone_and_starts_again(engine: Engine) {
 }
 
 pub(super) fn many_partitions_at_one_go(engine: Engine) {
-    let mut bench = Bench::new(engine);
+    let mut bench = TestStore::new(engine);
     let ids: Vec<PartitionId> = (0..100).map(partition).collect();
     bench.store().create_partitions(&ids, KEEP).unwrap();
     let mut waiting = Vec::new();

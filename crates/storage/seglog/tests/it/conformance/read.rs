@@ -2,10 +2,10 @@ use seglog::{Bounds, ReadError};
 use wire::Batch;
 
 use crate::engines::Engine;
-use crate::fixture::{Bench, at, blob, offset, partition, values, values_at};
+use crate::fixture::{TestStore, at, blob, offset, partition, values, values_at};
 
 pub(super) fn a_read_inside_a_batch_gives_the_whole_batch(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     bench.append_batch(partition(0), values(&["a", "b"]));
     let middle = bench.append_batch(partition(0), values(&["c", "d", "e", "f"]));
     let last = bench.append_batch(partition(0), values(&["g"]));
@@ -19,7 +19,7 @@ pub(super) fn a_read_inside_a_batch_gives_the_whole_batch(engine: Engine) {
 }
 
 pub(super) fn a_read_at_the_end_is_empty_and_past_it_out_of_range(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     assert_eq!(bench.read(partition(0), 0), Ok(vec![]));
     bench.append_batch(partition(0), values(&["a", "b"]));
     assert_eq!(bench.read(partition(0), 2), Ok(vec![]));
@@ -35,7 +35,7 @@ pub(super) fn a_read_at_the_end_is_empty_and_past_it_out_of_range(engine: Engine
 }
 
 pub(super) fn a_read_gives_about_as_much_as_asked_for(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let stored: Vec<Batch> = (0..10)
         .map(|seed| bench.append_batch(partition(0), blob(1_000, seed)))
         .collect();
@@ -50,7 +50,7 @@ pub(super) fn a_read_gives_about_as_much_as_asked_for(engine: Engine) {
         );
         assert_eq!(read, stored[..read.len()]);
     }
-    // Once it is flushed, it comes as asked.
+    // Flushed data is returned in about the requested size.
     bench.reopen();
     let read = bench
         .store()
@@ -63,9 +63,9 @@ pub(super) fn a_read_gives_about_as_much_as_asked_for(engine: Engine) {
     );
 }
 
-/// Over several segments, with and without a restart.
+/// Reads across several segments, before and after a restart.
 pub(super) fn small_reads_give_the_whole_partition(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let stored: Vec<Batch> = (0..40)
         .map(|seed| bench.append_batch(partition(0), blob(9_000, seed)))
         .collect();
@@ -86,8 +86,8 @@ pub(super) fn small_reads_give_the_whole_partition(engine: Engine) {
 }
 
 pub(super) fn a_time_is_found(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
-    let find = |bench: &Bench, millis| {
+    let mut bench = TestStore::with_partition(engine);
+    let find = |bench: &TestStore, millis| {
         let found = bench.store().find_time(partition(0), at(millis)).unwrap();
         found.map(|offset| offset.get())
     };
@@ -113,7 +113,7 @@ pub(super) fn a_time_is_found(engine: Engine) {
             assert_eq!(find(&bench, millis), expected, "at {millis}");
         }
     }
-    // What was deleted is not found, and the answer can be read.
+    // The result is never below the start offset.
     bench
         .store()
         .delete_before(partition(0), offset(3))
@@ -127,7 +127,7 @@ pub(super) fn a_time_is_found(engine: Engine) {
 }
 
 pub(super) fn size_counts_what_is_stored(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     let empty = bench.store().size(partition(0)).unwrap();
     let stored: usize = (0..10)
         .map(|seed| {

@@ -2,14 +2,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use model::PartitionId;
-use seglog::{Aged, Bounds, PartitionSettings, ReadError, StoreError};
+use seglog::{Bounds, PartitionSettings, ReadError, RetentionCutoff, StoreError};
 use test_support::eventually;
 
 use crate::engines::Engine;
-use crate::fixture::{Bench, KEEP, base_of, blob, offset, partition, values, values_at};
+use crate::fixture::{KEEP, TestStore, base_of, blob, offset, partition, values, values_at};
 
 pub(super) fn delete_before_moves_the_start(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     for _ in 0..5 {
         bench.append_batch(partition(0), values(&["a", "b", "c", "d"]));
     }
@@ -24,7 +24,7 @@ pub(super) fn delete_before_moves_the_start(engine: Engine) {
             end: offset(20)
         }
     );
-    // Backwards is no move.
+    // The start offset never moves backwards.
     assert_eq!(
         bench
             .store()
@@ -41,7 +41,7 @@ pub(super) fn delete_before_moves_the_start(engine: Engine) {
             bench.read(partition(0), 9),
             Err(ReadError::OutOfRange { wanted, bounds })
         );
-        // The batch around the new start comes whole.
+        // The batch that contains the new start offset is returned whole.
         let read = bench.read(partition(0), 10).unwrap();
         assert_eq!(read.iter().map(base_of).collect::<Vec<_>>(), [8, 12, 16]);
     }
@@ -50,7 +50,7 @@ pub(super) fn delete_before_moves_the_start(engine: Engine) {
 }
 
 pub(super) fn delete_before_refuses_what_is_past_the_end(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     bench.append_batch(partition(0), values(&["a", "b"]));
     let error = bench
         .store()
@@ -61,7 +61,7 @@ pub(super) fn delete_before_refuses_what_is_past_the_end(engine: Engine) {
 }
 
 pub(super) fn delete_before_everything_keeps_the_end(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     bench.append_batch(partition(0), values(&["a", "b", "c"]));
     bench
         .store()
@@ -78,9 +78,9 @@ pub(super) fn delete_before_everything_keeps_the_end(engine: Engine) {
     assert_eq!(bench.read(partition(0), 3), Ok(vec![batch]));
 }
 
-/// What is too old goes, but for at most a segment; what is not stays, whatever its publishers' clocks say.
+/// Expired records are removed to within one segment. Other records stay, regardless of their timestamps.
 pub(super) fn retention_by_time(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     // Four batches to a segment.
     let text = "x".repeat(20_000);
     for time in 0..40 {
@@ -105,9 +105,9 @@ pub(super) fn retention_by_time(engine: Engine) {
     assert_eq!(base_of(&bench.append(partition(0), "next")), 40);
 }
 
-/// However much room a segment has: only whole ones go.
-pub(super) fn records_do_not_wait_for_others_to_become_too_old(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+/// Retention removes only whole segments, so a nearly empty segment must be rolled.
+pub(super) fn retention_by_time_rolls_the_active_segment(engine: Engine) {
+    let bench = TestStore::with_partition(engine);
     for count in 1..=4 {
         bench.append(partition(0), "a few bytes");
         eventually("it is in a segment", Duration::from_secs(10), || {
@@ -121,9 +121,9 @@ pub(super) fn records_do_not_wait_for_others_to_become_too_old(engine: Engine) {
     }
 }
 
-/// For records that are older than what the node knows of their ages.
-pub(super) fn a_store_tells_when_records_were_stored(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+/// The broker needs this for records whose age it has not tracked.
+pub(super) fn a_store_reports_when_records_were_stored(engine: Engine) {
+    let bench = TestStore::with_partition(engine);
     let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
     for _ in 0..5 {
         bench.append_batch(partition(0), values_at(now, &["a", "b"]));
@@ -138,9 +138,9 @@ pub(super) fn a_store_tells_when_records_were_stored(engine: Engine) {
     assert_eq!(bench.store().written(partition(7)), []);
 }
 
-/// The oldest go for as long as enough remains; the newest never.
+/// The oldest batches are removed while the retention size remains. The newest batch always stays.
 pub(super) fn retention_by_size(engine: Engine) {
-    let mut bench = Bench::with_partition(engine);
+    let mut bench = TestStore::with_partition(engine);
     let limit = 300_000;
     let settings = PartitionSettings {
         retention_bytes: Some(limit),
@@ -180,9 +180,9 @@ pub(super) fn retention_by_size(engine: Engine) {
     assert_eq!(bench.read(partition(0), 39).unwrap().len(), 1);
 }
 
-/// However large segments may be.
+/// This holds even with a large configured segment size.
 pub(super) fn retention_by_size_keeps_little_more_than_asked_for(engine: Engine) {
-    let bench = Bench::new(engine);
+    let bench = TestStore::new(engine);
     let limit = 4 << 20;
     let settings = PartitionSettings {
         retention_bytes: Some(limit),
@@ -203,7 +203,7 @@ pub(super) fn retention_by_size_keeps_little_more_than_asked_for(engine: Engine)
 }
 
 pub(super) fn without_retention_everything_stays(engine: Engine) {
-    let bench = Bench::with_partition(engine);
+    let bench = TestStore::with_partition(engine);
     for seed in 0..10 {
         bench.append_batch(partition(0), blob(20_000, seed));
     }
@@ -212,8 +212,8 @@ pub(super) fn without_retention_everything_stays(engine: Engine) {
     assert_eq!(bench.read_all(partition(0), usize::MAX).len(), 10);
 }
 
-fn aged(too_old: u64, ending: u64) -> BTreeMap<PartitionId, Aged> {
-    let aged = Aged {
+fn aged(too_old: u64, ending: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
+    let aged = RetentionCutoff {
         too_old: offset(too_old),
         ending: offset(ending),
     };

@@ -1,5 +1,4 @@
-//! Cutting off what flushing wrote beyond the checkpoint: it was never synced, and the journal still
-//! has it.
+//! Truncates segments to their checkpointed ends. The data beyond was never synced, and the journal still has it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,8 +10,8 @@ use super::super::partition::{PARTITIONS_DIR, directory};
 use super::super::segment::{Segment, SegmentName};
 
 impl Log {
-    /// Removes whatever flushing had written beyond the checkpoint.
-    pub(super) fn cut_unsynced(&self, table: &Table) -> io::Result<()> {
+    /// Removes all segment data and partition directories that the checkpoint does not list.
+    pub(super) fn truncate_unsynced(&self, table: &Table) -> io::Result<()> {
         let known: BTreeMap<String, &PartitionRow> = table
             .partitions
             .iter()
@@ -24,18 +23,18 @@ impl Log {
             }
         }
         for row in known.values() {
-            self.cut_partition(row)?;
+            self.truncate_partition(row)?;
         }
         Ok(())
     }
 
-    fn cut_partition(&self, row: &PartitionRow) -> io::Result<()> {
+    fn truncate_partition(&self, row: &PartitionRow) -> io::Result<()> {
         let dir = directory(row.id);
         let newest = row.segments.last().map(SegmentRow::name);
         for name in self.disk.list(&dir)? {
             let known = SegmentName::of(&name)
                 .is_some_and(|name| row.segments.iter().any(|segment| segment.name() == name));
-            // The index of the newest segment may speak of what is cut off.
+            // The active segment's index may point into the truncated part.
             let stale = name.ends_with(".index") && SegmentName::of(&name) == newest;
             if !known || stale {
                 self.disk.remove(&format!("{dir}/{name}"))?;
@@ -45,13 +44,13 @@ impl Log {
             .partition(row.id)
             .and_then(|p| p.state.lock().segments.values().next_back().cloned())
         {
-            Some(newest) => self.cut_segment(&newest),
+            Some(newest) => self.truncate_segment(&newest),
             None => Ok(()),
         }
     }
 
-    /// A file that is missing or too short is damage: left as it is, told to readers.
-    fn cut_segment(&self, segment: &Arc<Segment>) -> io::Result<()> {
+    /// Truncates a segment file. A missing or short file is marked as damaged and left unchanged.
+    fn truncate_segment(&self, segment: &Arc<Segment>) -> io::Result<()> {
         let file = match self.disk.open(&segment.path()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 segment.quarantine();
@@ -62,8 +61,8 @@ impl Log {
         let (length, bytes) = (file.len()?, segment.extent().bytes);
         match length.cmp(&bytes) {
             std::cmp::Ordering::Greater => match file.set_len(bytes) {
-                // Some file systems rewrite the last block for that. What lies beyond the end is
-                // never read, and written over in time.
+                // Truncation rewrites the last block on some file systems, which needs space. The excess is never read,
+                // and later appends overwrite it.
                 Err(error) if files::durable::is_full(&error) => Ok(()),
                 cut => cut,
             },

@@ -1,4 +1,4 @@
-//! Appends, reads, times, retention, partitions that come and go.
+//! Appends, reads, lookups by time, retention, and creating and dropping partitions.
 
 use super::*;
 
@@ -134,7 +134,7 @@ fn retention_by_time_takes_the_newest_segment_too_once_all_is_old() {
 }
 
 #[test]
-fn behind_a_drop_nothing_of_the_partition_is_queued() {
+fn no_change_is_queued_after_a_drop() {
     let rig = Rig::new();
     rig.append(0..3, 100);
     let dropped = rig.log.begin_drop(&[partition(0)]).unwrap();
@@ -149,7 +149,7 @@ fn behind_a_drop_nothing_of_the_partition_is_queued() {
 }
 
 #[test]
-fn what_is_being_flushed_is_counted_once() {
+fn batches_being_flushed_are_counted_once() {
     let rig = Rig::new();
     rig.append(0..3, 500);
     let known = rig.log.partition(partition(0)).unwrap();
@@ -160,7 +160,7 @@ fn what_is_being_flushed_is_counted_once() {
     };
     rig.log.flush_step();
     let flushed = known.state.lock().size();
-    // In segments already, and not out of memory yet.
+    // Simulate the moment when the batches are both in a segment and in the tail.
     let mut state = known.state.lock();
     for stored in tail {
         state.tail.push_back(TailEntry {
@@ -172,7 +172,7 @@ fn what_is_being_flushed_is_counted_once() {
 }
 
 #[test]
-fn a_file_is_written_through_what_will_sync_it() {
+fn a_segment_is_written_and_synced_through_one_descriptor() {
     let few = LogOptions {
         open_files_max: 2,
         ..options()
@@ -190,7 +190,7 @@ fn a_file_is_written_through_what_will_sync_it() {
     rig.log.flush_step();
     let mut files = rig.disk.files().into_iter().map(|(path, _)| path);
     let newest = files.rfind(|path| path.ends_with(".segment"));
-    // Readers of older segments take its place among the open ones.
+    // Reads of older segments evict the active segment from the file cache.
     for at in 0..6 {
         rig.log.read(partition(0), offset(at), 100).unwrap();
     }
@@ -205,7 +205,7 @@ fn a_file_is_written_through_what_will_sync_it() {
     assert!(written && !ops.iter().any(opened), "{ops:?}");
 }
 
-/// A record each millisecond, to one large segment if nothing ends it. Gives the most segments there were.
+/// Appends 400 records slowly, with retention by time and a large segment size. Returns the peak segment count.
 fn trickle(mut rig: Rig, reopen_every: u64) -> (Rig, usize) {
     rig.log
         .create_partitions(&[partition(0)], settings(1 << 20))
@@ -217,7 +217,7 @@ fn trickle(mut rig: Rig, reopen_every: u64) -> (Rig, usize) {
         }
         rig.append(base..base + 1, 100);
         rig.flush_and_save();
-        // What is kept for 100 ms ends its segment after a quarter of that.
+        // With a retention of 100 ms, a segment rolls after 25 ms.
         let aged = aged_and_ending(base.saturating_sub(100), base.saturating_sub(25));
         rig.log.retain(&aged);
         segments = segments.max(rig.log.stats().segments);
@@ -226,7 +226,7 @@ fn trickle(mut rig: Rig, reopen_every: u64) -> (Rig, usize) {
 }
 
 #[test]
-fn a_segment_that_fills_slowly_ends_before_its_first_records_are_much_too_old() {
+fn a_slowly_filling_segment_rolls_for_retention_by_time() {
     for reopen_every in [u64::MAX, 10] {
         let (rig, segments) = trickle(Rig::new(), reopen_every);
         let start = rig.log.bounds(partition(0)).unwrap().start.get();
@@ -237,7 +237,7 @@ fn a_segment_that_fills_slowly_ends_before_its_first_records_are_much_too_old() 
     }
 }
 
-/// Each topic keeps a file or two, and there may be more topics than files.
+/// There may be more partitions than file descriptors.
 #[test]
 fn however_many_partitions_there_are_few_files_are_open() {
     let few = LogOptions {

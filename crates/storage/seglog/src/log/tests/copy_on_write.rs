@@ -1,17 +1,17 @@
-//! A full disk whose file system needs space to write again what exists.
+//! A full disk on a file system where overwrites need free space.
 
 use super::*;
 
-/// What makes rewriting take space.
+/// A disk setup that makes overwrites need space.
 type Prepare = fn(&SimDisk);
 
 const EVERY_BLOCK: Prepare = |disk| disk.set_copy_on_write(true);
 const SHARED_BLOCKS: Prepare = SimDisk::copy_all_files;
 
-/// A log with a partition to be dropped, on a disk that has `room` bytes left.
+/// Returns a log with a droppable partition, on a disk with `room` bytes free.
 fn nearly_full(prepare: Prepare, room: u64) -> Rig {
     let options = LogOptions {
-        // A few blocks of the journal and a checkpoint, as in the product.
+        // Enough for a few journal blocks and a checkpoint, as in production.
         reserve_bytes: 6 * 4096,
         ..options()
     };
@@ -44,7 +44,7 @@ fn fill(rig: &Rig) {
         let refused = rig.acked().into_iter().find_map(Result::err);
         if let Some(reason) = refused.or_else(|| queued.err()) {
             assert_eq!(reason, AppendError::Full);
-            // The journal may have given space back.
+            // Shrinking the journal may have freed space.
             rig.log.flush_step();
             if rig.log.health() == Health::Full {
                 return;
@@ -65,10 +65,10 @@ fn a_full_disk_refuses_appends_and_lets_topics_go() {
             assert_eq!(rig.log.health(), Health::Full, "{room}");
             let dropped = rig.log.drop_partitions(&[partition(1)]);
             assert!(dropped.is_ok(), "{room}: {dropped:?}");
-            // What a copy has too is free once that is gone.
+            // Blocks shared with the reflink copy are freed only when the copy is removed.
             rig.disk.forget_copies();
             for _ in 0..5 {
-                rig.log.make_way();
+                rig.log.run_background_steps();
             }
             assert_eq!(
                 rig.log.health(),
@@ -84,7 +84,7 @@ fn a_full_disk_refuses_appends_and_lets_topics_go() {
 }
 
 #[test]
-fn what_was_refused_is_never_found_after_a_crash() {
+fn rejected_batches_never_reappear_after_a_crash() {
     for (room, how) in (0..40_000).step_by(500).zip(Crash::ALL.into_iter().cycle()) {
         let rig = nearly_full(EVERY_BLOCK, room);
         fill(&rig);
@@ -102,7 +102,7 @@ fn a_refused_group_is_not_taken_for_the_next_one_in_another_file() {
     rig.append(0..5, 700);
     rig.flush_and_save();
     rig.disk.set_copy_on_write(true);
-    // Header and table of the group are written, the end of its batch is not.
+    // Only the group's header and table fit; the end of its batch does not.
     rig.disk.set_capacity(Some(rig.disk.used() + 4096));
     rig.queue(0, 5, 5000).unwrap();
     rig.log.commit_step();
