@@ -39,7 +39,7 @@ pub fn compress(codec: Compression, input: &[u8]) -> Vec<u8> {
 /// Decompresses `input` to at most `max` bytes. Trailing input is an error.
 pub fn decompress(codec: Compression, input: &[u8], max: usize) -> Result<Bytes, DecompressError> {
     let result = match codec {
-        _ if input.is_empty() => Err(failed("no bytes at all")),
+        _ if input.is_empty() => Err(failed("the input is empty")),
         Compression::None if input.len() > max => Err(ReadError::TooLarge),
         Compression::None => Ok(Bytes::copy_from_slice(input)),
         Compression::Gzip => capped::read_to_end(MultiGzDecoder::new(input), max),

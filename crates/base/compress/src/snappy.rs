@@ -72,7 +72,7 @@ pub(crate) fn decompress(input: &[u8], max: usize) -> Result<Bytes, ReadError> {
 fn append_block(out: &mut Output, block: &[u8]) -> Result<(), ReadError> {
     let stated = decompress_len(block).map_err(snap_failed)?;
     if stated / EXPANSION_MAX > block.len() {
-        return Err(failed("a block cannot give as much as it states"));
+        return Err(failed("a block states an impossible length"));
     }
     if stated > out.left() {
         return Err(ReadError::TooLarge);

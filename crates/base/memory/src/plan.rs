@@ -86,7 +86,7 @@ impl Plan {
         (bytes < needed).then(|| {
             format!(
                 "this node may use {} MiB of memory (limit: {source}) and needs {} MiB: with many clients or large \
-                 messages the system may end it",
+                 messages it may be killed for running out of memory",
                 bytes >> 20,
                 needed >> 20
             )

@@ -13,7 +13,7 @@ use crate::pressure;
 
 /// Reservations up to this size skip the queue, and may exceed the limit.
 pub(crate) const SMALL_BYTES: usize = 64 * 1024;
-/// Small reservations may exceed the limit by one part in this many.
+/// Small reservations may exceed the limit by `bytes_max` divided by this.
 const SMALL_DIVISOR: usize = 8;
 /// Under memory pressure, the limit for large reservations is divided by this.
 const PRESSURE_DIVISOR: usize = 4;

@@ -167,7 +167,7 @@ pub const JSON_DEPTH_MAX: usize = 64;
 /// Time that a client has to send a request's headers.
 pub const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 pub const HTTP_HEAD_BYTES_MAX: usize = 16 * KIB;
-/// Most concurrent requests on one HTTP/2 connection. Clients queue further ones, or open another connection.
+/// Maximum concurrent requests on one HTTP/2 connection. Clients queue further ones, or open another connection.
 pub const HTTP2_STREAMS_MAX: u32 = 160;
 /// Maximum streaming gRPC calls on one HTTP/2 connection. The remaining streams are reserved for unary calls.
 pub const HTTP2_STREAMING_CALLS_MAX: usize = 128;

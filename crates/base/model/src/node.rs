@@ -98,7 +98,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// The whole cube.
+    /// The whole hypercube.
     pub const EVERYWHERE: Self = Self {
         first: 0,
         free_bits: 16,

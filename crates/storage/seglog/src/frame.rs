@@ -197,7 +197,7 @@ pub enum FrameError {
     Short,
     #[error("magic byte {0:#04x} is neither a batch nor an encrypted one")]
     Magic(u8),
-    #[error("a length that no frame has")]
+    #[error("invalid frame length")]
     Size,
     #[error("impossible {0}")]
     Field(&'static str),

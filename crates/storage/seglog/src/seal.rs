@@ -125,7 +125,7 @@ pub enum OpenError {
     #[error("the encrypted batch was changed, moved, or sealed with another key")]
     Forged,
     /// An encrypted store never writes plain batches.
-    #[error("a batch in clear among encrypted ones")]
+    #[error("an unencrypted batch in an encrypted store")]
     Clear,
 }
 

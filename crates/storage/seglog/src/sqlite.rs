@@ -163,7 +163,7 @@ impl SqliteStore {
     fn change(&self, change: Change) -> Result<(), StoreError> {
         let (reply, response) = mpsc::channel();
         self.shared.submit(change, reply)?;
-        let stopped = |_| StoreError::Stopped("the writer has ended".to_owned());
+        let stopped = |_| StoreError::Stopped("the writer thread has exited".to_owned());
         response.recv().map_err(stopped)?
     }
 }
@@ -319,7 +319,7 @@ impl Store for SqliteStore {
         let is_finished = is_finished.map_err(|error| StoreError::Invalid(error.to_string()))?;
         if next != offsets.end || !is_finished {
             let Range { start, end } = offsets;
-            let message = format!("there is no finished part {start}..{end}, or other batches");
+            let message = format!("no finished part {start}..{end} matches the batches");
             return Err(StoreError::Invalid(message));
         }
         self.change(Change::Replace {
@@ -426,7 +426,7 @@ fn open_file(disk: &dyn Disk) -> Result<Arc<dyn DiskFile>, StoreError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(DATABASE_FILE),
         opened => opened,
     };
-    let opened = opened.map_err(|source| io_error("make the database file", source))?;
+    let opened = opened.map_err(|source| io_error("create the database file", source))?;
     disk.sync_dir("")
         .map_err(|source| io_error("sync the data directory", source))?;
     Ok(Arc::from(opened))

@@ -26,7 +26,7 @@ pub type Done = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 ///   append is accepted. So a caller can safely roll back its next offset inside `done`.
 /// - A failed write or sync poisons the store: all further appends fail, but reads still work.
 /// - On a full disk, appends fail with [`AppendError::Full`] and reads still work. The store recovers by itself once
-///   there is space. Metadata changes are accepted for as long as they fit, because some free space.
+///   there is space. Metadata changes are accepted for as long as they fit, because deletions release space.
 pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     /// Creates these partitions durably. For an existing partition, only updates the settings.
     fn create_partitions(
@@ -216,7 +216,7 @@ pub struct PartitionSettings {
 }
 
 impl PartitionSettings {
-    /// A segment holds at most one part in this many of the retention size.
+    /// A segment holds at most the retention size divided by this.
     const SEGMENT_SHARE: u64 = 4;
     /// The lower bound for that rule, so that a small retention size does not create many tiny files.
     const SEGMENT_SHARE_BYTES_MIN: u64 = 1 << 20;

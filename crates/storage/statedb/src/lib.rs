@@ -86,7 +86,7 @@ impl StateDb {
         connection.pragma_update(None, "synchronous", "FULL")?;
         connection.pragma_update(None, "wal_autocheckpoint", CHECKPOINT_PAGES)?;
         if let Err(error) = database.reserve.keep_log() {
-            tracing::warn!(%error, "the disk has no room for changes of {}", path.display());
+            tracing::warn!(%error, "cannot preallocate the WAL of {}; free some disk space", path.display());
         }
         Ok(database)
     }
@@ -119,7 +119,7 @@ impl StateDb {
             .connection
             .query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()));
         if let Err(error) = self.reserve.keep_log() {
-            tracing::debug!(%error, "no room is kept for the next start");
+            tracing::debug!(%error, "cannot preallocate the WAL for the next startup");
         }
         merged.optional().map(drop)
     }
@@ -159,7 +159,7 @@ impl StateDb {
         let kept = self.reserve.keep().map_err(|error| error.to_string());
         let kept = kept.and_then(|()| self.keep_free_pages().map_err(|error| error.to_string()));
         if let Err(error) = kept {
-            tracing::debug!(error, "no room is kept for a full disk");
+            tracing::debug!(error, "cannot reserve disk space for the database");
             self.changes_until_try = CHANGES_BETWEEN_TRIES;
         }
     }
@@ -190,7 +190,7 @@ impl Drop for StateDb {
     fn drop(&mut self) {
         // If the checkpoint fails, the data stays in the WAL for the next startup.
         if let Err(error) = self.merge_log() {
-            tracing::debug!(%error, "the log of a database is not merged");
+            tracing::debug!(%error, "cannot checkpoint the WAL of a database");
         }
     }
 }

@@ -39,13 +39,16 @@ fn room_is_kept_in_the_database_its_log_and_beside_it() {
     assert!(file("-shm").is_err(), "memory is shared");
     drop(database);
     let database = StateDb::open(&path).unwrap();
-    assert!(has_room("-wal"), "only when it was made");
+    assert!(
+        has_room("-wal"),
+        "the WAL is not preallocated after reopening"
+    );
     drop(database);
     for suffix in ["-wal", "-reserve"] {
         assert!(has_room(suffix), "a start on a full disk needs {suffix}");
     }
     let log = file("-wal").unwrap();
-    assert_eq!(log.len(), 0, "the database is not whole without it");
+    assert_eq!(log.len(), 0, "the WAL was not checkpointed");
 }
 
 /// Returns the bytes that this thread has written with system calls.

@@ -117,7 +117,7 @@ pub(super) fn head_of(bytes: &[u8]) -> Result<&[u8; HEADER_BYTES], BatchError> {
     })
 }
 
-/// The header as it stands on the wire, all integers big-endian:
+/// The raw header fields. All integers are big-endian:
 ///
 /// | bytes | field | |
 /// |---|---|---|

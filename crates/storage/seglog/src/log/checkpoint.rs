@@ -22,7 +22,7 @@ pub(super) use table::{PartitionRow, SegmentRow, Table};
 
 /// The checkpoint is stored twice, so that one flipped bit does not destroy the store.
 pub(super) const COPIES: [&str; 2] = ["checkpoint", "checkpoint.copy"];
-/// Synced files stay open after a checkpoint only if they use at most one part in this many of the open-file budget.
+/// Synced files stay open after a checkpoint only if they number at most the open-file budget divided by this.
 const WARM_SHARE: usize = 4;
 /// Concurrent segment syncs. The number is low because they delay the journal's sync.
 const SYNCS_AT_ONCE: usize = 2;
@@ -228,7 +228,7 @@ fn write_copies(log: &Log, bytes: &[u8]) -> Result<(), Failure> {
     for name in COPIES {
         log.with_reserve(|| write_new(&*log.disk, name, bytes))?;
     }
-    let fatal = |error: io::Error| Failure::fatal("cannot put the checkpoint in place", error);
+    let fatal = |error: io::Error| Failure::fatal("cannot rename the checkpoint", error);
     for name in COPIES {
         log.disk.rename(&unfinished(name), name).map_err(fatal)?;
     }
@@ -286,7 +286,7 @@ fn read_copy(disk: &dyn Disk, name: &str) -> Result<Option<Table>, StoreError> {
         what: format!("cannot read {name}"),
         source,
     };
-    let damaged = || StoreError::Damaged(format!("{name} is not what was written"));
+    let damaged = || StoreError::Damaged(format!("{name} is corrupt"));
     let file = match disk.open(name) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file.map_err(failed)?,

@@ -64,7 +64,8 @@ struct Promise(Ticket);
 
 impl Drop for Promise {
     fn drop(&mut self) {
-        let lost = AppendError::Stopped("the change was lost on its way".to_owned());
+        let lost =
+            AppendError::Stopped("the change was dropped before it was committed".to_owned());
         self.0.complete(Err(lost));
     }
 }
@@ -174,7 +175,7 @@ impl Log {
     ) -> Result<Ticket, StoreError> {
         let mut queue = self.queue.lock();
         match queue.check_open() {
-            // Accept metadata changes on a full disk: some free space, and the journal reserves room for them.
+            // Accept metadata changes on a full disk: deletions release space, and the journal reserves room for them.
             Err(AppendError::Full) if self.has_begun() => {}
             open => open.map_err(store_error)?,
         }

@@ -218,7 +218,7 @@ impl Log {
         if let Some(newest) = newest {
             self.finish_segment(&newest)?;
         }
-        let failed = |error: io::Error| Failure::of_write("cannot make a segment", &error);
+        let failed = |error: io::Error| Failure::of_write("cannot create a segment", &error);
         if !partition.state.lock().has_directory {
             let dir = directory(partition.id);
             self.disk.create_dir(&dir).map_err(failed)?;

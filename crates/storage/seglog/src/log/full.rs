@@ -152,7 +152,9 @@ impl Log {
 
     /// Shrinks the reserve so that a compaction can use the space. Enough remains for the checkpoint that follows.
     pub(super) fn lend_reserve(&self, alone: &CheckpointState) -> Result<(), Failure> {
-        let failed = |error: io::Error| Failure::of_write("cannot lend the reserve", &error);
+        let failed = |error: io::Error| {
+            Failure::of_write("cannot release the reserve for compaction", &error)
+        };
         let [name, _] = checkpoint::COPIES;
         let checkpoint = self.disk.open(name).and_then(|file| file.len());
         // Both copies of the checkpoint, plus a margin.

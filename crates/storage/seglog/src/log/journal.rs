@@ -20,13 +20,13 @@ pub(super) const JOURNAL_DIR: &str = "journal";
 /// Groups of at least this size bypass the page cache.
 const STREAM_FROM_BYTES: u64 = 256 * 1024;
 
-/// One part in this many of each file is reserved for metadata changes, because on a full disk no file may become free
+/// The fraction (1/n) of each file that is reserved for metadata changes. On a full disk, no file may become free
 /// until a topic is dropped.
 const KEPT_SHARE: u64 = 128;
 /// Enough for one group that overwrites a torn group, and one that drops a partition.
 const KEPT_BYTES_MIN: u64 = 2 * GROUP_ALIGN;
 
-/// The ring uses at most one part in this many of its own size plus the free space, but at least one file.
+/// The largest fraction (1/n) of the available space that the ring uses, counting its own files as available.
 const DISK_SHARE: u64 = 8;
 
 /// The minimum number of full files between checkpoints. A higher value would make each checkpoint sync more at once.
@@ -34,7 +34,7 @@ const FILES_PER_CHECKPOINT_MIN: usize = 2;
 /// The journal data between checkpoints is at least this multiple of the checkpoint's size.
 const CHECKPOINT_SHARE: u64 = 16;
 
-/// The next file is preallocated once one part in this many of the current file is used.
+/// The next file is preallocated once this fraction (1/n) of the current file is used.
 const AHEAD_SHARE: u64 = 4;
 
 static PADDING: [u8; GROUP_ALIGN as usize] = [0; GROUP_ALIGN as usize];

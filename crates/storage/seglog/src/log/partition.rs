@@ -115,7 +115,7 @@ impl Partition {
         );
         let was_closed = self.queued.closed.load(Ordering::Relaxed);
         if !was_closed && queued != durable.get() {
-            let message = "appends are under way; the end of a partition moves between them";
+            let message = "cannot truncate a partition while appends are in flight";
             return Err(StoreError::Invalid(message.to_owned()));
         }
         self.queued.closed.store(true, Ordering::Relaxed);

@@ -96,7 +96,7 @@ pub(super) struct Queue {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RejectScope {
     All,
-    /// Only appends. Metadata changes stay, because some free disk space.
+    /// Only appends. Metadata changes stay, because deletions release disk space.
     Appends,
 }
 

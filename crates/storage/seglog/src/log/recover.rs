@@ -67,7 +67,7 @@ pub(super) fn open(
     let show = |visit: seal::Visit<'_>| samples::show(&disk, &table, &tail, visit);
     seal::check_or_create(&*disk, sealer.as_deref(), has_records, show)?;
     make_directories(&*disk)
-        .map_err(|error| io_error("cannot make the log's directories", error))?;
+        .map_err(|error| io_error("cannot create the log's directories", error))?;
     let log = assemble(disk, options, sealer, &table, &tail)?;
     // With copy-on-write this rewrite needs free space, so do it before truncating and flushing can use that space.
     let written = match log.disk.moves_blocks() {
@@ -76,7 +76,7 @@ pub(super) fn open(
     };
     if !table.clean {
         log.truncate_unsynced(&table)
-            .map_err(|error| io_error("cannot cut the segments", error))?;
+            .map_err(|error| io_error("cannot truncate the segments", error))?;
     }
     match written {
         // Retry, because the truncation may have removed whole segments.
@@ -97,10 +97,7 @@ fn refuse_other_engine(disk: &dyn Disk) -> Result<(), StoreError> {
     match bytes {
         Ok(0) => Ok(()),
         Ok(_) => Err(wrong_engine(disk, "sqlite")),
-        Err(error) => Err(io_error(
-            "cannot look at the other engine's database",
-            error,
-        )),
+        Err(error) => Err(io_error("cannot check for a SQLite log", error)),
     }
 }
 

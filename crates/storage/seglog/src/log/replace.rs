@@ -181,7 +181,8 @@ impl Log {
             let stored = StoredBatch::sound(frame);
             let StoredHeader { base, .. } = stored.header;
             if base != next {
-                let message = format!("a batch begins at {base} where {next} was to come");
+                let message =
+                    format!("a compacted batch starts at offset {base} instead of {next}");
                 return Err(StoreError::Invalid(message));
             }
             next = stored.header.next();
@@ -194,7 +195,10 @@ impl Log {
             }
         }
         if next != offsets.end {
-            let message = format!("the batches end at {next}, and not at {}", offsets.end);
+            let message = format!(
+                "the compacted batches end at {next} instead of {}",
+                offsets.end
+            );
             return Err(StoreError::Invalid(message));
         }
         append(segment, &*file, &waiting).map_err(failed)?;

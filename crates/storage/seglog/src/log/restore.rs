@@ -68,7 +68,7 @@ impl Log {
         };
         let hole = self.hole_at(&segment, base).map_err(failed)?;
         if !hole.fits(&stored) {
-            let message = format!("not what was at offset {base}");
+            let message = format!("the batches do not fit the damaged range at offset {base}");
             return Err(StoreError::Invalid(message));
         }
         let dirty = flushing.dirty.get(&(partition, segment.base));

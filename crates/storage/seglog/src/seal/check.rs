@@ -118,7 +118,7 @@ fn recreate(
         )));
     }
     tracing::warn!(
-        "{KEY_CHECK_FILE} was missing; it is written again, for the given keys open the records"
+        "{KEY_CHECK_FILE} was missing; it is recreated, because the given keys decrypt the records"
     );
     let current = std::iter::once(sealer.current());
     remember(disk, sealer, Vec::new(), keys.into_keys().chain(current))
@@ -161,7 +161,7 @@ fn remember(
         }
         let entry = sealer.key(new).and_then(|key| make(new, key));
         entries.push(entry.ok_or_else(|| StoreError::Io {
-            what: "make a nonce".to_owned(),
+            what: "generate a nonce".to_owned(),
             source: io::Error::other(super::SealError),
         })?);
     }

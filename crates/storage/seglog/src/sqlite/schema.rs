@@ -288,7 +288,7 @@ fn partition(row: &Row<'_>) -> Result<(PartitionId, Partition), Fault> {
         retention_bytes: row.get(5)?,
         start: row.get(6)?,
     };
-    let damaged = || Fault::Damaged(format!("the row of partition {id} is not what was written"));
+    let damaged = || Fault::Damaged(format!("the row of partition {id} is corrupt"));
     if row.get::<_, u32>(7)? != columns.crc(id) {
         return Err(damaged());
     }

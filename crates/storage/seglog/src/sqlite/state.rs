@@ -335,7 +335,7 @@ impl State {
         }
     }
 
-    /// Checks that changes are accepted. A full disk does not block them, because some free space.
+    /// Checks that changes are accepted. A full disk does not block them, because deletions release space.
     fn check_changeable(&self) -> Result<(), StoreError> {
         match &self.health {
             _ if self.closing => Err(StoreError::Stopped("it was closed".to_owned())),

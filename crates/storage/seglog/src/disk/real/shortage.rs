@@ -19,7 +19,7 @@ pub(super) fn with_descriptor<T>(mut open: impl FnMut() -> io::Result<T>) -> io:
         match open() {
             Err(error) if is_shortage(&error) => {
                 if !has_logged {
-                    tracing::warn!(%error, "the store waits for a file descriptor");
+                    tracing::warn!(%error, "out of file descriptors; the store waits until one is free");
                 }
                 has_logged = true;
                 thread::sleep(RETRY_INTERVAL);

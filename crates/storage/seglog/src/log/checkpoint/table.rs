@@ -112,7 +112,7 @@ impl Table {
 
     /// Decodes and verifies a checkpoint. `name` is its file name, for errors.
     pub(in super::super) fn decode(bytes: &[u8], name: &str) -> Result<Self, StoreError> {
-        let damaged = || StoreError::Damaged(format!("{name} is not what was written"));
+        let damaged = || StoreError::Damaged(format!("{name} is corrupt"));
         let (content, checksum) = bytes
             .split_last_chunk::<CHECKSUM_BYTES>()
             .ok_or_else(damaged)?;

@@ -87,7 +87,7 @@ impl Preallocation {
 
     /// Writes one piece. The rename comes last, so a file with its final name is always complete.
     fn write_piece(mut self, disk: &dyn Disk, bytes: u64) -> Result<PreallocationStep, Failure> {
-        let fatal = |error: io::Error| Failure::fatal("cannot make a journal file", error);
+        let fatal = |error: io::Error| Failure::fatal("cannot create a journal file", error);
         let piece = (bytes / PIECES).next_multiple_of(GROUP_ALIGN);
         let piece = piece.min(bytes - self.written);
         if let Err(error) = write_zeros(&*self.file, self.written, piece) {
@@ -111,7 +111,7 @@ impl Preallocation {
         // Close the file first, or its space would not be freed.
         drop(self.file);
         remove_unfinished(disk)
-            .map_err(|error| Failure::fatal("cannot make a journal file", error))?;
+            .map_err(|error| Failure::fatal("cannot create a journal file", error))?;
         Err(failed(error))
     }
 }
@@ -122,7 +122,7 @@ pub(in super::super) fn remove_unfinished(disk: &dyn Disk) -> io::Result<()> {
 }
 
 fn failed(error: &io::Error) -> Failure {
-    Failure::of_write("cannot make a journal file", error)
+    Failure::of_write("cannot create a journal file", error)
 }
 
 fn write_zeros(file: &dyn DiskFile, position: u64, bytes: u64) -> io::Result<()> {

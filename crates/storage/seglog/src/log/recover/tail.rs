@@ -98,7 +98,7 @@ impl Tail {
         if let Some(later) = search.later(place, tail.next_sequence).map_err(failed)? {
             let (missing, file) = (tail.next_sequence, journal::path(later.place.file));
             let what = format!(
-                "group {missing} is not what was written (group {} follows in {file})",
+                "group {missing} is corrupt (group {} follows in {file})",
                 later.sequence
             );
             return Err(damaged(place, &what));

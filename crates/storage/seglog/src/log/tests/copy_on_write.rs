@@ -73,7 +73,7 @@ fn a_full_disk_refuses_appends_and_lets_topics_go() {
             assert_eq!(
                 rig.log.health(),
                 Health::Ok,
-                "{room}: a topic less, and no room"
+                "{room}: still full after dropping a topic"
             );
             rig.append(end..end + 1, 700);
             let rig = rig.crash(Crash::LoseAll);

@@ -168,7 +168,11 @@ fn a_full_disk_allows_changes_that_free_space() {
     for _ in 0..5 {
         rig.log.run_background_steps();
     }
-    assert_eq!(rig.log.health(), Health::Ok, "a topic less, and no room");
+    assert_eq!(
+        rig.log.health(),
+        Health::Ok,
+        "still full after dropping a topic"
+    );
     let end = rig.end();
     rig.append(end..end + 1, 3000);
     let rig = rig.crash(Crash::LoseAll);
@@ -270,9 +274,11 @@ fn a_full_disk_is_tried_again_though_nothing_waits_to_flush() {
     // Leave no space for the checkpoint that retention triggers.
     disk.set_capacity(Some(disk.used()));
     store.retain(&BTreeMap::new()).unwrap();
-    test_support::eventually("it is full", soon, || store.health() == Health::Full);
+    test_support::eventually("the disk is full", soon, || store.health() == Health::Full);
     disk.set_capacity(None);
-    test_support::eventually("it is not", soon, || store.health() == Health::Ok);
+    test_support::eventually("the disk has space again", soon, || {
+        store.health() == Health::Ok
+    });
 }
 
 #[test]

@@ -201,7 +201,7 @@ fn a_close_is_clean_however_few_files_may_be_open() {
     }
     rig.log.close();
     let checkpoint = rig.disk.contents("checkpoint").unwrap();
-    assert_eq!(checkpoint[11], 1, "it does not say that it is the last");
+    assert_eq!(checkpoint[11], 1, "the checkpoint is not marked as clean");
     let rig = rig.crash(Crash::LoseAll);
     for index in 0..5 {
         let end = rig.log.bounds(partition(index)).unwrap().end;

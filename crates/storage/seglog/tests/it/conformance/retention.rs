@@ -114,10 +114,14 @@ pub(super) fn retention_by_time_rolls_the_active_segment(engine: Engine) {
             let written = bench.store().written(partition(0));
             written.last().is_some_and(|(end, _)| *end == offset(count))
         });
-        eventually("those before it go", Duration::from_secs(10), || {
-            bench.store().retain(&aged(count - 1, count)).unwrap();
-            bench.bounds(partition(0)) == (count - 1, count)
-        });
+        eventually(
+            "the older records are removed",
+            Duration::from_secs(10),
+            || {
+                bench.store().retain(&aged(count - 1, count)).unwrap();
+                bench.bounds(partition(0)) == (count - 1, count)
+            },
+        );
     }
 }
 
@@ -128,7 +132,7 @@ pub(super) fn a_store_reports_when_records_were_stored(engine: Engine) {
     for _ in 0..5 {
         bench.append_batch(partition(0), values_at(now, &["a", "b"]));
     }
-    eventually("it is told", Duration::from_secs(10), || {
+    eventually("the time is reported", Duration::from_secs(10), || {
         let written = bench.store().written(partition(0));
         let last = written.last().copied();
         last.is_some_and(|(end, at)| {
