@@ -85,7 +85,7 @@ impl Readers {
                 let at = Timestamp::from_millis(newest).unwrap_or_default();
                 match written.last_mut() {
                     Some(last) if newest < entry_start.saturating_add(MERGE_WINDOW_MS) => {
-                        *last = (end, at)
+                        *last = (end, at);
                     }
                     _ => {
                         entry_start = newest;
