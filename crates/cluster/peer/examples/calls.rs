@@ -79,7 +79,7 @@ async fn measure(security: impl Fn(NodeId) -> Security) -> Vec<(&'static str, St
     rows
 }
 
-/// One call after the other, from the quickest to the slowest.
+/// Returns the latencies of sequential calls, sorted.
 async fn round_trips(client: &Peers, target: &Target) -> Vec<Duration> {
     let mut trips = Vec::with_capacity(ROUND_TRIPS);
     for _ in 0..ROUND_TRIPS {
@@ -91,7 +91,7 @@ async fn round_trips(client: &Peers, target: &Target) -> Vec<Duration> {
     trips
 }
 
-/// Calls per second.
+/// Returns calls per second.
 async fn small_calls(client: &Peers, target: &Target) -> f64 {
     let started = Instant::now();
     at_once(
@@ -105,7 +105,7 @@ async fn small_calls(client: &Peers, target: &Target) -> f64 {
     SMALL_CALLS as f64 / started.elapsed().as_secs_f64()
 }
 
-/// MiB per second, one way.
+/// Returns the one-way throughput in MiB per second.
 async fn bulk(client: &Peers, target: &Target, bytes: usize) -> f64 {
     let started = Instant::now();
     let body = Bytes::from(vec![7; bytes]);
@@ -140,7 +140,7 @@ fn security(authority: &Authority, id: NodeId) -> Security {
     Security::tls(vec![certificate(authority.certificate())], chain, key).unwrap()
 }
 
-/// Answers small requests with the same, large ones with nothing.
+/// Echoes small requests, and responds to large ones with an empty body.
 struct Echo;
 
 impl Services for Echo {

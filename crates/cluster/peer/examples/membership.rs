@@ -1,8 +1,8 @@
-//! What membership costs and how soon it sees a death, on a simulated network:
-//! `cargo run --release -p peer --example membership`.
+//! Measures the traffic and the failure detection time of membership on a simulated network: `cargo run --release -p
+//! peer --example membership`.
 //!
-//! It takes some minutes, most of them for the thousand nodes. Times and bytes are those of the simulation;
-//! bytes are of datagrams and calls, without the headers of UDP, TCP and IP.
+//! Takes several minutes, mostly for the 1,000-node case. Times are simulated. Byte counts cover datagrams and calls,
+//! without UDP, TCP and IP headers.
 
 #[path = "../tests/it/membership/net.rs"]
 #[expect(
@@ -46,7 +46,7 @@ fn main() {
     }
 }
 
-/// What one run showed; per second and node, or in seconds.
+/// The results of one run: rates per second and node, and durations in seconds.
 struct Run {
     forming: f64,
     datagrams: f64,
@@ -102,7 +102,7 @@ fn run(nodes: u16, seed: u64) -> Run {
     }
 }
 
-/// To a tenth of a second: in a large cluster the question costs more than the answer changes.
+/// Checks `condition` only every 100 ms of simulated time, because the check is expensive in a large cluster.
 fn run_until(net: &mut Net, condition: impl Fn(&Net) -> bool) -> Duration {
     let started = net.now;
     while !condition(net) {

@@ -1,4 +1,4 @@
-//! Whether the other side of a connection is there.
+//! Tracks how long the peer on a connection has been silent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// When the other side last gave a sign of life: it sent something, or took what had to wait.
+/// The time at which the peer last sent data or unblocked a write.
 #[derive(Debug)]
 pub(crate) struct Activity(Mutex<State>);
 
@@ -26,18 +26,17 @@ impl Activity {
         self.0.lock().last = Instant::now();
     }
 
-    /// Silence does not count until what this gives is dropped: it is this side that does not read.
+    /// Stops counting silence until the guard is dropped. Used while this node deliberately does not read.
     pub(crate) fn pause(&self) -> Paused<'_> {
         self.0.lock().pauses += 1;
         Paused(self)
     }
 
-    /// Whether this side does not read.
     pub(crate) fn is_paused(&self) -> bool {
         self.0.lock().pauses > 0
     }
 
-    /// How long there was none.
+    /// Returns the time since the last activity, or zero while paused.
     pub(crate) fn silence(&self) -> Duration {
         let state = self.0.lock();
         match state.pauses {

@@ -1,23 +1,22 @@
-//! Sealed datagrams: what gossip travels in.
+//! Encrypted and authenticated ("sealed") datagrams for gossip.
 //!
 //! | bytes | field | |
 //! |---|---|---|
 //! | 0..2 | magic | `HG` |
 //! | 2 | version | 1 |
-//! | 3..7 | key | which key of the ring sealed it |
+//! | 3..7 | key | id of the cluster key used |
 //! | 7..31 | nonce | random |
 //! | 31.. | sealed | boot id of the sender (16), sequence (u64), the message |
 //! | last 16 | tag | Poly1305 |
 //!
-//! Sealed with XChaCha20-Poly1305; bytes 0..7 and the id of the cluster are associated data, so a
-//! datagram of another cluster does not open even under the same key. The nonce is long enough to be
-//! drawn at random forever.
+//! The cipher is XChaCha20-Poly1305, whose nonce is long enough to be random. Bytes 0..7 and the cluster id are
+//! associated data, so another cluster's datagram fails to decrypt even under the same key.
 //!
-//! Whatever does not open is dropped without a word and counted. A datagram opens once: each sender
-//! counts, and each receiver remembers the last 1,024 numbers of every sender.
+//! Invalid datagrams are counted and dropped without a response. To detect replays, each sender numbers its datagrams,
+//! and each receiver tracks the last 1,024 sequence numbers per sender.
 //!
-//! A cluster without a key seals with one that everybody knows. That protects from nothing but
-//! accidents, such as the datagrams of another cluster that had this port before.
+//! A cluster without a key uses a fixed public key. That only guards against accidents, such as datagrams from another
+//! cluster that used this port earlier.
 
 mod replay;
 
@@ -32,9 +31,9 @@ use thiserror::Error;
 use crate::ClusterKeys;
 use replay::Senders;
 
-/// Bytes of a nonce. Every datagram needs new ones, from a source that never repeats itself.
+/// Length of a nonce. A nonce must never be reused.
 pub const NONCE_BYTES: usize = 24;
-/// Longest message that fits.
+/// Maximum length of a message in one datagram.
 pub const MESSAGE_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - OVERHEAD_BYTES;
 
 const MAGIC: [u8; 2] = *b"HG";
@@ -45,12 +44,12 @@ const HEAD_BYTES: usize = PREFIX_BYTES + NONCE_BYTES;
 const ORIGIN_BYTES: usize = 16 + 8;
 const TAG_BYTES: usize = 16;
 const OVERHEAD_BYTES: usize = HEAD_BYTES + ORIGIN_BYTES + TAG_BYTES;
-/// What clusters without a key seal with. No secret.
+/// The non-secret key that clusters without a cluster key use.
 const KNOWN_TO_ALL: [u8; 32] = *b"this key is public, and no guard";
-/// No datagram is sealed under it: it is what a key is told by.
+/// The nonce reserved for deriving key ids.
 const KEY_ID_NONCE: [u8; NONCE_BYTES] = [0xFF; NONCE_BYTES];
 
-/// Seals what this process sends and opens what others sent.
+/// Encrypts outgoing datagrams and decrypts incoming ones.
 pub struct Sealer {
     keys: Vec<Key>,
     cluster: ClusterId,
@@ -60,33 +59,28 @@ pub struct Sealer {
     counters: DatagramCounters,
 }
 
-/// A datagram that was opened.
+/// A decrypted and authenticated datagram.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Opened {
-    /// The process that sealed it.
     pub sender: BootId,
-    /// What it says.
     pub message: Vec<u8>,
 }
 
-/// Datagrams, by what became of them.
+/// Datagram counts by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct DatagramCounters {
-    /// Sealed.
     pub sealed: u64,
-    /// Opened.
     pub opened: u64,
     /// Dropped: too short, too long, or not of this protocol and version.
     pub foreign: u64,
     /// Dropped: sealed with a key that is not in the ring.
     pub unknown_key: u64,
-    /// Dropped: changed, forged, or of another cluster.
+    /// Dropped: failed authentication (corrupt, forged, or from another cluster).
     pub forged: u64,
-    /// Dropped: opened before, or too old to tell.
+    /// Dropped: a replay, or older than the replay window.
     pub repeated: u64,
 }
 
-/// The message does not fit into a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("a message of {0} bytes is longer than a datagram takes ({MESSAGE_BYTES_MAX})")]
 pub struct TooLong(pub usize);
@@ -97,7 +91,7 @@ struct Key {
 }
 
 impl Sealer {
-    /// For one process of a cluster. Without keys, the one that everybody knows.
+    /// Creates the sealer for one boot of a node. Uses the fixed public key if `keys` is `None`.
     #[must_use]
     pub fn new(cluster: ClusterId, boot: BootId, keys: Option<&ClusterKeys>) -> Self {
         Self {
@@ -110,7 +104,7 @@ impl Sealer {
         }
     }
 
-    /// Other keys from now on: the first seals, all of them open.
+    /// Replaces the keys. The first key encrypts; any of them may decrypt.
     pub fn set_keys(&mut self, keys: Option<&ClusterKeys>) {
         self.keys = key_ring(keys);
     }
@@ -148,7 +142,7 @@ impl Sealer {
         Ok(datagram)
     }
 
-    /// Opens a datagram, once. `None` for all that is not one of ours.
+    /// Decrypts a datagram. Returns `None` if it is invalid or a replay.
     pub fn open(&mut self, datagram: &[u8]) -> Option<Opened> {
         let Some(parts) = Parts::split(datagram) else {
             self.counters.foreign += 1;
@@ -170,14 +164,13 @@ impl Sealer {
         Some(Opened { sender, message })
     }
 
-    /// What became of all datagrams so far.
     #[must_use]
     pub const fn counters(&self) -> DatagramCounters {
         self.counters
     }
 }
 
-/// Never the keys.
+/// Omits the keys.
 impl fmt::Debug for Sealer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sealer")
@@ -188,7 +181,7 @@ impl fmt::Debug for Sealer {
     }
 }
 
-/// A datagram that looks like one of ours, still closed.
+/// The fields of a well-formed datagram, before decryption.
 struct Parts<'a> {
     prefix: &'a [u8],
     key_id: [u8; KEY_ID_BYTES],
@@ -241,8 +234,7 @@ fn key_ring(keys: Option<&ClusterKeys>) -> Vec<Key> {
 }
 
 impl Key {
-    /// The id is the beginning of the tag of nothing, under a nonce that nothing else is sealed with: it
-    /// tells keys apart and says nothing about them.
+    /// Derives the key id from the tag of an empty message under a reserved nonce, which reveals nothing about the key.
     fn new(key: &[u8; 32]) -> Self {
         let cipher = XChaCha20Poly1305::new(key.into());
         let tag = cipher.encrypt_in_place_detached(&XNonce::from(KEY_ID_NONCE), b"key id", &mut []);

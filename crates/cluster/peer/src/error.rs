@@ -1,4 +1,4 @@
-//! What goes wrong between nodes, and whose fault it is.
+//! Errors of calls and handshakes between nodes.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -11,56 +11,47 @@ use thiserror::Error;
 use crate::SecurityError;
 use crate::numbered::numbered;
 
-/// A call has no answer.
+/// The reason why a call got no response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CallError {
-    /// There is no connection.
     #[error("cannot reach {address}: {reason}")]
     Unreachable {
-        /// Who was dialled.
         address: String,
-        /// Why not.
         reason: String,
     },
-    /// There was a connection, and one side did not want the other.
+    /// One of the two nodes rejected the other in the handshake.
     #[error(transparent)]
     Refused(#[from] Rejection),
-    /// The deadline has passed.
     #[error("no answer in time")]
     TimedOut {
-        /// Whether the request may have arrived.
         delivery: Delivery,
     },
-    /// The connection broke while the answer was awaited.
+    /// The connection broke before the response arrived.
     #[error("the connection was lost: {reason}")]
     Lost {
-        /// How.
         reason: String,
-        /// Whether the request may have arrived.
         delivery: Delivery,
     },
-    /// The link was cut after the request was sent, and another route works. A retry takes that route.
+    /// The link failed after the request was sent, and another route works. A retry uses that route.
     #[error("the link was cut before the answer came")]
     Rerouted,
-    /// The request is larger than a frame.
     #[error(
         "a request of {0} bytes is too large; a frame has {max} at most",
         max = limits::PEER_FRAME_BYTES_MAX
     )]
     TooLarge(usize),
-    /// The other side is at one of its limits, or about to stop, and has not looked at the request.
+    /// The peer did not process the request, for example because it is overloaded or shutting down.
     #[error("the other node did not take the request: {0}")]
     NotTaken(String),
-    /// The other side could not answer.
+    /// The peer processed the request but could not send a response.
     #[error("the other node failed to answer: {0}")]
     Failed(String),
-    /// This node is stopping.
     #[error("this node is stopping")]
     Closed,
 }
 
 impl CallError {
-    /// Whether the request may have arrived.
+    /// Returns whether the request may have arrived.
     #[must_use]
     pub const fn delivery(&self) -> Delivery {
         match self {
@@ -75,12 +66,12 @@ impl CallError {
     }
 }
 
-/// Whether a request without an answer may have had an effect.
+/// The delivery status of a request that got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delivery {
-    /// No: it never left, or was turned away unread. Safe to send again, to anybody.
+    /// The request was never sent, or was rejected unprocessed. It is safe to retry on any node.
     NotSent,
-    /// Perhaps.
+    /// The request may have been processed.
     Unknown,
 }
 
@@ -104,19 +95,17 @@ impl Dispatch {
     }
 }
 
-/// One side of a handshake, or of a connection, does not want the other.
+/// One node's refusal to accept the other, in the handshake or on an open connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rejection {
-    /// Why, for programs.
     pub code: RejectionCode,
-    /// Why, for people: what to do about it.
+    /// A human-readable explanation, with the remedy if one is known.
     pub reason: String,
-    /// Who said so.
     pub by: Side,
 }
 
 impl Rejection {
-    /// This side does not want the other.
+    /// Creates a rejection of the peer by this node.
     pub(crate) fn ours(code: RejectionCode, reason: impl Into<String>) -> Self {
         Self {
             code,
@@ -125,7 +114,7 @@ impl Rejection {
         }
     }
 
-    /// The other side does not want this one.
+    /// Creates a rejection of this node by the peer.
     pub(crate) const fn theirs(code: RejectionCode, reason: String) -> Self {
         Self {
             code,
@@ -163,66 +152,61 @@ impl From<Refusal> for Rejection {
     }
 }
 
-/// Who said no.
+/// The side of a connection that issued a rejection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// This node.
     Us,
-    /// The other one.
     Them,
 }
 
 numbered! {
-    /// Why a node is not wanted. The numbers travel.
+    /// The cause of a rejection. The numbers are part of the wire format.
     pub enum RejectionCode {
-        /// The bytes were not those of this protocol.
+        /// The peer violated the protocol.
         Protocol = 1,
-        /// There is no version of the protocol that both know.
+        /// The nodes have no protocol version in common.
         Version = 2,
-        /// The cluster key is missing or another one.
+        /// The cluster key is missing or different.
         Key = 3,
-        /// The certificate is missing, of another authority, or names another node.
+        /// The certificate is missing, untrusted, or issued for another node.
         Certificate = 4,
-        /// A node of another cluster.
+        /// The node belongs to another cluster.
         OtherCluster = 5,
-        /// The process runs on an old copy of a data directory, or is not the newest of its id.
+        /// The process runs on a stale copy of a data directory, or conflicts with another process of the same node id.
         OldCopy = 6,
         /// The id was removed from the cluster.
         Removed = 7,
         /// The id belongs to another data directory.
         OtherDisk = 8,
-        /// Another node answered than the one that was dialled.
+        /// A different node than the expected one is listening at the address.
         OtherNode = 9,
-        /// Not admitted for another reason, which the text has.
+        /// Any other cause; see [`Rejection::reason`].
         NotAdmitted = 10,
-        /// The node is stopping.
         Closing = 11,
-        /// TLS on one side only, or addresses for which plain connections are not allowed.
+        /// Only one side uses TLS, or plaintext is not allowed for the address.
         Transport = 12,
-        /// The cluster of the other was recovered from that of the side that refuses, or beside it.
+        /// The rejected node's cluster is a recovery of the rejecting node's, or both are recoveries of the same
+        /// cluster.
         Recovered = 13,
     }
 }
 
 impl RejectionCode {
-    /// The code of this number; those that a later version may send read as [`Self::NotAdmitted`].
+    /// Decodes a received code. Unknown codes from later releases become [`Self::NotAdmitted`].
     pub(crate) fn received(number: u8) -> Self {
         Self::from_number(number).unwrap_or(Self::NotAdmitted)
     }
 }
 
-/// The node cannot take part.
+/// A failure to start listening for other nodes.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// No TLS on an address that others reach.
     #[error(
         "{0} can be reached from other machines, and connections between nodes would not be protected; give the node its certificate (see `hark init`), or listen on 127.0.0.1"
     )]
     PlainBeyondLoopback(SocketAddr),
-    /// Certificates or keys.
     #[error(transparent)]
     Security(#[from] SecurityError),
-    /// The socket.
     #[error("cannot listen for other nodes: {0}")]
     Listen(#[from] std::io::Error),
 }

@@ -1,4 +1,4 @@
-//! Who is there: the first messages on a connection, before any frame.
+//! The handshake that authenticates both nodes before any frame is sent.
 //!
 //! ```text
 //! dialler                          answerer
@@ -8,9 +8,15 @@
 //!                              <-  welcome
 //! ```
 //!
-//! Either may send a refusal in place of any of these but the first, and closes. Each checks, in this
-//! order: a version that both speak; the cluster key; that the certificate allows the claimed id; the
-//! dialler, that it is the id that was dialled; that not each belongs to another cluster; its [`Admission`].
+//! Any message but the first may be replaced by a refusal, after which its sender closes the connection. Each side
+//! checks, in this order:
+//!
+//! 1. that there is a common protocol version;
+//! 2. the cluster key;
+//! 3. that the certificate covers the claimed node id;
+//! 4. that the peer is the expected node (dialler only);
+//! 5. that the cluster ids do not conflict;
+//! 6. its [`Admission`].
 
 mod proof;
 
@@ -33,38 +39,35 @@ use crate::protocol::{
 };
 use crate::{Admission, ClusterKeys, Lane, Release, security};
 
-/// How long somebody who was refused has to read why.
+/// Time for a rejected peer to read the reason before the socket is closed.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Bytes in both directions.
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Duplex for S {}
 
-/// What one side brings to a handshake.
+/// This node's inputs to a handshake.
 #[derive(Clone, Copy)]
 pub(crate) struct Local<'a> {
     pub(crate) admission: &'a dyn Admission,
     pub(crate) keys: Option<&'a ClusterKeys>,
-    /// What the other side showed to TLS.
     pub(crate) their_certificate: Option<&'a CertificateDer<'static>>,
-    /// Names the TLS connection, the same on both sides; zeros without.
+    /// The TLS channel binding, equal on both sides. Zeros without TLS.
     pub(crate) binding: [u8; 32],
 }
 
-/// Both sides want each other.
+/// The result of a successful handshake.
 #[derive(Debug)]
 pub(crate) struct Met {
-    /// What this side said.
+    /// The identity that this node presented.
     pub(crate) we: Claim,
-    /// What the other side said.
+    /// The identity that the peer presented.
     pub(crate) they: Claim,
-    /// Which program the other side runs, if it says so.
+    /// The peer's release, if it reports one.
     pub(crate) release: Option<Release>,
     pub(crate) lane: Lane,
 }
 
-/// There will be no connection.
 #[derive(Debug, Error)]
 pub(crate) enum HandshakeError {
     #[error(transparent)]
@@ -73,7 +76,7 @@ pub(crate) enum HandshakeError {
     Io(#[from] io::Error),
 }
 
-/// The part of the one who dials. With an expectation, only that node will do.
+/// Runs the client side of the handshake. Rejects any node but `expected`, if given.
 pub(crate) async fn dial<S: Duplex>(
     stream: &mut S,
     local: Local<'_>,
@@ -84,7 +87,7 @@ pub(crate) async fn dial<S: Duplex>(
     tell(stream, met).await
 }
 
-/// The part of the one who was dialled.
+/// Runs the server side of the handshake.
 pub(crate) async fn answer<S: Duplex>(
     stream: &mut S,
     local: Local<'_>,
@@ -182,7 +185,7 @@ impl Local<'_> {
         Err(Rejection::ours(RejectionCode::Certificate, reason))
     }
 
-    /// The clusters are compared here as well: an [`Admission`] that knows nothing yet admits everybody.
+    /// Also compares the cluster ids, because an [`Admission`] with an empty catalog admits every node.
     fn admit(&self, we: &Claim, they: &Claim) -> Result<(), Rejection> {
         check_clusters(we, they)?;
         self.admission.admit(they)?;
@@ -190,8 +193,8 @@ impl Local<'_> {
     }
 }
 
-/// A refusal by somebody who has not proved yet to be a member. What only the catalog can know is not believed: a node
-/// ends when a member says that it was removed or replaced.
+/// Downgrades a refusal from a peer that has not authenticated yet. Codes such as `Removed` make this node exit, so
+/// only a proven member may send them.
 fn of_anybody(error: HandshakeError) -> HandshakeError {
     use RejectionCode::{Certificate, Closing, Key, Protocol, Transport, Version};
     match error {
@@ -247,7 +250,7 @@ async fn read_proof<S: Duplex>(
     }
 }
 
-/// The next message and its bytes; a refusal is an error.
+/// Reads the next message, and returns it with its raw bytes. A refusal becomes an error.
 async fn read<S: Duplex>(stream: &mut S) -> Result<(Bytes, Message), HandshakeError> {
     let header = read_header(stream).await?;
     let mut bytes = vec![0; MESSAGE_HEADER_BYTES + body_bytes(&header).map_err(malformed)?];
@@ -267,7 +270,7 @@ async fn read_header<S: Duplex>(
     let mut unfilled = header.as_mut_slice();
     while !unfilled.is_empty() {
         if stream.read_buf(&mut unfilled).await? == 0 {
-            // An alert of TLS is shorter than a header.
+            // A TLS alert is shorter than a message header.
             return Err(match body_bytes(&header) {
                 Err(MessageError::Tls) => malformed(MessageError::Tls).into(),
                 _ => io::Error::from(io::ErrorKind::UnexpectedEof).into(),
@@ -282,7 +285,7 @@ async fn send<S: Duplex>(stream: &mut S, message: &Message) -> io::Result<()> {
     stream.flush().await
 }
 
-/// Tells the other side why this one does not want it.
+/// Sends a refusal to the peer if this node rejected it, and returns `outcome` unchanged.
 async fn tell<S: Duplex>(
     stream: &mut S,
     met: Result<Met, HandshakeError>,
@@ -294,22 +297,22 @@ async fn tell<S: Duplex>(
             code: rejection.code,
             reason: rejection.reason.clone(),
         };
-        // It is refused either way.
+        // Best effort: the handshake has failed either way.
         let _unread = send(stream, &refusal).await;
         farewell(stream).await;
     }
     met
 }
 
-/// Closes so that what was written last is still read: a socket that is closed with bytes unread in it
-/// takes back what the other side has not read.
+/// Shuts down the write side and drains the input. Closing a socket with unread input sends a TCP reset, which can
+/// discard our last message before the peer reads it.
 pub(crate) async fn farewell<S: Duplex>(stream: &mut S) {
     let close = async {
         stream.shutdown().await?;
         let mut rest = stream.take(limits::PEER_HANDSHAKE_BYTES_MAX as u64);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
-    // A peer that does not read in time misses it.
+    // Best effort: a slow peer may miss the last message.
     let _late = timeout(FAREWELL_TIMEOUT, close).await;
 }
 

@@ -1,4 +1,4 @@
-//! Those who call this node.
+//! The server side: accepts connections from other nodes and authenticates them.
 
 mod calls;
 mod connection;
@@ -25,20 +25,20 @@ use crate::sparing::Sparing;
 use crate::transport::{self, Transport};
 use crate::{Lane, Services};
 
-/// How long to wait when a connection cannot be accepted, usually for want of open files.
+/// The delay after `accept` fails, which usually means that the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What all incoming connections share.
+/// The state shared by all incoming connections.
 pub(crate) struct Door {
     shared: Arc<Shared>,
     services: Arc<dyn Services>,
     closing: watch::Receiver<bool>,
     connections: Arc<Semaphore>,
     strangers: Strangers,
-    /// Anybody who reaches the port can cause these.
+    /// Rate-limited, because anyone who reaches the port can trigger these log lines.
     turned_away: Sparing,
     too_many: Sparing,
-    /// For the bytes of requests, by lane, so that records never hold up the consensus.
+    /// Memory budgets for request bodies. Each lane has its own, so that record traffic cannot block Raft.
     control_budget: Arc<Semaphore>,
     data_budget: Arc<Semaphore>,
 }
@@ -70,7 +70,7 @@ impl Door {
         })
     }
 
-    /// With how many `others` nobody was told of.
+    /// Logs a failed handshake. The field `others` counts the lines suppressed since the last one.
     fn tell_turned_away(&self, address: SocketAddr, why: &dyn std::fmt::Display) {
         match self.turned_away.line() {
             Some(others) => tracing::info!(%address, %why, others, "a connection was turned away"),
@@ -85,7 +85,7 @@ enum Event {
     Closing,
 }
 
-/// Takes connections until the door closes, then waits for the last of them.
+/// Accepts connections until shutdown begins, then waits for the open ones to close.
 pub(crate) async fn listen(listener: TcpListener, door: Arc<Door>) {
     let mut closing = door.closing.clone();
     let mut connections = JoinSet::new();
@@ -113,14 +113,14 @@ pub(crate) async fn listen(listener: TcpListener, door: Arc<Door>) {
     while connections.join_next().await.is_some() {}
 }
 
-/// A connection's place among all of them, and among those of strangers.
+/// A connection's share of the connection limit and of the handshake limit.
 struct ConnectionPermit {
     _connection: OwnedSemaphorePermit,
     stranger: Stranger,
 }
 
 impl ConnectionPermit {
-    /// None when there are too many; they are closed unheard.
+    /// Returns `None` if a limit is reached. The caller then closes the connection without reading from it.
     fn take(door: &Door, address: SocketAddr) -> Option<Self> {
         let Ok(connection) = Arc::clone(&door.connections).try_acquire_owned() else {
             if let Some(others) = door.too_many.line() {

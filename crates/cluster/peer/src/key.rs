@@ -1,4 +1,4 @@
-//! The secret that all nodes of a cluster share.
+//! The cluster key: the secret shared by all nodes of a cluster.
 
 use std::fmt;
 
@@ -6,31 +6,29 @@ use model::limits;
 use thiserror::Error;
 use zeroize::Zeroize;
 
-/// 32 random bytes, written as 64 lower-case hexadecimal digits. Anyone who has them may talk to the cluster.
+/// 32 random bytes, written as 64 lower-case hex digits. Nodes prove in the handshake that they hold the key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterKey([u8; 32]);
 
 impl ClusterKey {
-    /// A new one, from the system's randomness.
+    /// Generates a key from the operating system's random source.
     pub fn generate() -> Result<Self, KeyError> {
         let mut key = Self([0; 32]);
         getrandom::fill(&mut key.0).map_err(|_| KeyError::NoRandomness)?;
         Ok(key)
     }
 
-    /// The key made of these bytes.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// The bytes. Keep them secret.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 
-    /// The key as text. Keep it secret.
+    /// Returns the key in hex. Never log the result.
     #[must_use]
     pub fn to_text(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -54,26 +52,24 @@ impl Drop for ClusterKey {
     }
 }
 
-/// Never the key.
+/// Omits the key.
 impl fmt::Debug for ClusterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ClusterKey")
     }
 }
 
-/// The keys of a cluster. The first is used; all are accepted, so that a cluster changes its key one
-/// node at a time.
+/// A key ring. The first key is used for sending and all keys are accepted, which allows a rolling key rotation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterKeys(Vec<ClusterKey>);
 
 impl ClusterKeys {
-    /// One key.
     #[must_use]
     pub fn one(key: ClusterKey) -> Self {
         Self(vec![key])
     }
 
-    /// The key in use, and those that are accepted besides. At most [`limits::CLUSTER_KEYS_MAX`].
+    /// Creates a ring of 1 to [`limits::CLUSTER_KEYS_MAX`] keys, with the active key first.
     pub fn new(keys: Vec<ClusterKey>) -> Result<Self, KeyError> {
         match keys.len() {
             0 => Err(KeyError::None),
@@ -82,7 +78,7 @@ impl ClusterKeys {
         }
     }
 
-    /// Reads one key per line. Empty lines, and those that begin with `#`, are left out.
+    /// Parses one key per line, skipping empty lines and `#` comments.
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
         let mut keys = Vec::new();
         for (place, line) in text.lines().enumerate() {
@@ -95,7 +91,7 @@ impl ClusterKeys {
         Self::new(keys)
     }
 
-    /// The key that is used.
+    /// Returns the active key.
     #[must_use]
     #[expect(
         clippy::indexing_slicing,
@@ -105,25 +101,20 @@ impl ClusterKeys {
         &self.0[0]
     }
 
-    /// All that are accepted, the one in use first.
+    /// Iterates over all accepted keys, starting with the active one.
     pub fn iter(&self) -> impl Iterator<Item = &ClusterKey> {
         self.0.iter()
     }
 }
 
-/// These are not the keys of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum KeyError {
-    /// None.
     #[error("no key")]
     None,
-    /// More than are kept.
     #[error("more than {max} keys", max = limits::CLUSTER_KEYS_MAX)]
     TooMany,
-    /// A line is not a key.
     #[error("line {0}: a key is 64 hexadecimal digits")]
     Line(usize),
-    /// The system has none.
     #[error("the system gives no random bytes")]
     NoRandomness,
 }

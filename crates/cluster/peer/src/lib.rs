@@ -1,14 +1,13 @@
-//! Between nodes: connections with calls, certificates, and the gossip that tells who is alive.
+//! Node-to-node networking: RPC connections, certificates, and gossip-based failure detection.
 //!
-//! A connection carries calls one way: from the one who dialled to the one who answered. Before a call
-//! there is a handshake: both sides show a certificate (unless told to do without), who they claim to
-//! be, and that they hold the key of the cluster; each asks its [`Admission`] whether such a one may be
-//! talked to. What a call says is not known here: [`Services`] answers it.
+//! A connection carries calls in one direction, from the node that dialled to the node that accepted. It begins with a
+//! handshake, in which both sides present a certificate (unless TLS is off), claim an identity, prove that they hold
+//! the cluster key, and check the peer with their [`Admission`]. Request bodies are opaque here; [`Services`] handles
+//! them.
 //!
-//! Absent by design: what any service means, and any retry of a call that may have arrived.
+//! Absent by design: the meaning of any service, and retries of calls that may have arrived.
 //!
-//! Where to start: [`Peers`] is everything that a node does with connections; [`pki`] makes what a
-//! cluster's security rests on.
+//! Start with [`Peers`], which owns a node's connections. [`pki`] creates the certificates and keys.
 
 mod activity;
 pub mod datagram;

@@ -1,13 +1,13 @@
-//! Who is alive: gossip among the nodes of a cluster.
+//! Failure detection by gossip among the nodes of a cluster.
 //!
-//! Membership suggests, the catalog decides. What a node learns here (somebody does not answer, somebody
-//! is back) is passed to the controller; nobody is fenced, moved, replaced or stopped by gossip alone. A removed
-//! node still has the cluster key, so anything may be written in a datagram that opens.
+//! Membership is advisory: it reports liveness to the controller, and the catalog decides. Gossip alone never fences,
+//! moves, replaces or stops a node. A removed node still has the cluster key, so even an authenticated datagram may
+//! lie.
 //!
-//! Absent by design: state of nodes other than their liveness, and any topic.
+//! Absent by design: any node state other than liveness, and topics.
 //!
-//! Where to start: [`Swim`] is the protocol as a machine, without a socket or a clock; [`Gossip`] lets it
-//! run over UDP; [`MemberView`] is what comes out; [`Membership`] is how the rest of a node sees it.
+//! Start with [`Swim`], the sans-I/O state machine. [`Gossip`] runs it over UDP and publishes a [`MemberView`]. The
+//! rest of the node uses the [`Membership`] trait.
 
 mod codec;
 mod fixed;
@@ -32,28 +32,26 @@ pub use profile::Profile;
 pub use swim::{Input, Listed, Output, Swim, SwimCounters};
 pub use view::{Liveness, MemberRow, MemberSeen, MemberView};
 
-/// A node of the cluster, as the catalog has it.
+/// A node as registered in the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registered {
-    /// Which.
     pub id: NodeId,
-    /// Where other nodes reach it: `host:port`.
+    /// The node's peer address, as `host:port`.
     pub address: String,
-    /// Its last start. A process that claims to be a later one is not believed.
+    /// The node's latest registered boot. Claims of a later boot are ignored.
     pub process: (Incarnation, BootId),
 }
 
-/// Who is alive, as far as this node sees.
+/// This node's view of which nodes are alive.
 pub trait Membership: Debug + Send + Sync + 'static {
-    /// What is seen now.
     fn view(&self) -> Arc<MemberView>;
 
-    /// Notified when a node comes, goes or is suspected; not when only a round trip changed.
+    /// Subscribes to changes of the view. A change of only a round-trip time does not notify.
     fn watch(&self) -> watch::Receiver<Arc<MemberView>>;
 
-    /// The nodes of the cluster, this one among them or not. Nobody else is heard, or counted.
+    /// Sets the nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
     fn set_roster(&self, roster: Vec<Registered>);
 
-    /// A connection to this node does not work, or works again. Kept to this node, and forgotten soon.
+    /// Reports that a connection to `node` failed or works again. The report is not gossiped, and expires.
     fn report_link(&self, node: NodeId, works: bool);
 }

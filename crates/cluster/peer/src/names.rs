@@ -1,7 +1,7 @@
-//! Names of hosts, looked up apart from all other work.
+//! DNS resolution on dedicated threads.
 //!
-//! The system's look-up blocks a thread, for as long as half a minute when no name server answers. The threads that
-//! read disks must not wait with it, so names have threads of their own: one for each name at most, and few at once.
+//! The system resolver blocks for up to 30 seconds when no name server responds. That must not tie up the blocking
+//! pool, which does disk I/O, so each lookup gets its own thread. Concurrent lookups of one name share a thread.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,28 +14,23 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-/// Names that are looked up at the same time.
+/// The limit on concurrent lookups.
 const THREADS_MAX: usize = 64;
-/// Names whose last addresses are remembered.
+/// The limit on names whose last addresses are cached.
 const REMEMBERED_MAX: usize = 4096;
-/// How long a connection waits for a name whose last addresses are known.
+/// The time that `connect` waits for a lookup before it falls back to cached addresses.
 const PATIENCE_WITH_KNOWN: Duration = Duration::from_millis(500);
 
-/// The look-ups of this process.
 static NAMES: LazyLock<Names> = LazyLock::new(|| Names::new(THREADS_MAX, ask_system));
 
 type Found = Result<Vec<SocketAddr>, String>;
-/// `None` until the system has answered.
+/// The result of a lookup; `None` while it is pending.
 type Asked = watch::Receiver<Option<Found>>;
 type Ask = fn(&str) -> io::Result<Vec<SocketAddr>>;
 
-/// All addresses of a `host:port`, at least one.
+/// Resolves `host:port` to at least one address.
 ///
-/// Takes as long as the system does; dropping the future ends the waiting, not the look-up, whose answer others may
-/// get.
-///
-/// # Errors
-/// When the name is not known, or no name server answers.
+/// There is no timeout. Dropping the future does not cancel the lookup, which other callers may share.
 pub async fn look_up(host_and_port: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = host_and_port.parse() {
         return Ok(vec![address]);
@@ -43,7 +38,7 @@ pub async fn look_up(host_and_port: &str) -> io::Result<Vec<SocketAddr>> {
     NAMES.look_up(host_and_port).await
 }
 
-/// Connects to a `host:port`. While its name cannot be looked up, the addresses that it had last are tried.
+/// Connects to `host:port`. Falls back to the last known addresses if the lookup fails or is slow.
 pub(crate) async fn connect(host_and_port: &str) -> io::Result<TcpStream> {
     if let Ok(address) = host_and_port.parse::<SocketAddr>() {
         return TcpStream::connect(address).await;
@@ -94,7 +89,7 @@ impl Names {
         }
     }
 
-    /// The look-up of this name that is under way, or a new one.
+    /// Joins the pending lookup of `name`, or starts one.
     fn asked(&self, name: &str) -> Asked {
         let mut known = self.known.lock();
         if let Some(asked) = known.asked.get(name) {
@@ -106,7 +101,7 @@ impl Names {
         let (threads, known) = (Arc::clone(&self.threads), Arc::clone(&self.known));
         let (ask, name) = (self.ask, name.to_owned());
         tokio::spawn(async move {
-            // Never closed.
+            // The semaphore is never closed.
             let permit = threads.acquire_owned().await;
             let thread = std::thread::Builder::new().name("names".to_owned());
             let (key, of_thread) = (name.clone(), Arc::clone(&known));
@@ -149,7 +144,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether look-ups of some names hang.
+    /// Makes lookups of names that start with `hangs` block.
     static HANGS: AtomicBool = AtomicBool::new(false);
     static CALLS: AtomicUsize = AtomicUsize::new(0);
 

@@ -1,7 +1,6 @@
-//! Enums whose numbers travel.
+//! A macro for enums that are encoded as one byte.
 
-/// Defines an enum of numbers, with the list of all of them and the way back from a number, so that none
-/// is forgotten in either.
+/// Defines a `u8` enum together with `ALL` and `from_number`, so that neither can miss a variant.
 macro_rules! numbered {
     (
         $(#[$about:meta])*
@@ -17,10 +16,8 @@ macro_rules! numbered {
         }
 
         impl $name {
-            /// All of them.
             pub const ALL: [Self; [$($number),+].len()] = [$(Self::$one),+];
 
-            /// The one of this number.
             #[must_use]
             pub const fn from_number(number: u8) -> Option<Self> {
                 match number {

@@ -1,4 +1,4 @@
-//! What is queued to be written on a connection.
+//! The write queue of a connection, and the task that drains it.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -18,19 +18,19 @@ use crate::Delivery;
 use crate::activity::Activity;
 use crate::protocol::Frame;
 
-/// Small frames are collected up to here before they are written.
+/// Small frames are batched into writes of about this size.
 const COLLECTED_BYTES: usize = 64 * 1024;
-/// Bodies up to here are copied behind their headers; larger ones are written as they are.
+/// Bodies up to this size are copied into the batch. Larger ones are written without a copy.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
-/// A write of this many bytes must make it within the time given for one.
+/// Large bodies are written in chunks of this size, each with its own stall timeout.
 const PIECE_BYTES: usize = 256 * 1024;
-/// Answers up to here always find a place: the number of calls bounds them.
+/// Responses up to this size are always queued. The limit on calls in flight bounds their memory.
 const SMALL_BYTES_MAX: usize = 4 * 1024;
-/// What a frame takes in memory besides its bytes.
+/// The memory overhead of one queued frame.
 const ITEM_BYTES: usize = size_of::<Item>();
 
-/// The end into which frames are put. Never waits. What may are queued is bounded by what a frame belongs
-/// to, a call; and for answers, whose length who asks does not say, by [`Self::offer`].
+/// The sending end of the write queue. It never blocks: requests are bounded by their [`Ticket`]s, and responses, whose
+/// size is not known in advance, by [`Self::offer`].
 #[derive(Debug, Clone)]
 pub(crate) struct Outbox {
     sender: mpsc::UnboundedSender<Item>,
@@ -48,18 +48,18 @@ impl Outbox {
         (outbox, Lines { receiver, queue })
     }
 
-    /// Puts a frame in line. On a connection that is gone it is dropped.
+    /// Queues a frame. Drops it if the connection is closed.
     pub(crate) fn push(&self, frame: Frame) {
         self.put(frame, None);
     }
 
-    /// Puts a request in line; it is skipped when the ticket is given up before.
+    /// Queues a request. The writer skips it if the ticket is cancelled first.
     pub(crate) fn push_with(&self, frame: Frame, ticket: Arc<Ticket>) {
         self.put(frame, Some(ticket));
     }
 
-    /// Puts an answer in line, unless it is large and too much stands there already: then it is let go, and
-    /// this is false. So a side that asks for much and reads little is given no more memory than that.
+    /// Queues a response, or returns `false` if it is large and the queue is over its limit. This bounds the memory
+    /// used for a peer that sends many requests and reads slowly.
     #[must_use]
     pub(crate) fn offer(&self, answer: Frame) -> bool {
         let bytes = bytes_of(&answer);
@@ -76,12 +76,12 @@ impl Outbox {
         is_taken.is_ok()
     }
 
-    /// Whether the queue is too long for further requests.
+    /// Returns whether the queue is so long that reading requests should pause.
     pub(crate) fn is_congested(&self) -> bool {
         self.queue.bytes.load(Ordering::Relaxed) > limits::PEER_ANSWER_BYTES_QUEUED_MAX
     }
 
-    /// Waits until this may have changed. For one who waits.
+    /// Waits until the writer has flushed some frames. Supports only one waiter.
     pub(crate) async fn drained(&self) {
         self.queue.drained.notified().await;
     }
@@ -93,7 +93,7 @@ impl Outbox {
     }
 
     fn send(&self, frame: Frame, ticket: Option<Arc<Ticket>>, bytes: usize) {
-        // An error means that the connection is gone, which its loop reports.
+        // Sending fails only if the connection is closed, which the connection's loop reports.
         let _gone = self.sender.send(Item {
             frame,
             ticket,
@@ -102,7 +102,7 @@ impl Outbox {
     }
 }
 
-/// The end from which frames are written.
+/// The receiving end of the write queue.
 #[derive(Debug)]
 pub(crate) struct Lines {
     receiver: mpsc::UnboundedReceiver<Item>,
@@ -110,7 +110,7 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// Writes in a task of its own.
+    /// Spawns the writer task.
     pub(crate) fn spawn<W>(self, io: W, activity: Arc<Activity>, stall: Duration) -> Writer
     where
         W: AsyncWrite + Unpin + Send + 'static,
@@ -118,8 +118,8 @@ impl Lines {
         Writer(tokio::spawn(self.write_to(io, activity, stall)))
     }
 
-    /// Writes what is queued until every [`Outbox`] is gone, then closes the stream. A piece that
-    /// does not move for `stall` ends it.
+    /// Writes queued frames until every [`Outbox`] is dropped, then shuts down the stream. Fails if a write blocks for
+    /// `stall`.
     async fn write_to<W>(
         mut self,
         io: W,
@@ -152,12 +152,12 @@ impl Lines {
     }
 }
 
-/// The task that writes. Dropped, it stops where it is.
+/// A handle to the writer task. Dropping it aborts the task.
 #[derive(Debug)]
 pub(crate) struct Writer(JoinHandle<io::Result<()>>);
 
 impl Writer {
-    /// Waits until it has ended, and says how. Not to be asked again then.
+    /// Waits for the task to exit, and returns the reason. Must not be called again after it returns.
     pub(crate) async fn ended(&mut self) -> String {
         match (&mut self.0).await {
             Ok(Ok(())) => "closed".to_owned(),
@@ -236,15 +236,14 @@ impl<W: AsyncWrite + Unpin> Pen<W> {
     }
 }
 
-/// One step of writing. If it had to wait and then got through, the other side has taken something,
-/// which is a sign of life. If it got through at once that says nothing: the system takes it for a
-/// machine that is gone as well.
+/// Runs one write with a stall timeout. A write that blocks and then completes counts as activity, because the peer
+/// must have read. An immediate write does not: the kernel buffers it even if the peer is dead.
 async fn step(
     activity: &Activity,
     stall: Duration,
     step: impl Future<Output = io::Result<()>>,
 ) -> io::Result<()> {
-    // Without the scheduler's budget: only the other side may be what a step waits for.
+    // Bypass tokio's cooperative budget, so that `Pending` always means backpressure from the peer.
     let mut step = std::pin::pin!(unconstrained(step));
     if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(step.as_mut().poll(context))).await {
         return done;
@@ -254,8 +253,8 @@ async fn step(
     Ok(())
 }
 
-/// Where a request is: still in line, on its way, or given up. Holds what the call takes of the
-/// connection's limits, for as long as it waits or its frame is queued.
+/// The state of a request: queued, being written, or cancelled. Holds the call's permits for as long as the caller
+/// waits or the frame is queued.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     state: AtomicU8,
@@ -274,7 +273,7 @@ impl Ticket {
         }
     }
 
-    /// Gives the request up, and tells whether it may have arrived.
+    /// Cancels the request if it is still queued, and returns whether it may have arrived.
     pub(crate) fn give_up(&self) -> Delivery {
         match self.turn(GIVEN_UP) {
             BEGUN => Delivery::Unknown,
@@ -282,12 +281,12 @@ impl Ticket {
         }
     }
 
-    /// Whether it may be written.
+    /// Marks the request as being written. Returns `false` if it was cancelled.
     fn begin(&self) -> bool {
         self.turn(BEGUN) == IN_LINE
     }
 
-    /// Leaves the line, if it is still in it; the state before.
+    /// Moves from `IN_LINE` to `into`, if still queued. Returns the previous state.
     fn turn(&self, into: u8) -> u8 {
         let turned =
             self.state

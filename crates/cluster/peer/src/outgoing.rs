@@ -1,4 +1,4 @@
-//! Those whom this node calls.
+//! The client side: a pool of connections to other nodes.
 
 mod backoff;
 mod connection;
@@ -56,7 +56,7 @@ impl Outgoing {
             .call(service, body.clone(), deadline, dispatch)
             .await;
         match outcome {
-            // The connection had ended, and nobody had noticed yet.
+            // The connection was already dead and the request was not sent, so retry once.
             Err(CallError::Lost {
                 delivery: Delivery::NotSent,
                 ..
@@ -87,7 +87,7 @@ impl Outgoing {
             .collect()
     }
 
-    /// The least of the last round trips on the open connection to this address.
+    /// Returns the minimum recent round-trip time on the control connection to `address`.
     pub(crate) fn distance(&self, address: &str) -> Option<Duration> {
         let key = (address.to_owned(), Lane::Control);
         let link = self.links.lock().get(&key).cloned();
@@ -103,7 +103,7 @@ impl Outgoing {
         self.links_to(address).for_each(|link| link.disconnect());
     }
 
-    /// Refuses new calls; those that wait for their answers still get them.
+    /// Rejects new calls. Calls in flight still complete.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.links.lock().clear();

@@ -1,4 +1,4 @@
-//! Everything that a node does with connections.
+//! [`Peers`], the entry point for calling other nodes and serving their calls.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -21,19 +21,16 @@ use crate::outgoing::Outgoing;
 use crate::sources::{Acquaintances, Source};
 use crate::{Admission, Lane, Release, Security, Service, Services};
 
-/// What a node brings to its connections.
 #[derive(Debug, Clone)]
 pub struct PeerOptions {
-    /// What protects them.
     pub security: Security,
-    /// Where the jitter between attempts comes from; another for every node.
+    /// Seeds the reconnect jitter. Should differ between nodes.
     pub seed: u64,
-    /// How patient they are.
     pub timings: PeerTimings,
 }
 
 impl PeerOptions {
-    /// The usual timings.
+    /// Creates options with the default timings.
     #[must_use]
     pub fn new(security: Security, seed: u64) -> Self {
         Self {
@@ -44,23 +41,22 @@ impl PeerOptions {
     }
 }
 
-/// How patient connections are.
+/// Timeouts and intervals of peer connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerTimings {
-    /// Longest wait for a TCP connection.
+    /// The TCP connect timeout.
     pub connect: Duration,
-    /// Longest wait for the handshake, TLS included; longer ones count as
-    /// [`limits::PEER_HANDSHAKE_TIMEOUT`].
+    /// The handshake timeout, including TLS. Capped at [`limits::PEER_HANDSHAKE_TIMEOUT`].
     pub handshake: Duration,
-    /// Between two pings on an open connection.
+    /// The interval between keep-alive pings.
     pub ping: Duration,
-    /// A connection on which the other side gave no sign of life for this long is taken to be dead.
+    /// A connection is considered dead after this long without activity from the peer.
     pub silence: Duration,
-    /// A connection that nobody has used for this long is closed.
+    /// A connection is closed after this long without calls.
     pub idle: Duration,
-    /// Wait after the first failed attempt; doubles with each that follows.
+    /// The delay after the first failed connection attempt. Doubles with each further failure.
     pub backoff_min: Duration,
-    /// Longest wait between two attempts.
+    /// The maximum delay between connection attempts.
     pub backoff_max: Duration,
 }
 
@@ -78,17 +74,17 @@ impl Default for PeerTimings {
     }
 }
 
-/// Whom to call.
+/// The destination of a call.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Target {
-    /// Where: `host:port`.
+    /// `host:port`.
     pub address: String,
-    /// Who must answer; without, anybody may who is admitted.
+    /// The node that must be at the address. `None` accepts any admitted process.
     pub expect: Option<NodeId>,
 }
 
 impl Target {
-    /// A node, where it is registered.
+    /// Targets a specific node.
     #[must_use]
     pub fn node(id: NodeId, address: impl Into<String>) -> Self {
         Self {
@@ -97,7 +93,7 @@ impl Target {
         }
     }
 
-    /// Any node that answers there.
+    /// Targets whichever node listens at `address`.
     #[must_use]
     pub fn anybody(address: impl Into<String>) -> Self {
         Self {
@@ -107,7 +103,7 @@ impl Target {
     }
 }
 
-/// The connections of a node. Clones share them; they are closed with the last one.
+/// A node's connections. Clones share them, and dropping the last clone closes them.
 #[derive(Clone)]
 pub struct Peers(Arc<Inner>);
 
@@ -122,27 +118,27 @@ struct OpenDoor {
     task: JoinHandle<()>,
 }
 
-/// What connections in both directions need.
+/// The state shared by incoming and outgoing connections.
 pub(crate) struct Shared {
     pub(crate) security: Security,
     pub(crate) timings: PeerTimings,
     pub(crate) admission: Arc<dyn Admission>,
     pub(crate) acquaintances: Acquaintances,
-    /// What each node said last of its program.
+    /// The release that each node reported in its last handshake.
     releases: Mutex<BTreeMap<NodeId, Release>>,
-    /// The address of this machine that led to another one last.
+    /// The local IP address of the latest non-loopback outgoing connection.
     own_ip: Mutex<Option<IpAddr>>,
 }
 
 impl Shared {
-    /// Notes by which address of its own this node has reached another.
+    /// Records the local address of an outgoing connection.
     pub(crate) fn note_own(&self, address: IpAddr) {
         if !address.is_loopback() {
             *self.own_ip.lock() = Some(address.to_canonical());
         }
     }
 
-    /// Notes who was met.
+    /// Records the address and release of a node after a successful handshake.
     pub(crate) fn note(&self, met: &Met, address: IpAddr) {
         let Some(id) = met.they.id else { return };
         self.acquaintances.add(Source::of(address));
@@ -155,7 +151,7 @@ impl Shared {
 }
 
 impl Peers {
-    /// Ready to call; nobody can call this node before [`Self::serve`].
+    /// Creates the client side. Call [`Self::serve`] to accept calls too.
     #[must_use]
     pub fn new(options: PeerOptions, admission: Arc<dyn Admission>) -> Self {
         let handshake = options.timings.handshake;
@@ -178,11 +174,10 @@ impl Peers {
         }))
     }
 
-    /// Lets others call. A second call replaces the first listener and closes its connections.
+    /// Starts accepting calls. Calling it again replaces the listener and closes its connections.
     ///
     /// # Errors
-    /// When the address can be reached from other machines and there is no TLS, unless the security
-    /// allows that.
+    /// Fails for a non-loopback address without TLS, unless the [`Security`] allows plaintext.
     pub fn serve(
         &self,
         listener: TcpListener,
@@ -199,13 +194,13 @@ impl Peers {
         Ok(address)
     }
 
-    /// Asks a service of another node, and waits for the answer.
+    /// Calls a service on another node and waits for the response.
     ///
-    /// Dials when there is no connection; one attempt is shared by all who wait for it. Nothing that may
-    /// have arrived is sent twice. When the returned future is dropped, the call is cancelled there too.
+    /// Connects if necessary; concurrent callers share one attempt. A request that may have arrived is never resent.
+    /// Dropping the future cancels the call on the peer too.
     ///
     /// # Errors
-    /// [`CallError::delivery`] tells whether the request may have had an effect.
+    /// [`CallError::delivery`] says whether the request may have had an effect.
     pub async fn call(
         &self,
         to: &Target,
@@ -218,10 +213,7 @@ impl Peers {
             .await
     }
 
-    /// Calls on a chosen lane, and notes in `dispatch` whether the request may have left.
-    ///
-    /// # Errors
-    /// As [`Self::call`].
+    /// Calls like [`Self::call`] on a chosen lane, and records in `dispatch` whether the request may have been sent.
     pub async fn call_on(
         &self,
         to: &Target,
@@ -234,23 +226,19 @@ impl Peers {
         self.0.outgoing.call(to, on, body, deadline, dispatch).await
     }
 
-    /// Who answers there.
-    ///
-    /// # Errors
-    /// As [`Self::call`]; nothing was asked.
+    /// Connects if necessary, and returns the identity that the peer presented in the handshake.
     pub async fn who(&self, to: &Target, deadline: Duration) -> Result<Claim, CallError> {
         let deadline = Instant::now() + deadline;
         self.0.outgoing.who(to, deadline).await
     }
 
-    /// The smoothed round trip to each node that there is an open connection to; without an id for those
-    /// that have none.
+    /// Returns the smoothed round-trip time of each open control connection.
     #[must_use]
     pub fn round_trips(&self) -> Vec<(Target, Duration)> {
         self.0.outgoing.round_trips()
     }
 
-    /// How long a message to this address and back takes at least, as measured lately on an open connection.
+    /// Returns the minimum recent round-trip time to `address`, if a connection is open.
     #[must_use]
     pub fn distance(&self, address: &str) -> Option<Duration> {
         self.0.outgoing.distance(address)
@@ -267,20 +255,20 @@ impl Peers {
         self.0.outgoing.disconnect(address);
     }
 
-    /// The address by which this machine reached another one last.
+    /// Returns the local IP address of the latest non-loopback outgoing connection.
     #[must_use]
     pub fn own_ip(&self) -> Option<IpAddr> {
         *self.0.shared.own_ip.lock()
     }
 
-    /// Which program a node runs, as it said when it was last met.
+    /// Returns the release that `node` reported in its last handshake.
     #[must_use]
     pub fn release(&self, node: NodeId) -> Option<Release> {
         self.0.shared.releases.lock().get(&node).cloned()
     }
 
-    /// Stops: takes no new calls and makes none, gives those that others wait for `grace` to end, then
-    /// closes every connection.
+    /// Shuts down: rejects new calls in both directions, waits up to `grace` for running handlers, then closes all
+    /// connections.
     pub async fn close(&self, grace: Duration) {
         self.0.outgoing.close();
         let door = self.0.door.lock().take();

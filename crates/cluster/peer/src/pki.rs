@@ -1,18 +1,18 @@
-//! What the security of a cluster rests on: an authority, a certificate for each node, a shared key.
+//! Creates a cluster's certificate authority (CA), node certificates and cluster key.
 //!
 //! ```text
-//! ca.crt  ca.key  cluster.key     the authority and the cluster's secret; ca.key is needed only here
-//! node-3/                         all that node 3 needs, to be copied to it
+//! ca.crt  ca.key  cluster.key     the CA and the cluster key; ca.key never leaves this directory
+//! node-3/                         the files to copy to node 3
 //!     ca.crt  node.crt  node.key  cluster.key
-//! node-any/                       the same, good for any id
-//! server-HOST/                    what a node shows to clients
+//! node-any/                       the same files, valid for any node id
+//! server-HOST/                    the certificate that a node presents to clients
 //!     ca.crt  server.crt  server.key
-//! client-NAME/                    what the user of this name logs in with
+//! client-NAME/                    the login certificate of the user NAME
 //!     ca.crt  client.crt  client.key
 //! ```
 //!
-//! Files that hold a secret are readable by their owner alone, and so is a new or empty directory. Only a
-//! renewal overwrites a file. What a full disk has stopped can be done again.
+//! Secret files, and new or empty directories, are accessible only to their owner. Only a renewal overwrites a file. A
+//! run that failed on a full disk can be repeated.
 
 mod clients;
 pub(crate) mod files;
@@ -42,20 +42,18 @@ pub(crate) const CLUSTER_KEY: &str = "cluster.key";
 
 const AUTHORITY_NAME: &str = "Hark cluster authority";
 
-/// The validity of the authority, and of certificates for nodes and users.
+/// The lifetime of the CA, node and user certificates.
 const VALID_YEARS: i32 = 20;
 
-/// Whom a certificate is for.
+/// The subject of a node certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
-    /// The node with this id.
     Node(NodeId),
-    /// Whichever node has it. Easier to hand out, and a node that is broken into can be any other.
+    /// Valid for any node id. Easier to distribute, but a compromised node can impersonate any other.
     Any,
 }
 
 impl Holder {
-    /// The name of its directory.
     pub fn dir_name(self) -> String {
         match self {
             Self::Node(id) => format!("node-{id}"),
@@ -71,19 +69,19 @@ impl Holder {
     }
 }
 
-/// What [`make`] did.
+/// The result of [`make`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Made {
-    /// Whether the authority is new. If not, the one that was there has signed.
+    /// False if an existing CA signed the certificates.
     pub authority_is_new: bool,
-    /// The directory of each holder, in the order asked for.
+    /// The directory of each holder, in the requested order.
     pub nodes: Vec<(Holder, PathBuf)>,
-    /// Other users can look into the directory: it was there before, and not empty.
+    /// Set if the directory already existed, was not empty, and is accessible to other users.
     pub is_open: Option<OpenDirectory>,
 }
 
-/// Makes the authority and the cluster key in `dir`, unless they are there, and a directory for each of
-/// the holders. One that is there already is refused before anything is written.
+/// Creates the CA and cluster key in `dir` if they are missing, and a directory for each holder. Fails before writing
+/// anything if a holder's directory exists.
 pub fn make(dir: &Path, holders: &[Holder]) -> Result<Made, SecurityError> {
     let nodes: Vec<_> = holders
         .iter()
@@ -104,7 +102,7 @@ pub fn make(dir: &Path, holders: &[Holder]) -> Result<Made, SecurityError> {
     })
 }
 
-/// The authority in `dir`, whether it is new, and whether other users can look into the directory.
+/// Loads or creates the CA in `dir`. Also returns whether it is new, and whether other users can access `dir`.
 fn open_authority(dir: &Path) -> Result<(Authority, bool, Option<OpenDirectory>), SecurityError> {
     let authority_is_new = !files::is_there(&dir.join(AUTHORITY_KEY));
     if authority_is_new {
@@ -121,7 +119,7 @@ fn open_authority(dir: &Path) -> Result<(Authority, bool, Option<OpenDirectory>)
     Ok((authority, authority_is_new, is_open))
 }
 
-/// Fills the directories of all holders, or of none.
+/// Creates the directories of all holders, or none of them on failure.
 fn make_dirs<H>(
     nodes: &[(H, PathBuf)],
     fill: impl Fn(&H, &Path) -> Result<(), SecurityError>,
@@ -134,7 +132,7 @@ fn make_dirs<H>(
     let drafts: Vec<(PathBuf, PathBuf)> = drafts.collect();
     let mut holders = nodes.iter().zip(&drafts);
     let made = holders.try_for_each(|((holder, _), (draft, _))| {
-        // An earlier run may have ended in the middle.
+        // An interrupted run may have left a draft.
         files::remove_dir(draft);
         fill(holder, draft)
     });
@@ -162,23 +160,21 @@ fn make_node(
     write(CLUSTER_KEY, keys, Readers::Owner)
 }
 
-/// Signs certificates.
+/// The cluster's certificate authority.
 #[derive(Debug)]
 pub struct Authority {
     certificate: String,
     key: KeyPair,
 }
 
-/// The certificate of a node and its key, as PEM.
+/// A certificate and its private key, in PEM.
 #[derive(Clone)]
 pub struct Identity {
-    /// Public.
     pub certificate: String,
-    /// Secret.
     pub key: zeroize::Zeroizing<String>,
 }
 
-/// Never the key.
+/// Omits the key.
 impl std::fmt::Debug for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Identity")
@@ -188,7 +184,6 @@ impl std::fmt::Debug for Identity {
 }
 
 impl Authority {
-    /// A new one.
     pub fn generate() -> Result<Self, SecurityError> {
         let key = KeyPair::generate().map_err(making)?;
         let certificate = authority_params().self_signed(&key).map_err(making)?;
@@ -198,10 +193,9 @@ impl Authority {
         })
     }
 
-    /// The one that is kept in this directory.
     pub fn load(dir: &Path) -> Result<Self, SecurityError> {
         let path = dir.join(AUTHORITY_CERTIFICATE);
-        // New certificates name their issuer so, and would not be accepted under another authority.
+        // New certificates use `AUTHORITY_NAME` as their issuer, so they would not verify under a foreign CA.
         let is_ours = |it: &tls::Certificate| it.subject.name.as_deref() == Some(AUTHORITY_NAME);
         let authorities = tls::Authorities::read(&path, tls::Purpose::Server)?;
         if !authorities.certificates().iter().any(is_ours) {
@@ -217,18 +211,18 @@ impl Authority {
         })
     }
 
-    /// Its certificate as PEM: whom all nodes trust.
+    /// Returns the CA certificate in PEM.
     #[must_use]
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
-    /// A certificate for a node, good for dialling and for answering.
+    /// Issues a node certificate for both client and server authentication.
     pub fn issue(&self, holder: Holder) -> Result<Identity, SecurityError> {
         self.issue_between(holder, years())
     }
 
-    /// The same, valid from the first day of one year to that of another.
+    /// Issues a node certificate that is valid from 1 January of `years.0` to 1 January of `years.1`.
     pub fn issue_between(
         &self,
         holder: Holder,
@@ -276,7 +270,7 @@ fn leaf_params(
     Ok(params)
 }
 
-/// The directory with the certificate of the node: `dir` itself, or one in it.
+/// Finds the directory with the node's certificate: `dir` itself, `node-ID`, or `node-any`.
 pub(crate) fn node_dir(dir: &Path, id: Option<NodeId>) -> Result<PathBuf, SecurityError> {
     let own = dir.join(NODE_CERTIFICATE);
     let is_there = own.try_exists().map_err(|source| SecurityError::File {
@@ -303,8 +297,8 @@ pub(crate) fn node_dir(dir: &Path, id: Option<NodeId>) -> Result<PathBuf, Securi
     })
 }
 
-/// A certificate without its key is that of an authority whose key was taken away. Where the key is there and empty, an
-/// earlier release met a full disk, and nobody has used either.
+/// Fails if `ca.crt` exists without `ca.key`, because that CA may be in use. An empty `ca.key` is accepted: an earlier
+/// release left it on a full disk, so that CA never signed anything.
 fn check_no_other_authority(dir: &Path) -> Result<(), SecurityError> {
     let path = dir.join(AUTHORITY_CERTIFICATE);
     if !files::is_there(&path) || dir.join(AUTHORITY_KEY).exists() {
@@ -322,7 +316,7 @@ fn make_authority(dir: &Path) -> Result<Authority, SecurityError> {
     if !files::is_there(&dir.join(CLUSTER_KEY)) {
         files::create(&dir.join(CLUSTER_KEY), &text, Readers::Owner)?;
     }
-    // What is left of an authority that nobody can have used.
+    // Remove the certificate of an incomplete, unused CA.
     files::remove(&dir.join(AUTHORITY_CERTIFICATE))?;
     let key = KeyPair::generate().map_err(making)?;
     let secret = zeroize::Zeroizing::new(key.serialize_pem());
@@ -331,7 +325,7 @@ fn make_authority(dir: &Path) -> Result<Authority, SecurityError> {
     Authority::load(dir)
 }
 
-/// Makes the certificate of an authority whose key is there: its last file.
+/// Creates `ca.crt` from `ca.key` if it is missing. It is the last file of a CA to be written.
 fn finish_authority(dir: &Path) -> Result<(), SecurityError> {
     let path = dir.join(AUTHORITY_CERTIFICATE);
     if files::is_there(&path) {
@@ -351,7 +345,7 @@ fn read_authority_key(dir: &Path) -> Result<KeyPair, SecurityError> {
     })
 }
 
-/// The same for every authority but for the key, so that one is known again by its key alone.
+/// Returns the CA's parameters. They are the same for every cluster, so the issuer can be rebuilt from its key alone.
 fn authority_params() -> CertificateParams {
     let mut params = CertificateParams::default();
     set_validity(&mut params, years());
@@ -364,7 +358,7 @@ fn authority_params() -> CertificateParams {
     params
 }
 
-/// From a year ago, because clocks differ, until the end of the year in which the time is over.
+/// Returns the years of validity: from last year, to allow for clock skew, until at least `VALID_YEARS` from now.
 fn years() -> (i32, i32) {
     let year = year(SystemTime::now());
     (year - 1, year + VALID_YEARS + 1)
@@ -375,7 +369,7 @@ fn set_validity(params: &mut CertificateParams, (from, until): (i32, i32)) {
     params.not_after = date_time_ymd(until, 1, 1);
 }
 
-/// The year, to a day or so.
+/// Returns the calendar year, accurate to about a day.
 fn year(now: SystemTime) -> i32 {
     const YEAR: Duration = Duration::from_secs(31_556_952);
     let since_1970 = now.duration_since(SystemTime::UNIX_EPOCH);
@@ -396,7 +390,7 @@ mod tests {
         let (from, until) = years();
         let now = year(SystemTime::now());
         assert!(from < now);
-        // It ends on the first day of a year, and begins on any.
+        // Validity ends on 1 January, but the certificate may be issued on any day of the year.
         assert!(until > now + VALID_YEARS);
     }
 }

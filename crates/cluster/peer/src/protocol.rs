@@ -1,4 +1,4 @@
-//! The bytes on a connection: first the messages of the handshake, then frames. Integers are big-endian.
+//! The wire format of a connection: handshake messages, followed by frames. Integers are big-endian.
 
 mod claim;
 mod frame;

@@ -1,4 +1,4 @@
-//! Frames from a stream of bytes.
+//! Reads frames from a byte stream, with backpressure and memory budgets.
 
 use std::io;
 use std::sync::Arc;
@@ -14,38 +14,38 @@ use crate::outbox::Outbox;
 use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader};
 
 const READ_BYTES: usize = 64 * 1024;
-/// With less room than this, a read is not worth its call to the system.
+/// The buffer grows if it has less spare capacity than this, to avoid tiny reads.
 const SPARE_BYTES_MIN: usize = 16 * 1024;
-/// This much of a length that was only announced is believed. Beyond it there is memory for as much again
-/// as has come.
+/// The most memory reserved on the strength of a length field alone. Beyond this, the buffer at most doubles as data
+/// arrives.
 const BELIEVED_BYTES: usize = 1024 * 1024;
-/// Frames up to here take nothing from the budget: pings and cancels pass when it is used up. Bodies up
-/// to here are copied, so that none of them keeps a whole read alive.
+/// Frames up to this size bypass the budgets, so that pings and cancels still pass when those are exhausted. Such
+/// bodies are copied, so that they do not pin the read buffer.
 const SMALL_BYTES_MAX: usize = 4 * 1024;
 
-/// A frame, and what it holds of the budgets.
+/// A frame with the budget permits that it holds.
 #[derive(Debug)]
 pub(crate) struct Received {
     pub(crate) frame: Frame,
     pub(crate) held: Option<Held>,
 }
 
-/// Space for the bytes of a request; given back when dropped.
+/// A request's permits from the per-connection and the shared budget.
 pub(crate) type Held = [OwnedSemaphorePermit; 2];
 
-/// What the requests of one connection may take.
+/// The limits on reading requests from one connection.
 pub(crate) struct Intake {
-    /// For the bytes of this connection. Taken first: a connection that waits for itself takes nothing from others.
+    /// The connection's own byte budget. Acquired first, so that a connection at its limit holds none of the shared
+    /// budget while it waits.
     pub(crate) own: Arc<Semaphore>,
-    /// For the bytes of all connections.
+    /// The byte budget shared by all connections of the lane.
     pub(crate) shared: Arc<Semaphore>,
-    /// While too much is queued here, no frame is begun.
+    /// The connection's write queue. Reading pauses while it is congested.
     pub(crate) outbox: Outbox,
-    /// Longest frame, header and all.
+    /// The maximum frame size, including the header.
     pub(crate) frame_bytes_max: usize,
 }
 
-/// Why the stream of frames has ended.
 #[derive(Debug, Error)]
 pub(crate) enum ReadError {
     #[error("closed by the other side")]
@@ -56,9 +56,10 @@ pub(crate) enum ReadError {
     Frame(#[from] FrameError),
 }
 
-/// Frames until the first error. With an intake, a frame has its place before there is memory for it.
+/// Returns a stream of frames that ends after the first error. With `intake`, a frame acquires its budget before its
+/// body is buffered.
 ///
-/// It has to be polled all the time: while it waits for room, others may stand behind it.
+/// Poll the stream continuously: the semaphores are fair, so a stalled waiter blocks other connections.
 pub(crate) fn frames<R>(
     io: R,
     intake: Option<Intake>,
@@ -113,7 +114,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Received { frame, held })
     }
 
-    /// Waits until a frame of this many bytes may be read.
+    /// Waits until the limits allow reading a frame of `bytes` bytes.
     async fn place(&mut self, bytes: usize) -> Result<Option<Held>, FrameError> {
         let Some(intake) = &self.intake else {
             return Ok(None);
@@ -137,7 +138,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let own = own.await.ok();
         let shared = Arc::clone(&intake.shared).acquire_many_owned(permits);
         let shared = shared.await.ok();
-        // Neither is ever closed.
+        // The semaphores are never closed.
         Ok(own.zip(shared).map(Into::into))
     }
 

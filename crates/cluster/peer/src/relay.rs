@@ -37,14 +37,15 @@ use self::path::{InFlight, Path, Route};
 use crate::service::NO_SUCH_SERVICE;
 use crate::{Admission, CallError, Caller, Delivery, Dispatch, Lane, Service, Services};
 
-/// A direct call that fails sooner was refused by the target's machine, so the process has ended.
+/// A direct call that fails sooner than this was refused by the target's host, so the process has exited.
 const REFUSED_WITHIN: Duration = Duration::from_millis(100);
 /// The most routes that one call tries.
 const ATTEMPTS_MAX: usize = 3;
 
 /// The direct connections to other nodes.
 pub trait Direct: Clone + Send + Sync + 'static {
-    /// Calls a node on this lane without a relay, and notes in `dispatch` whether the request may have left.
+    /// Calls a node on the given lane without a relay, and records in `dispatch` whether the request may have been
+    /// sent.
     fn call<'a>(
         &'a self,
         to: NodeId,
@@ -67,7 +68,7 @@ pub trait Direct: Clone + Send + Sync + 'static {
     fn disconnect(&self, to: NodeId);
 }
 
-/// The routes from this node to the others. Clones share them.
+/// The routes from this node to all other nodes. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Routes(Arc<Inner>);
 
@@ -127,7 +128,7 @@ impl Routes {
                 Err(error) if blames_route(&error, relay) => error,
                 answer => return answer,
             };
-            // Failover depends on learning at once that a process has ended.
+            // Fast failover depends on reporting an exited process without waiting for a probe.
             let may_have_ended = relay.is_none()
                 && (error.delivery() == Delivery::Unknown || started.elapsed() < REFUSED_WITHIN);
             let path = in_flight.path();
@@ -192,15 +193,15 @@ impl Routes {
         };
         let lane = service.lane();
         let answer = match service {
-            // A probe must start no probes: those for a dead node would keep each other going.
+            // A relayed ping must not start probes, or the probes for a dead node would trigger each other endlessly.
             Service::Ping => call.send(direct, lane, &Dispatch::default()).await,
             _ => call_directly(direct, &mut self.track(direct, to), lane, call).await,
         };
         answer.unwrap_or_else(|error| failed(error.delivery(), &error.to_string()))
     }
 
-    /// Calls through a relay, until another relay is chosen or the link to this one fails. The return of the direct
-    /// link ends no call.
+    /// Calls through a relay. Aborts if another relay is chosen or the link to this relay fails, but not if the direct
+    /// link recovers.
     async fn call_via(
         &self,
         direct: &impl Direct,
@@ -248,7 +249,7 @@ impl Routes {
         opened(relay, call.to, answer?)
     }
 
-    /// Counts a call to a node, and starts the monitor of its link if none runs.
+    /// Registers a call in flight, and starts the link's monitor if it is not running.
     fn track(&self, direct: &impl Direct, to: NodeId) -> InFlight {
         let (in_flight, needs_monitor) = InFlight::new(self.path(to));
         if needs_monitor {
@@ -302,7 +303,7 @@ pub async fn answer_passed(
     answered(&services.handle(from, passed.service, passed.body).await)
 }
 
-/// Calls on the direct link, until a relay is chosen in its place.
+/// Calls on the direct link. Aborts if the route switches to a relay.
 async fn call_directly(
     direct: &impl Direct,
     in_flight: &mut InFlight,
@@ -321,7 +322,7 @@ async fn call_directly(
     answer
 }
 
-/// Returns whether another route might have worked. Timeouts do not count: the monitor notices silence by itself.
+/// Returns whether another route might have worked. Timeouts do not count, because the monitor detects silence.
 fn blames_route(error: &CallError, relay: Option<NodeId>) -> bool {
     match error {
         CallError::Unreachable { .. } | CallError::Lost { .. } => true,

@@ -1,21 +1,21 @@
-//! Which program a node runs.
+//! The software release that a node reports in the handshake.
 
 use model::limits::RELEASE_BYTES_MAX;
 use wire::codec::{Coded, DecodeError};
 
 use crate::protocol::{Protocol, Reader, Writer};
 
-/// What a node says of its program. Releases before the first that says so are told by saying nothing.
+/// A node's software release. Releases that speak only protocol version 1 do not report one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
-    /// Such as `0.2.0`; at most [`RELEASE_BYTES_MAX`] bytes are sent.
+    /// The version, such as `0.2.0`. Truncated to [`RELEASE_BYTES_MAX`] bytes on the wire.
     pub version: String,
-    /// The newest version of commands and messages that it understands.
+    /// The newest version of catalog commands and messages that the node supports.
     pub commands: u8,
 }
 
 impl Release {
-    /// The program that this is part of.
+    /// Returns the release of this binary.
     #[must_use]
     pub fn own() -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! What the connections need from the rest of the node.
+//! The traits that the rest of the node implements for this crate.
 
 use std::net::SocketAddr;
 
@@ -10,49 +10,47 @@ use rustls_pki_types::CertificateDer;
 
 use crate::{Release, Service, security};
 
-/// Answers calls.
+/// The handler of incoming calls.
 pub trait Services: Send + Sync + 'static {
-    /// Answers one call. The future is dropped when the caller does not want the answer any more, or is
-    /// gone; what must not stop half way has to run in a task of its own.
+    /// Handles one call. The future is dropped if the caller cancels or disconnects, so spawn any work that is not
+    /// cancel-safe.
     ///
-    /// The answer is let go as soon as it is written, or cannot be. What its bytes own
-    /// ([`Bytes::from_owner`]) is held for so long, and can bound what is on its way. Of answers larger than
-    /// 4 KiB, one that finds [`model::limits::PEER_ANSWER_BYTES_KEPT_MAX`] in line before it is dropped, and the
-    /// call fails.
+    /// The response is dropped as soon as it has been written or the connection has failed, so a permit attached with
+    /// [`Bytes::from_owner`] can bound the bytes in flight. A response above 4 KiB is discarded, and the call fails, if
+    /// more than [`model::limits::PEER_ANSWER_BYTES_KEPT_MAX`] bytes are already queued.
     fn handle(&self, from: Caller, service: Service, body: Bytes) -> BoxFuture<'_, Bytes>;
 }
 
-/// Who this node is, and who may be talked to.
+/// This node's identity, and its policy for accepting peers.
 pub trait Admission: Send + Sync + 'static {
-    /// What this node says of itself. May change: a node that joins gets an id. Connections that said
-    /// something else are replaced at the next call.
+    /// Returns this node's identity. It may change, for example when the node joins and gets an id. Outgoing
+    /// connections with an outdated identity are replaced at the next call.
     fn claim(&self) -> Claim;
 
-    /// Whether one who claims this may be talked to. Asked in the handshake, and again for each call,
-    /// so that a node that was removed or replaced meanwhile is cut off.
+    /// Checks whether a peer is allowed. Runs in the handshake and again for each call, so that a removed or replaced
+    /// node is cut off.
     fn admit(&self, claim: &Claim) -> Result<(), Refusal>;
 }
 
-/// The caller.
+/// The sender of an incoming call.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    /// Who they are. Proven as far as there is a certificate and a cluster key.
+    /// The caller's identity. It is authenticated only if a certificate or a cluster key is in use.
     pub claim: Claim,
-    /// Which program they run, if they say so.
+    /// The caller's release, if it reports one.
     pub release: Option<Release>,
-    /// Where from.
     pub address: SocketAddr,
     pub(crate) certificate: Option<CertificateDer<'static>>,
 }
 
 impl Caller {
-    /// The node, unless it has no id yet.
+    /// Returns the caller's node id, or `None` if it has not joined yet.
     #[must_use]
     pub const fn node(&self) -> Option<NodeId> {
         self.claim.id
     }
 
-    /// Whether its certificate lets it be this node. Without TLS there is none, and it may.
+    /// Returns whether the caller's certificate is valid for node `id`. Always true without TLS.
     #[must_use]
     pub fn may_be(&self, id: NodeId) -> bool {
         self.certificate

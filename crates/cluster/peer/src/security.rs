@@ -1,4 +1,4 @@
-//! What protects connections: certificates, and the key of the cluster.
+//! The TLS configuration and cluster key that protect peer connections.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -17,35 +17,35 @@ use tls::{Authorities, Identity, KeyedChain, Purpose, Report, TlsError};
 use crate::pki::{self, files};
 use crate::{ClusterKeys, KeyError};
 
-/// The name in the certificate of every node: what TLS itself asks for.
+/// The DNS name in every node certificate, used as the TLS server name.
 pub(crate) const NODE_NAME: &str = "peer.hark.internal";
-/// The name in a certificate that is good for any id.
+/// The DNS name that makes a certificate valid for any node id.
 pub(crate) const ANY_ID_NAME: &str = "node.hark.internal";
 const PROTOCOL: &[u8] = b"hark-peer";
 
-/// What protects connections between nodes.
+/// The security settings for connections between nodes.
 #[derive(Clone)]
 pub struct Security {
     pub(crate) tls: Option<Tls>,
     keys: Option<ClusterKeys>,
     plain_anywhere: bool,
-    /// The only node that the certificate is good for.
+    /// The node id, if the certificate is valid for exactly one.
     node: Option<NodeId>,
     report: Option<Arc<Report>>,
 }
 
-/// TLS 1.3, both ways.
+/// The configuration for mutual TLS 1.3.
 #[derive(Clone)]
 pub(crate) struct Tls {
     pub(crate) client: Arc<ClientConfig>,
     pub(crate) server: Arc<ServerConfig>,
-    /// The certificate of this node with those that lead to its authority.
+    /// This node's certificate, followed by any intermediates.
     chain: Vec<CertificateDer<'static>>,
     nodes: Arc<dyn ClientCertVerifier>,
 }
 
 impl Security {
-    /// None: for nodes that listen on, and dial, loopback addresses only. Anything else is refused.
+    /// Allows plaintext connections, on loopback addresses only.
     #[must_use]
     pub const fn loopback() -> Self {
         Self {
@@ -57,8 +57,8 @@ impl Security {
         }
     }
 
-    /// Plain connections to anywhere. Anyone who can reach the port can read, and become, a node; with a
-    /// cluster key, only read and change what passes.
+    /// Allows plaintext connections on any address. Anyone who reaches the port can impersonate a node. A cluster key
+    /// prevents that, but not eavesdropping or tampering.
     #[must_use]
     pub const fn plain_anywhere() -> Self {
         Self {
@@ -70,8 +70,8 @@ impl Security {
         }
     }
 
-    /// What [`pki::make`] wrote: either the directory of one node (`ca.crt`, `node.crt`, `node.key`,
-    /// `cluster.key`), or the one that holds those of all nodes, of which `id` tells which.
+    /// Loads the files that [`pki::make`] wrote. `dir` is either one node's directory (`ca.crt`, `node.crt`,
+    /// `node.key`, `cluster.key`), or the parent directory, in which `id` selects the node.
     pub fn load(dir: &Path, id: Option<NodeId>) -> Result<Self, SecurityError> {
         let dir = pki::node_dir(dir, id)?;
         let authorities =
@@ -90,7 +90,7 @@ impl Security {
         })
     }
 
-    /// TLS: who is trusted, and the certificate of this node with its key.
+    /// Configures mutual TLS from the trusted CAs and this node's certificate chain and key.
     pub fn tls(
         authority: Vec<CertificateDer<'static>>,
         chain: Vec<CertificateDer<'static>>,
@@ -108,7 +108,6 @@ impl Security {
         })
     }
 
-    /// The same, with the key of the cluster.
     #[must_use]
     pub fn with_keys(self, keys: ClusterKeys) -> Self {
         Self {
@@ -117,14 +116,13 @@ impl Security {
         }
     }
 
-    /// The key of the cluster: it seals datagrams too.
+    /// Returns the cluster keys, which also encrypt gossip datagrams.
     #[must_use]
     pub const fn keys(&self) -> Option<&ClusterKeys> {
         self.keys.as_ref()
     }
 
-    /// The only node that the certificate is good for; none without a certificate, and when it is good for
-    /// several.
+    /// Returns the node id if there is a certificate and it is valid for exactly one id.
     #[must_use]
     pub const fn node(&self) -> Option<NodeId> {
         self.node
@@ -136,13 +134,13 @@ impl Security {
         self.report.clone().unwrap_or_default()
     }
 
-    /// Whether connections with this address are allowed.
+    /// Returns whether connections to or from `address` are allowed.
     pub(crate) fn allows(&self, address: std::net::IpAddr) -> bool {
         self.tls.is_some() || self.plain_anywhere || address.to_canonical().is_loopback()
     }
 }
 
-/// Never a key.
+/// Omits all keys.
 impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Security")
@@ -177,7 +175,7 @@ impl Tls {
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(Arc::clone(&nodes))
             .with_single_cert(chain.clone(), key)?;
-        // Every connection shows its certificate again.
+        // Disable session resumption, so that every connection presents its certificate.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.alpn_protocols = vec![PROTOCOL.to_vec()];
@@ -189,7 +187,7 @@ impl Tls {
         })
     }
 
-    /// What is wrong with the certificate of this node now, as a node with the same authority and clock sees it.
+    /// Verifies this node's own certificate as a peer with the same CA and clock would, and returns the error, if any.
     pub(crate) fn own_fault(&self) -> Option<CertificateError> {
         let (own, others) = self.chain.split_first()?;
         let seen = self.nodes.verify_client_cert(own, others, UnixTime::now());
@@ -219,8 +217,8 @@ fn report(own: &KeyedChain, authorities: &Authorities) -> Report {
     report
 }
 
-/// Whether a certificate, of which TLS has seen that the authority signed it, is that of this node; or,
-/// without an id, of any node.
+/// Returns whether a certificate is valid for node `id`, or is a node certificate at all if `id` is `None`. TLS must
+/// already have verified its signature.
 pub(crate) fn names(certificate: &CertificateDer<'_>, id: Option<NodeId>) -> bool {
     let Ok(parsed) = ParsedCertificate::try_from(certificate) else {
         return false;
@@ -234,18 +232,18 @@ pub(crate) fn names(certificate: &CertificateDer<'_>, id: Option<NodeId>) -> boo
     }
 }
 
-/// The name in the certificate of the node with this id.
+/// Returns the DNS name that makes a certificate valid for node `id`.
 pub(crate) fn id_name(id: NodeId) -> String {
     format!("node-{id}.hark.internal")
 }
 
-/// The id in such a name.
+/// Parses a name produced by [`id_name`].
 fn named_id(name: &str) -> Option<NodeId> {
     let id = name.strip_prefix("node-")?.strip_suffix(".hark.internal")?;
     id.parse().ok().map(NodeId)
 }
 
-/// The only node that a certificate is good for.
+/// Returns the node id if the certificate is valid for exactly one.
 fn only_node(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
     let names: Vec<&str> = parsed.valid_dns_names().collect();
@@ -255,48 +253,35 @@ fn only_node(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     is_only.then_some(id)
 }
 
-/// Certificates or keys cannot be used.
+/// A failure to create, read or use certificates and keys.
 #[derive(Debug, Error)]
 pub enum SecurityError {
-    /// A file.
     #[error("cannot {doing} {}: {source}", path.display())]
     File {
-        /// What was tried.
+        /// The failed operation, as a verb.
         doing: &'static str,
-        /// Which.
         path: PathBuf,
-        /// Why not.
         source: std::io::Error,
     },
-    /// A file is not what it should be.
     #[error("{}: {reason}", path.display())]
     Content {
-        /// Which.
         path: PathBuf,
-        /// What is wrong.
         reason: String,
     },
-    /// A file with certificates or a private key.
     #[error(transparent)]
     Certificates(#[from] TlsError),
-    /// The cluster key.
     #[error("{}: {source}", path.display())]
     Key {
-        /// Which file.
         path: PathBuf,
-        /// What is wrong.
         source: KeyError,
     },
-    /// Would be written over.
     #[error("{} is there already, and is not written over", .0.display())]
     Exists(PathBuf),
-    /// There is no certificate where it was looked for.
     #[error("{0}")]
     NoCertificate(String),
-    /// The certificates do not fit together.
+    /// rustls rejected the certificates or the key.
     #[error("the certificates cannot be used: {0}")]
     Tls(String),
-    /// The system gives no random bytes, or a certificate could not be made.
     #[error("cannot make a certificate or a key: {0}")]
     Making(String),
 }

@@ -1,4 +1,4 @@
-//! What can be asked of a node.
+//! The RPC services of a node, and the lanes that carry them.
 
 use crate::numbered::numbered;
 
@@ -6,29 +6,29 @@ use crate::numbered::numbered;
 pub(crate) const NO_SUCH_SERVICE: &str = "this version has no such service";
 
 numbered! {
-    /// What can be asked of a node. The number travels in every request.
+    /// An RPC service. Its number is sent in every request.
     pub enum Service {
-        /// Who are you, and whom do you know. Open to processes that have no id yet.
+        /// Returns a node's identity and the peers that it knows. Open to processes without a node id.
         Discover = 1,
-        /// Let me in. Open to processes that have no id yet.
+        /// Admits a node to the cluster. Open to processes without a node id.
         Join = 2,
-        /// The consensus, and what is forwarded to the controller.
+        /// Raft messages, and requests forwarded to the controller.
         Control = 3,
-        /// Records and groups.
+        /// Records and consumer groups.
         Broker = 4,
-        /// The full state of the membership.
+        /// Full state exchanges of the membership, and its TCP fallback.
         MemberSync = 5,
-        /// Are you there. Answered by the connection itself.
+        /// An echo, handled by the connection itself.
         Ping = 6,
-        /// Pass a call on to a node that I do not reach. On the lane of the call. Earlier releases refuse it.
+        /// The first hop of a relayed call, sent on that call's lane. Earlier releases reject it.
         Relay = 7,
-        /// Answer a call of another node, which did not reach you. As [`Service::Relay`].
+        /// The second hop of a relayed call, sent on that call's lane. Earlier releases reject it.
         Passed = 8,
     }
 }
 
 impl Service {
-    /// Which connection its calls take.
+    /// Returns the default lane of this service.
     #[must_use]
     pub const fn lane(self) -> Lane {
         match self {
@@ -43,13 +43,13 @@ impl Service {
         }
     }
 
-    /// Whether a process that has no id yet may ask it.
+    /// Returns whether a process without a node id may call this service.
     #[must_use]
     pub const fn is_open_to_strangers(self) -> bool {
         matches!(self, Self::Discover | Self::Join | Self::Ping)
     }
 
-    /// Whether it may be asked on this lane. A ping measures either, and what is passed on takes that of the call in it.
+    /// Returns whether the service may be called on `lane`. Pings and relayed calls may use either lane.
     #[must_use]
     pub(crate) fn travels_on(self, lane: Lane) -> bool {
         matches!(self, Self::Ping | Self::Relay | Self::Passed) || self.lane() == lane
@@ -57,12 +57,12 @@ impl Service {
 }
 
 numbered! {
-    /// There are two connections to a node at most, so that a heartbeat of the consensus never waits behind
-    /// megabytes of records.
+    /// A traffic class with its own connection to each node, so that Raft heartbeats never queue behind megabytes of
+    /// records.
     pub enum Lane {
-        /// Small and urgent.
+        /// Small, latency-sensitive messages.
         Control = 0,
-        /// Records.
+        /// Bulk record traffic.
         Data = 1,
     }
 }

@@ -1,14 +1,14 @@
-//! One port for both: TCP for calls, UDP for gossip.
+//! Binds the peer port: TCP for calls, UDP for gossip.
 
 use std::io;
 use std::net::SocketAddr;
 
 use tokio::net::{TcpListener, UdpSocket};
 
-/// How often another port is tried when any will do.
+/// The number of ephemeral ports to try for port 0.
 const ATTEMPTS: usize = 32;
 
-/// Binds TCP and UDP to the same address. Port 0 finds one that is free for both.
+/// Binds TCP and UDP to the same address. Port 0 picks a port that is free for both.
 pub async fn bind(address: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
     let mut attempts_left = if address.port() == 0 { ATTEMPTS } else { 1 };
     loop {

@@ -1,4 +1,4 @@
-//! Where connections come from, and where nodes were met.
+//! Source addresses of connections, for the limits on handshakes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,8 +7,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use model::limits::PEER_ADDRESSES_KNOWN_MAX;
 use parking_lot::Mutex;
 
-/// Where a connection comes from. Of an IPv6 address only the network counts: a machine has as many
-/// addresses in its own as it likes.
+/// An IPv4 address or an IPv6 /64 prefix. One host can use any number of addresses in its prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Source(IpAddr);
 
@@ -31,14 +30,14 @@ impl fmt::Display for Source {
     }
 }
 
-/// Where nodes were met, in either direction. An address alone proves nothing; it only tells who is served
-/// first when there are too many.
+/// An LRU set of the sources of authenticated nodes. It grants no access, only priority when handshakes are at their
+/// limit.
 #[derive(Debug, Default)]
 pub(crate) struct Acquaintances(Mutex<Met>);
 
 #[derive(Debug, Default)]
 struct Met {
-    /// When each was met last, in meetings.
+    /// The logical time of each source's latest handshake.
     last: BTreeMap<Source, u64>,
     meetings: u64,
 }
@@ -48,7 +47,7 @@ impl Acquaintances {
         self.0.lock().last.contains_key(&source)
     }
 
-    /// A node was met there. Of too many addresses, the one where the last meeting is longest ago is forgotten.
+    /// Records a successful handshake, and evicts the least recent source if the set is full.
     pub(crate) fn add(&self, source: Source) {
         let mut met = self.0.lock();
         met.meetings += 1;

@@ -1,14 +1,13 @@
-//! Few lines in the log for what others can cause as often as they like.
+//! Rate-limits log lines that a remote host can trigger at will.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Between two lines.
 const LINE_EVERY: Duration = Duration::from_secs(60);
 
-/// Lets one line a minute through, and counts the others.
+/// Allows one log line per minute, and counts the suppressed ones.
 #[derive(Debug, Default)]
 pub(crate) struct Sparing(Mutex<State>);
 
@@ -19,7 +18,7 @@ struct State {
 }
 
 impl Sparing {
-    /// How many lines were kept back since the last one, if this one is to be written.
+    /// Returns `None` if the line should be suppressed, or else the number of lines suppressed since the last one.
     pub(crate) fn line(&self) -> Option<u64> {
         let mut state = self.0.lock();
         if state.last.is_some_and(|last| last.elapsed() < LINE_EVERY) {

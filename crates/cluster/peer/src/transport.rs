@@ -1,4 +1,4 @@
-//! Streams of bytes to and from other nodes, with TLS or without.
+//! Byte streams between nodes, with or without TLS.
 
 mod capped;
 mod refused;
@@ -20,28 +20,25 @@ use crate::security::{NODE_NAME, Tls};
 
 const BINDING_LABEL: &[u8] = b"EXPORTER-hark-peer";
 
-/// A stream to a process of which only TLS has spoken yet.
+/// A connection after TLS setup and before the node handshake.
 pub(crate) struct Transport {
     pub(crate) stream: Stream,
-    /// What it has shown to TLS.
+    /// The peer's TLS certificate.
     pub(crate) certificate: Option<CertificateDer<'static>>,
-    /// Names the TLS connection; zeros without.
+    /// The TLS channel binding (exported keying material). Zeros without TLS.
     pub(crate) binding: [u8; 32],
     pub(crate) address: SocketAddr,
 }
 
-/// Bytes in both directions.
 pub(crate) enum Stream {
     Plain(Capped<TcpStream>),
     Tls(Box<tokio_rustls::TlsStream<Capped<TcpStream>>>),
 }
 
-/// Either end of a split [`Stream`].
 pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
-/// See [`ReadHalf`].
 pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// Greets who was reached.
+/// Sets up the client side of a connection, with TLS if configured.
 pub(crate) async fn connect(
     stream: TcpStream,
     security: &Security,
@@ -58,7 +55,7 @@ pub(crate) async fn connect(
     Transport::tls(stream.into(), address)
 }
 
-/// Welcomes who has connected.
+/// Sets up the server side of a connection, with TLS if configured.
 pub(crate) async fn accept(
     stream: TcpStream,
     security: &Security,
@@ -124,7 +121,7 @@ impl Transport {
 }
 
 impl Stream {
-    /// After the handshake: no cap on what is read, and two ends for two tasks.
+    /// Lifts the handshake's read limit, and splits the stream for the reader and writer tasks.
     pub(crate) fn into_halves(self) -> (ReadHalf, WriteHalf) {
         match self {
             Self::Plain(stream) => {

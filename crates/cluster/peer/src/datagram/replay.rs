@@ -1,4 +1,4 @@
-//! Whether a datagram came before.
+//! Replay detection with a sliding window per sender.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,15 @@ use model::limits::DATAGRAM_SENDERS_MAX;
 const WORDS: usize = 16;
 const WINDOW: u64 = WORDS as u64 * 64;
 
-/// The numbers that were seen, of each sender.
+/// The replay window of each sender.
 #[derive(Debug, Default)]
 pub(super) struct Senders {
     windows: BTreeMap<BootId, Window>,
-    /// Counts what was heard, to find who has been silent longest.
+    /// A logical clock for evicting the least recently seen sender.
     turn: u64,
 }
 
-/// The last numbers of one sender: bit `n % WINDOW` stands for number n, for the `WINDOW` numbers up to
-/// `highest`.
+/// A bitmap of one sender's last `WINDOW` sequence numbers, up to `highest`. Number `n` is bit `n % WINDOW`.
 #[derive(Debug)]
 struct Window {
     highest: u64,
@@ -26,8 +25,7 @@ struct Window {
 }
 
 impl Senders {
-    /// Whether this number of this sender comes for the first time. Numbers too far behind the highest are
-    /// not new: nobody can tell any more.
+    /// Records a sequence number and returns whether it is new. Numbers older than the window count as replays.
     pub(super) fn is_new(&mut self, sender: BootId, sequence: u64) -> bool {
         self.turn += 1;
         if !self.windows.contains_key(&sender) && self.windows.len() >= DATAGRAM_SENDERS_MAX {
@@ -67,7 +65,7 @@ impl Window {
         is_new
     }
 
-    /// Clears the places of the numbers between the old highest and the new one.
+    /// Slides the window up to `sequence`, clearing the bits that are reused.
     fn advance(&mut self, sequence: u64) {
         if sequence - self.highest >= WINDOW {
             self.seen = [0; WORDS];
@@ -97,7 +95,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Against the plain meaning: a set of all numbers, and the highest.
+        /// Compares the window with a model that keeps every number in a set.
         #[test]
         fn a_window_is_a_set_with_a_horizon(steps in prop::collection::vec((0u64..1500, any::<bool>()), 1..400)) {
             let mut window = Window { highest: 0, seen: [0; WORDS], heard: 0 };

@@ -1,14 +1,14 @@
-//! That one holds the cluster key, without showing it.
+//! Proves possession of the cluster key without revealing it.
 //!
-//! A proof is the tag of XChaCha20-Poly1305 over no text, under the cluster key and a random nonce, with
-//! the whole conversation as associated data:
+//! A proof is the XChaCha20-Poly1305 tag of an empty message, under the cluster key and a random nonce. The associated
+//! data is the handshake transcript:
 //!
 //! | field | |
 //! |---|---|
-//! | context | `hark peer proof 1 dialler` or `hark peer proof 1 answerer`, so that none is good for the other side |
-//! | binding | 32 bytes: names the TLS connection, so that none is good for another; zeros without TLS |
+//! | context | `hark peer proof 1 dialler` or `hark peer proof 1 answerer`; prevents reflection |
+//! | binding | the TLS channel binding (32 bytes, zeros without TLS); prevents reuse on another connection |
 //! | the dialler's hello | u16 length, the message |
-//! | the answerer's hello | the same |
+//! | the answerer's hello | u16 length, the message |
 
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
@@ -22,7 +22,7 @@ const NONCE_BYTES: usize = 24;
 
 type Proof = Option<[u8; PROOF_BYTES]>;
 
-/// Whose proof it is.
+/// The side of the handshake that a proof comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     Dialler,
@@ -38,7 +38,7 @@ impl Part {
     }
 }
 
-/// What both sides have said.
+/// The handshake data that a proof covers.
 pub(super) struct Transcript<'a> {
     pub(super) binding: [u8; 32],
     pub(super) dialler: &'a [u8],
@@ -88,7 +88,7 @@ impl Transcript<'_> {
         refused("the cluster keys differ; give all nodes the same 'cluster.key'")
     }
 
-    /// Opening compares the tag in constant time.
+    /// Verifies by decrypting, which compares the tag in constant time.
     fn is_good(&self, by: Part, key: &ClusterKey, proof: &[u8; PROOF_BYTES]) -> bool {
         let (nonce, tag) = proof.split_at(NONCE_BYTES);
         let said = Payload {
@@ -103,7 +103,7 @@ impl Transcript<'_> {
             msg: b"",
             aad: &self.bytes(by),
         };
-        // Fails only for texts of more than 256 GiB; an empty tag would be no proof.
+        // Encryption fails only above 256 GiB, and an empty tag never verifies.
         let tag = cipher(key).encrypt(XNonce::from_slice(nonce), said);
         tag.unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! The calls of one connection that are being answered.
+//! Tracks the running request handlers of one connection.
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
@@ -6,7 +6,7 @@ use std::future::Future;
 use model::limits;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 
-/// Each call is a task, so that a slow one holds up none.
+/// The running handlers. Each is its own task, so that a slow call does not block the rest.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     tasks: JoinSet<()>,
@@ -14,7 +14,7 @@ pub(super) struct Calls {
     numbers: HashMap<Id, u64>,
 }
 
-/// Whether there was a place for a call.
+/// The outcome of [`Calls::begin`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum CallPermit {
     Taken,
@@ -27,7 +27,7 @@ impl Calls {
         self.running.is_empty()
     }
 
-    /// Begins to answer.
+    /// Spawns the handler, unless the call id is in use or the in-flight limit is reached.
     pub(super) fn begin(
         &mut self,
         call: u64,
@@ -45,7 +45,7 @@ impl Calls {
         CallPermit::Taken
     }
 
-    /// Drops the answer, if it is not there yet. Its place is free at once.
+    /// Aborts the call's handler if it is still running, and frees its slot immediately.
     pub(super) fn cancel(&mut self, call: u64) {
         if let Some(task) = self.running.remove(&call) {
             self.numbers.remove(&task.id());
@@ -53,13 +53,13 @@ impl Calls {
         }
     }
 
-    /// The next task that has ended; none while there are no tasks.
+    /// Waits for a handler to finish. Returns `None` if there are no handlers.
     pub(super) async fn next_done(&mut self) -> Option<Result<Id, JoinError>> {
         let done = self.tasks.join_next_with_id().await?;
         Some(done.map(|(id, ())| id))
     }
 
-    /// Forgets a task that has ended; its call, unless that was cancelled.
+    /// Removes a finished task. Returns its call id, or `None` if the call was cancelled.
     pub(super) fn end(&mut self, id: Id) -> Option<u64> {
         let call = self.numbers.remove(&id)?;
         self.running.remove(&call);

@@ -1,4 +1,4 @@
-//! One connection from another node: requests in, answers out, in any order.
+//! Serves one incoming connection: reads requests, and writes responses in any order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +22,13 @@ use crate::service::NO_SUCH_SERVICE;
 use crate::transport::Transport;
 use crate::{Caller, Lane, Service};
 
-/// The state of a connection.
 pub(super) struct Connection<'a> {
     door: &'a Door,
     caller: Caller,
     lane: Lane,
     outbox: Outbox,
     calls: Calls,
-    /// Once this side closes: when to look again whether it still has to wait.
+    /// The next time to check whether the connection has drained. Set once shutdown begins.
     closing: Option<Instant>,
 }
 
@@ -42,18 +41,18 @@ enum Event {
     FarewellOver,
 }
 
-/// How long the other side has to close after the last answer, so that whatever it had sent before it
-/// heard that this side closes is still turned away in words.
+/// Time for the peer to close after our goodbye frame. Requests that crossed the goodbye on the wire are rejected
+/// explicitly during this time, so the peer knows that they are safe to retry.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// However short the silence that is borne.
+/// The lower bound of the tick interval, for very short silence timeouts.
 const TICK_MIN: Duration = Duration::from_millis(1);
 
-/// Whether a connection goes on, or how it ends.
+/// `Ok` to continue, or the reason for closing the connection.
 type Course = Result<(), String>;
 
 impl<'a> Connection<'a> {
-    /// Answers until the connection ends; how it did.
+    /// Serves requests until the connection closes, and returns the reason.
     pub(super) async fn serve(door: &'a Door, met: Met, transport: Transport) -> String {
         let activity = Activity::new();
         let (outbox, lines) = Outbox::new();
@@ -76,7 +75,7 @@ impl<'a> Connection<'a> {
         };
         let frames = reader::frames(read, Some(intake), Arc::clone(&activity));
         let end = connection.run(frames, &activity, &mut writer).await;
-        // With the connection, its outbox is gone; only what was queued is still written.
+        // `run` has dropped the outbox, so the writer exits after flushing the queued frames.
         if !writer.has_ended() {
             let _closed = timeout(silence, writer.ended()).await;
         }
@@ -145,7 +144,7 @@ impl<'a> Connection<'a> {
     fn on_request(&mut self, call: u64, service: u8, body: Bytes, held: Option<Held>) -> Course {
         if let Err(refusal) = self.door.shared.admission.admit(&self.caller.claim) {
             let rejection = Rejection::from(refusal);
-            // In this order: a caller that hears that the request was not taken finds the connection closed.
+            // Send the goodbye first, so that the caller's retry does not reuse this connection.
             self.outbox.push(rejection.clone().into());
             self.not_taken(call, &rejection.reason);
             return Err(format!("not admitted any more: {}", rejection.reason));
@@ -162,7 +161,7 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    /// The service of this number, if this caller may ask it on this connection.
+    /// Looks up a service, and checks that the caller may use it on this lane.
     fn service(&self, number: u8) -> Result<Service, &'static str> {
         let service = Service::from_number(number)
             .filter(|service| service.travels_on(self.lane))
@@ -214,14 +213,14 @@ impl<'a> Connection<'a> {
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }
-        // Whatever is queued says as much.
+        // Keep the connection alive while reads are paused. Queued frames have the same effect.
         if activity.is_paused() && !self.outbox.is_congested() {
             self.outbox.push(Frame::Busy);
         }
         Ok(())
     }
 
-    /// The other side closes when it has all its answers.
+    /// Gives the peer more time. It closes the connection once it has received all responses.
     fn wait_for_farewell(&mut self) -> Course {
         self.closing = Some(Instant::now() + FAREWELL);
         Ok(())
@@ -236,7 +235,7 @@ impl<'a> Connection<'a> {
     }
 }
 
-/// What this connection may take in.
+/// Returns the read limits for a connection.
 fn intake(door: &Door, met: &Met, outbox: Outbox) -> Intake {
     let own = Semaphore::new(limits::PEER_REQUEST_BYTES_PER_CONNECTION_MAX);
     Intake {

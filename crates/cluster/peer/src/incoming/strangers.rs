@@ -1,9 +1,8 @@
-//! Those who have connected and not shown yet who they are.
+//! Limits unauthenticated connections.
 //!
-//! They cost a place and some memory each, and anyone who reaches the port can be one. So their number is limited,
-//! in all and for each address; and when there are too many, it is not the newcomer that goes, but the one that
-//! has waited longest at the address that the most come from, addresses of known nodes last. A handshake takes
-//! milliseconds: the one that waits longest has the least to say.
+//! Anyone who reaches the port can open a connection, and each costs memory, so pending handshakes are limited in total
+//! and per source address. At the limit, the oldest connection of the busiest source is evicted; sources of known nodes
+//! are chosen last. A real handshake takes milliseconds, so the oldest connection is the least likely to be a node.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,11 +15,11 @@ use tokio::sync::oneshot;
 use crate::sources::{Acquaintances, Source};
 use crate::sparing::Sparing;
 
-/// All of them. Clones are the same.
+/// Clones share one set of slots.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Strangers(Arc<Mutex<Crowd>>);
 
-/// The place of one; given back when dropped.
+/// The slot of one unauthenticated connection. Released on drop.
 #[derive(Debug)]
 pub(super) struct Stranger {
     all: Strangers,
@@ -33,16 +32,17 @@ type Waiting = VecDeque<(u64, oneshot::Sender<()>)>;
 
 #[derive(Debug, Default)]
 struct Crowd {
-    /// In the order they came. Dropping a sender dismisses its connection.
+    /// Pending handshakes, oldest first. Dropping a sender evicts its connection.
     by_source: BTreeMap<Source, Waiting>,
     count: usize,
     arrivals: u64,
-    /// A source that floods once will flood again.
+    /// Rate-limits the eviction warning during a flood.
     crowded: Sparing,
 }
 
 impl Strangers {
-    /// A place for one who has just come. Another may have to go for it; none when that would be this one.
+    /// Returns a slot for a new connection, evicting another if necessary. Returns `None` if the new connection is
+    /// itself the one to evict.
     pub(super) fn arrive(&self, source: Source, known: &Acquaintances) -> Option<Stranger> {
         let (dismiss, dismissed) = oneshot::channel();
         let number = self.0.lock().arrive(source, dismiss, known)?;
@@ -56,9 +56,9 @@ impl Strangers {
 }
 
 impl Stranger {
-    /// Waits until the place is needed for another.
+    /// Waits until this connection is evicted.
     pub(super) async fn dismissed(&mut self) {
-        // It is only ever dropped.
+        // The sender signals by being dropped.
         let _dropped = (&mut self.dismissed).await;
     }
 }
@@ -104,7 +104,7 @@ impl Crowd {
         }
     }
 
-    /// Where the most come from; of equal ones, where somebody has waited longest.
+    /// Returns the source to evict from: unknown before known, then the most connections, then the oldest connection.
     fn busiest(&self, known: &Acquaintances) -> Option<Source> {
         let rank = |(source, here): &(&Source, &Waiting)| {
             let oldest = here.front().map(|(number, _)| Reverse(*number));
@@ -114,7 +114,7 @@ impl Crowd {
         busiest.map(|(source, _)| *source)
     }
 
-    /// The one who has waited longest there goes.
+    /// Evicts the oldest connection of `source`.
     fn dismiss(&mut self, source: Source) {
         if let Some(others) = self.crowded.line() {
             tracing::warn!(

@@ -1,11 +1,11 @@
-//! The bytes of the membership's messages.
+//! The wire format of membership messages.
 //!
-//! A message is what a datagram carries. All integers are big-endian.
+//! Each datagram carries one message. All integers are big-endian.
 //!
 //! | message | bytes |
 //! |---|---|
-//! | protocol | 1, sender (member), its counter (u16), receiver (member), kind (u8), what the kind has; then, for most kinds, how many claims (u16) and the claims |
-//! | superseded | 2, you (member), the process that took your place (member) |
+//! | protocol | 1, sender (member), its counter (u16), receiver (member), kind (u8), the kind's fields; then, for most kinds, the claim count (u16) and the claims |
+//! | superseded | 2, the receiver (member), the process that replaced it (member) |
 //!
 //! | part | bytes |
 //! |---|---|
@@ -13,16 +13,16 @@
 //! | address | 4, IPv4 (4), port (u16); or 6, IPv6 (16), port (u16) |
 //! | claim | member, counter (u16), state (u8): 0 alive, 1 suspected, 2 down |
 //!
-//! | kind | |
+//! | kind | fields |
 //! |---|---|
-//! | 1 ping, 2 ack | number (u8) |
-//! | 3 ask to ping, 4 ping for another, 5 its ack, 6 the ack passed on | the third member, number (u8) |
-//! | 7 announce | no claims; zeros up to the longest message that is sent, so that the answer is never longer |
+//! | 1 ping, 2 ack | probe number (u8) |
+//! | 3 ping request, 4 indirect ping, 5 indirect ack, 6 forwarded ack | the third member, probe number (u8) |
+//! | 7 announce | no claims; zero-padded to the maximum length, so that the response is never longer |
 //! | 8 feed, 9 gossip | |
 //! | 10 you are down | no claims |
 //!
-//! The counter of a member grows when it objects to a suspicion. A claim of *down* with the counter 65,535 was
-//! made by the member itself, when it left.
+//! A claim is a SWIM membership update, and the counter is SWIM's incarnation number: a member increments it to refute
+//! a suspicion. A *down* claim with counter 65,535 means that the member left voluntarily.
 
 use std::net::SocketAddr;
 
@@ -37,16 +37,14 @@ use crate::protocol::{Protocol, Reader, Writer};
 const PROTOCOL: u8 = 1;
 const SUPERSEDED: u8 = 2;
 
-/// A message that was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Received {
-    /// Of the protocol: what it says, and what it claims of others.
+    /// A SWIM message with its piggybacked claims.
     Protocol(Header<MemberId>, Vec<Member<MemberId>>),
-    /// Another process has the node's place.
+    /// Notice that the process `by` has replaced the receiver.
     Superseded { you: MemberId, by: MemberId },
 }
 
-/// Why the engine could not read or write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(super) enum CodecError {
     #[error(transparent)]
@@ -55,7 +53,7 @@ pub(super) enum CodecError {
     TooLong,
 }
 
-/// Reads a whole message.
+/// Decodes a complete message.
 pub(super) fn read(bytes: &[u8]) -> Result<Received, CodecError> {
     if let [SUPERSEDED, members @ ..] = bytes {
         let (you, by) = Reader::new(members).last()?;
@@ -64,7 +62,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Received, CodecError> {
     let mut from = Reader::new(bytes).version(PROTOCOL)?;
     let header: Header<MemberId> = from.get()?;
     if header.message == Message::Announce || from.remaining().is_empty() {
-        // Only zeros, so that a message has one encoding.
+        // Padding must be zeros, so that no data can hide in it.
         let is_padding = from.remaining().iter().all(|byte| *byte == 0);
         let received = Received::Protocol(header, Vec::new());
         return is_padding.then_some(received).ok_or(CodecError::TooLong);
@@ -75,7 +73,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Received, CodecError> {
     Ok(Received::Protocol(header, claims))
 }
 
-/// A message of the protocol. It fits if it was read from a message, or has no claims.
+/// Encodes a SWIM message without checking that it fits in a datagram.
 pub(super) fn write(header: &Header<MemberId>, claims: &[Member<MemberId>]) -> Vec<u8> {
     let mut to = Writer::default();
     to.u8(PROTOCOL).put(header);
@@ -86,12 +84,12 @@ pub(super) fn write(header: &Header<MemberId>, claims: &[Member<MemberId>]) -> V
     to.finish()
 }
 
-/// Tells a process that another has replaced it.
+/// Encodes the notice that `by` has replaced `you`.
 pub(super) fn write_superseded(you: &MemberId, by: &MemberId) -> Vec<u8> {
     Writer::default().u8(SUPERSEDED).put(you).put(by).finish()
 }
 
-/// How the protocol engine reads and writes. It reads from slices, so one chunk is the whole input.
+/// The codec that foca uses. foca always decodes from a slice, so the first chunk is the whole input.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WireCodec;
 
@@ -142,7 +140,7 @@ wire::coded! { Protocol:
     struct MemberId { node, incarnation, boot, renewals, address }
     enum State { 0 => Alive, 1 => Suspect, 2 => Down }
     enum Message<MemberId> {
-        // Never sent, because the engine is never asked to broadcast; a header with it is refused.
+        // Never sent, because custom broadcasts are unused. Decoding rejects a header with this kind.
         0 => Broadcast,
         1 => Ping(number),
         2 => Ack(number),

@@ -1,4 +1,4 @@
-//! A membership that says what it is told.
+//! A manually controlled [`Membership`] for tests.
 
 use std::sync::Arc;
 
@@ -7,14 +7,13 @@ use tokio::sync::watch;
 
 use super::{Liveness, MemberRow, MemberView, Membership, Registered};
 
-/// A fixed list, for tests: every node of it is alive until it is said not to be.
+/// A membership in which every listed node is alive until [`Self::set`] changes that.
 #[derive(Debug)]
 pub struct Fixed {
     view: watch::Sender<Arc<MemberView>>,
 }
 
 impl Fixed {
-    /// These nodes, all alive.
     #[must_use]
     pub fn new(nodes: &[NodeId]) -> Self {
         let fixed = Self {
@@ -24,7 +23,7 @@ impl Fixed {
         fixed
     }
 
-    /// Says of a node of the list what it is from `now` on.
+    /// Sets the liveness of a listed node as of `now`.
     pub fn set(&self, node: NodeId, liveness: Liveness, now: Instant) {
         let mut rows = self.rows();
         for row in rows.iter_mut().filter(|row| row.id == node) {

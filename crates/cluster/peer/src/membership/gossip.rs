@@ -1,4 +1,4 @@
-//! The membership over UDP.
+//! Runs the SWIM state machine over UDP.
 
 mod counters;
 mod resolve;
@@ -21,29 +21,25 @@ pub use counters::GossipCounters;
 use super::{MemberId, MemberView, Membership, Profile, Registered};
 use crate::ClusterKeys;
 
-/// What a gossip is started with.
 #[derive(Debug)]
 pub struct GossipOptions {
-    /// This process. Its incarnation is that of a registration that the catalog has confirmed.
+    /// This process. The catalog must already have confirmed its incarnation.
     pub me: MemberId,
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The keys of the cluster; without, datagrams protect from accidents only, and only those from the
-    /// same machine are taken.
+    /// The cluster keys. Without them, datagrams are not authenticated, and only loopback senders are accepted.
     pub keys: Option<ClusterKeys>,
-    /// The times.
     pub profile: Profile,
-    /// For choices among members.
+    /// Seeds the random choice of members.
     pub seed: u64,
 }
 
-/// Calls another node's service `MemberSync`.
+/// A client for another node's `MemberSync` service.
 pub trait Exchange: Send + Sync + 'static {
-    /// Sends `body`, and brings the answer; `None` when there is none soon.
+    /// Sends `body` and returns the response, or `None` if the call fails or times out.
     fn exchange(&self, with: NodeId, body: Bytes) -> BoxFuture<'static, Option<Bytes>>;
 }
 
-/// A running membership.
+/// A handle to the membership task.
 pub struct Gossip {
     requests: mpsc::Sender<Request>,
     roster: watch::Sender<Vec<Registered>>,
@@ -53,7 +49,7 @@ pub struct Gossip {
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// The other ends of the channels of a [`Gossip`] that does not run yet.
+/// The task's ends of the channels of a [`Gossip`] that has not started yet.
 #[derive(Debug)]
 pub struct GossipInbox {
     incoming: mpsc::Receiver<Request>,
@@ -61,7 +57,7 @@ pub struct GossipInbox {
     publish: watch::Sender<Arc<MemberView>>,
 }
 
-/// What the rest of the node asks of the running membership.
+/// A request from the handle to the membership task.
 #[derive(Debug)]
 enum Request {
     Roster(Vec<super::Listed>),
@@ -72,7 +68,7 @@ enum Request {
 }
 
 impl Gossip {
-    /// Starts, over this socket. Nobody is heard before the first roster.
+    /// Starts the task on `socket`. All messages are ignored until the member list is set.
     #[must_use]
     pub fn start(
         options: GossipOptions,
@@ -85,7 +81,8 @@ impl Gossip {
         gossip
     }
 
-    /// A membership that has seen nobody, for parts that exist before the node is registered. See [`Self::run`].
+    /// Creates a handle without a task, for components that are built before the node is registered. Start it with
+    /// [`Self::run`].
     #[must_use]
     pub fn new() -> (Self, GossipInbox) {
         let (requests, incoming) = mpsc::channel(MEMBERSHIP_REQUESTS_MAX);
@@ -107,7 +104,7 @@ impl Gossip {
         (gossip, inbox)
     }
 
-    /// Starts a membership that [`Self::new`] has made.
+    /// Starts the task for a handle from [`Self::new`].
     pub fn run(
         &self,
         inbox: GossipInbox,
@@ -134,14 +131,12 @@ impl Gossip {
         self.started.send_replace(true);
     }
 
-    /// Whether it was started.
     #[must_use]
     pub fn is_started(&self) -> bool {
         *self.started.borrow()
     }
 
-    /// Answers another node's call of the service `MemberSync`. `None`: it was no such call, or the
-    /// membership has ended.
+    /// Handles a `MemberSync` call. Returns `None` if the request is malformed or the task has stopped.
     pub async fn answer(&self, body: Bytes) -> Option<Bytes> {
         self.started.subscribe().wait_for(|it| *it).await.ok()?;
         let (answer, answered) = oneshot::channel();
@@ -152,18 +147,16 @@ impl Gossip {
         answered.await.ok().flatten()
     }
 
-    /// Other keys from now on.
     pub async fn set_keys(&self, keys: Option<ClusterKeys>) {
         let _ = self.requests.send(Request::Keys(keys)).await;
     }
 
-    /// What became of all datagrams, messages and claims so far.
     #[must_use]
     pub fn counters(&self) -> GossipCounters {
         *self.counters.lock()
     }
 
-    /// Tells the others that this node leaves, and ends. The view stays as it was.
+    /// Announces that this node is leaving, and stops the task. The last view stays readable.
     pub async fn close(&self) {
         let _ = self.requests.send(Request::Leave).await;
         let task = self.task.lock().take();
@@ -190,7 +183,7 @@ impl Membership for Gossip {
         });
     }
 
-    /// A report that comes before the start or finds the queue full is lost; the next call on that link makes another.
+    /// Drops the report if the task has not started or its queue is full. The next call on the link reports again.
     fn report_link(&self, node: NodeId, works: bool) {
         if self.is_started() {
             let _ = self.requests.try_send(Request::Link { node, works });

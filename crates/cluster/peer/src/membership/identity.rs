@@ -1,38 +1,37 @@
-//! Who a member is to the gossip.
+//! The identity of a member in the gossip protocol.
 
 use std::net::SocketAddr;
 
 use foca::Identity;
 use model::{BootId, Incarnation, NodeId};
 
-/// A member: a process of a node. Of two of the same node the one registered later wins, wherever they meet; so
-/// the order of the fields is the order of precedence.
+/// The identity of one process of a node. If two identities of a node conflict, the greater one wins, so the field
+/// order defines precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId {
-    /// The node.
     pub node: NodeId,
-    /// Which registration of the node: each start has another.
+    /// The node's registration number, which increases with every boot.
     pub incarnation: Incarnation,
-    /// The start. Decides only between two with the same incarnation, which the catalog never gives.
+    /// Only a tie-breaker: the catalog never assigns an incarnation twice.
     pub boot: BootId,
-    /// How often this process was given up for dead, and came back under a new name.
+    /// The number of times that this process rejoined under a new identity after being declared down.
     pub renewals: u32,
-    /// Where its datagrams go, as it sees it itself. Others prefer what they find under its registered name.
+    /// The member's own idea of its UDP address. Peers prefer to resolve its registered address.
     pub address: SocketAddr,
 }
 
 impl MemberId {
-    /// The process of a member of which only the node is known.
+    /// The placeholder for a member whose incarnation and boot id are unknown.
     pub(super) const UNKNOWN_PROCESS: (Incarnation, BootId) =
         (Incarnation(0), BootId::from_bytes([0; 16]));
 
-    /// What tells this process from others of its node, later ones being greater.
+    /// Returns the key that orders the processes of one node, oldest first.
     #[must_use]
     pub const fn process(&self) -> (Incarnation, BootId) {
         (self.incarnation, self.boot)
     }
 
-    /// A member of which only the node and the address are known, good for a first word to it.
+    /// Creates a placeholder identity for first contact with a node.
     pub(super) const fn unknown(node: NodeId, address: SocketAddr) -> Self {
         let (incarnation, boot) = Self::UNKNOWN_PROCESS;
         Self {

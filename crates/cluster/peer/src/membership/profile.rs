@@ -1,4 +1,4 @@
-//! How often, how long, how many.
+//! Timing and fan-out parameters of the membership protocol.
 
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
@@ -7,40 +7,39 @@ use foca::{Config, PeriodicParams};
 
 use crate::datagram::MESSAGE_BYTES_MAX;
 
-/// How many members are asked to try when one does not answer, and how many a round of gossip goes to.
+/// The number of indirect probes after a missed ack, and of targets per gossip round.
 const FANOUT: NonZeroUsize = NonZeroUsize::new(3).unwrap();
 const TWO: NonZeroUsize = NonZeroUsize::new(2).unwrap();
 const MESSAGE_BYTES: NonZeroUsize = NonZeroUsize::new(MESSAGE_BYTES_MAX).unwrap();
 
-/// The times of the membership. All nodes of a cluster have the same.
+/// The timing parameters. All nodes of a cluster use the same profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Profile {
-    /// From one probe of a random member to the next. A probe without an answer by then makes its
-    /// target suspected.
+    /// The interval between probes. A member that has not acked by the next probe becomes suspected.
     pub probe_period: Duration,
-    /// How long a probe waits for a direct answer before others are asked to try.
+    /// The timeout for a direct ack, after which indirect probes are sent.
     pub probe_rtt: Duration,
-    /// How long a suspected member has to object.
+    /// The time that a suspected member has to refute the suspicion.
     pub suspicion: Duration,
-    /// From one round of gossip to the next, while there is news.
+    /// The interval between gossip rounds while there are updates to spread.
     pub gossip_period: Duration,
-    /// How often members that are down are addressed, so that a healed partition is noticed.
+    /// The interval for contacting members that are down, to detect a healed partition.
     pub knock_period: Duration,
-    /// How often, while nobody is heard.
+    /// The interval for contacting members while this node knows of no live member.
     pub seek_period: Duration,
-    /// Least and most time from one exchange of everything with a random node to the next.
+    /// The minimum and maximum interval between full state exchanges with a random node.
     pub exchange_period: (Duration, Duration),
-    /// Own timers this late say that this process was not running.
+    /// The timer delay above which this process assumes that it was stalled.
     pub lateness: Duration,
-    /// How long a link stays suspected when nothing arrives over it.
+    /// The time for which a failed link stays suspected, unless a message from the node arrives.
     pub link_suspicion: Duration,
 }
 
 impl Profile {
-    /// For nodes in one place: a dead node is known to all in 2.5 to 5 seconds.
+    /// The profile for one data centre: all nodes detect a failure within 2.5 to 5 seconds.
     pub const LAN: Self = Self::scaled(10);
 
-    /// For tests, and for clusters within one machine: five times as fast.
+    /// Five times as fast as [`Self::LAN`], for tests and single-machine clusters.
     pub const FAST: Self = Self::scaled(2);
 
     const fn scaled(tenths: u64) -> Self {
@@ -60,7 +59,7 @@ impl Profile {
         }
     }
 
-    /// What the protocol engine is told, for a cluster of this many nodes.
+    /// Returns foca's configuration for a cluster of `nodes` nodes.
     pub(super) fn config(&self, nodes: usize) -> Config {
         let every = |frequency, num_members| {
             Some(PeriodicParams {
@@ -90,8 +89,7 @@ impl Default for Profile {
     }
 }
 
-/// How often each piece of news is passed on: it grows with the logarithm of the cluster, as an epidemic
-/// needs it.
+/// Returns how often each update is retransmitted. Epidemic dissemination needs O(log n) transmissions.
 fn transmissions(nodes: usize) -> NonZeroU8 {
     let bits = usize::BITS - nodes.leading_zeros();
     let times = u8::try_from(bits + 4).unwrap_or(u8::MAX);

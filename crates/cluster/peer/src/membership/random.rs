@@ -1,4 +1,4 @@
-//! The seeded generator, in the shape that foca takes.
+//! Adapts the seeded random generator to the trait that foca requires.
 
 use std::convert::Infallible;
 

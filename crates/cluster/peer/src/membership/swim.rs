@@ -1,18 +1,17 @@
-//! The membership of one node, as a machine.
+//! The membership state machine of one node.
 //!
-//! The protocol is SWIM with suspicion; the engine is the library `foca`. Around it:
-//! - **who counts**: only nodes of the roster are heard and spoken to (`incoming`);
-//! - **claims that others are down** are believed only of those that were suspected for a while and did not
-//!   object (`claims`), so that one deaf node, or the other half of a healed partition, takes nobody down;
-//! - **doubt in oneself**: a process that did not run, or hears nobody, waits longer and keeps what it
-//!   concludes to itself (`doubt`);
-//! - **exchange of everything** with a random node from time to time, for what gossip missed (`exchange`);
-//! - **calls instead of datagrams** where datagrams do not arrive (`by_call`);
-//! - **one process for each node**: a later one takes the place of an earlier one, but only once the catalog has
-//!   it. A node that is said to have been replaced itself calls a member, which refuses the call if that is true
-//!   (`rivals`).
+//! The protocol is SWIM with suspicion (Das, Gupta and Motivala, 2002), implemented by the `foca` crate (the "engine").
+//! This module adds:
+//! - `incoming`: only nodes in the member list take part.
+//! - `claims`: a claim that a member is down is accepted only after the member has had time to refute it. One node that
+//!   receives nothing, or the other side of a healed partition, therefore cannot mark healthy nodes down.
+//! - `local_health`: a process that stalled or receives nothing lengthens its suspicion timeouts and does not spread
+//!   its suspicions.
+//! - `exchange`: periodic anti-entropy with a random node repairs updates that gossip missed.
+//! - `tcp_fallback`: messages are sent as calls where UDP is blocked.
+//! - `superseded`: a later process of a node replaces an earlier one, but only once the catalog has registered it.
 //!
-//! No socket, clock, task or randomness of its own: time comes with every input, randomness as a seed.
+//! There is no I/O, clock or random source here: each input carries the time, and randomness comes from a seed.
 
 mod by_call;
 mod claims;
@@ -47,89 +46,74 @@ use timers::{Due, Timers};
 
 type Engine = Foca<MemberId, WireCodec, EngineRng, NoCustomBroadcast>;
 
-/// What happens to a membership.
 #[derive(Debug, Clone)]
 pub enum Input {
-    /// Time passed; the deadline has come.
+    /// The time returned by [`Swim::deadline`] has passed.
     Tick,
-    /// A message arrived, in a datagram that opened.
+    /// The payload of an authenticated datagram.
     Message(Bytes),
-    /// The nodes of the cluster, this one among them or not. Nobody else is heard.
+    /// The nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
     Roster(Vec<Listed>),
-    /// Another node asks to exchange all that is known; `ticket` comes back with the answer.
+    /// An incoming `MemberSync` call. The [`Output::Answer`] carries the same `ticket`.
     Asked {
-        /// Names the request.
         ticket: u64,
-        /// What it sent.
         body: Bytes,
     },
-    /// The answer to an exchange, or that there was none.
+    /// The response to an [`Output::Exchange`], or `None` if the call failed.
     Exchanged {
-        /// The other node.
         with: NodeId,
-        /// What it sent.
         answer: Option<Bytes>,
     },
-    /// A connection to this node does not work. Known here only, and only for a while.
+    /// A connection to the node failed. This is not gossiped, and expires.
     LinkFailed(NodeId),
-    /// A connection to this node works.
+    /// A connection to the node works.
     LinkWorks(NodeId),
-    /// This process is about to end: tell the others. Nothing is done or said afterwards.
+    /// Announces that this process is leaving. All later inputs are ignored.
     Leave,
 }
 
-/// What a membership wants done.
+/// An action for the host to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// Send a message to an address. May be lost.
+    /// Send a datagram. Delivery is best effort.
     Send {
-        /// The node meant.
         to: NodeId,
-        /// Where it is.
         address: SocketAddr,
         /// At most [`crate::datagram::MESSAGE_BYTES_MAX`] bytes.
         message: Bytes,
     },
-    /// Call a node's service `MemberSync` and bring the answer as [`Input::Exchanged`].
+    /// Call a node's `MemberSync` service, and feed the response back as [`Input::Exchanged`].
     Exchange {
-        /// The node.
         with: NodeId,
-        /// What to send.
         body: Bytes,
     },
-    /// What to answer to [`Input::Asked`]. `None`: the request was no request.
+    /// Respond to an [`Input::Asked`]. The body is `None` if the request was malformed.
     Answer {
-        /// Names the request.
         ticket: u64,
-        /// What to send back.
         body: Option<Bytes>,
     },
-    /// [`Swim::rows`] says something new.
+    /// The result of [`Swim::rows`] has changed.
     Changed,
-    /// Somebody says that another process of this node was registered later. That is not known to be true: an
-    /// [`Output::Exchange`] comes with it, which a member refuses if it is. Comes once in a while, however often it
-    /// is said.
+    /// Gossip claims that the process `by` has replaced this one. An [`Output::Exchange`] follows to verify that: if
+    /// the claim is true, the peer refuses the call. Emitted at most once per [`Profile::seek_period`].
     Challenged {
-        /// The other process.
         by: MemberId,
     },
 }
 
-/// A node of the cluster.
+/// An entry of the member list, with its address resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Listed {
-    /// Which.
     pub id: NodeId,
-    /// Where its datagrams go, as far as it is known.
+    /// The node's UDP address, or `None` if its name has not been resolved.
     pub address: Option<SocketAddr>,
-    /// Its last start, as the catalog has it.
+    /// The node's latest boot registered in the catalog.
     pub process: (Incarnation, BootId),
 }
 
-/// The machine.
 pub struct Swim {
     me: MemberId,
-    /// How often `me` objected to a suspicion, as last sent.
+    /// The refutation counter (SWIM's incarnation number) that this process last sent.
     my_counter: u16,
     started: Instant,
     profile: Profile,
@@ -140,28 +124,28 @@ pub struct Swim {
     rows: BTreeMap<NodeId, Row>,
     timers: Timers,
     doubt: Doubt,
-    /// Exchanges begun since this process was last new to the others.
+    /// The number of exchanges started since this process last joined or rejoined.
     exchanges: u32,
     outputs: VecDeque<Output>,
     changed: bool,
-    /// While a message of somebody unknown is handled: who, and the longest answer it may get.
+    /// The sender and the maximum response length, while a message from an unknown member is handled.
     answer_limit: Option<(NodeId, usize)>,
-    /// While a message is handled that came by a call.
+    /// True while handling a message that arrived over TCP.
     is_by_call: bool,
-    /// While the call of another node with a message is answered.
+    /// Collects the response while a message in an incoming call is handled.
     reply: Option<Reply>,
-    /// When this process last looked whether another has its place.
+    /// The time at which this process last checked whether it was replaced.
     challenged_at: Option<Instant>,
     ended: bool,
     counters: SwimCounters,
 }
 
-/// What the roster says of a node.
+/// This node's state for one entry of the member list.
 #[derive(Debug, Clone, Copy)]
 struct Known {
     address: Option<SocketAddr>,
     process: (Incarnation, BootId),
-    /// A later start was heard, or heard of, before the catalog here had it.
+    /// True if gossip has mentioned a later boot that the local catalog does not have yet.
     is_awaited: bool,
     listed_at: Instant,
     link_suspected: bool,
@@ -169,11 +153,10 @@ struct Known {
 }
 
 impl Swim {
-    /// The membership of this process, which nobody knows yet, and which knows nobody. Equal seeds and
-    /// inputs give equal outputs.
+    /// Creates a machine with an empty member list. Equal seeds and inputs produce equal outputs.
     #[must_use]
     pub fn new(now: Instant, me: MemberId, profile: Profile, seed: u64) -> Self {
-        // Only what travels in a message is compared.
+        // Drop the IPv6 scope id and flow label: they are not encoded, so identities would compare unequal.
         let address = SocketAddr::new(me.address.ip(), me.address.port());
         let me = MemberId { address, ..me };
         let mut random = Rng::new(seed);
@@ -205,7 +188,7 @@ impl Swim {
         }
     }
 
-    /// Takes in what happened at `now`, and does what is due.
+    /// Applies an input, then fires the timers that are due.
     pub fn handle(&mut self, now: Instant, input: Input) {
         if self.ended {
             return;
@@ -227,12 +210,12 @@ impl Swim {
         }
     }
 
-    /// The next thing to do, oldest first.
+    /// Returns the oldest pending output.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When to come back with [`Input::Tick`] if nothing else happens.
+    /// Returns the time at which the next [`Input::Tick`] is due.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         if self.ended {
@@ -241,25 +224,24 @@ impl Swim {
         self.timers.next()
     }
 
-    /// This process, under its present name.
+    /// Returns the current identity of this process.
     #[must_use]
     pub const fn me(&self) -> MemberId {
         self.me
     }
 
-    /// What is known of every node of the roster, and of this one.
+    /// Returns the state of every listed node and of this node, sorted by id.
     #[must_use]
     pub fn rows(&self) -> Vec<MemberRow> {
         self.table()
     }
 
-    /// What became of all messages and claims so far.
     #[must_use]
     pub const fn counters(&self) -> SwimCounters {
         self.counters
     }
 
-    /// Every input does what is due at its time; timers that come due on the way wait for the next.
+    /// Fires every timer that is due at `now`.
     fn run_due(&mut self, now: Instant) {
         while !self.ended
             && let Some(due) = self.timers.pop(now)
@@ -295,8 +277,8 @@ impl Swim {
         }
     }
 
-    /// Looks for nodes of the roster that are not heard: often while nobody is, seldom otherwise. What the
-    /// engine knows to be down, it addresses by itself.
+    /// Announces this node to listed nodes that the engine does not know, or to any listed node while none is alive.
+    /// The engine contacts members that are down on its own schedule.
     fn seek(&mut self, now: Instant) {
         let is_alone = self.engine.num_members() == 0;
         let held: BTreeSet<NodeId> = self
@@ -328,7 +310,7 @@ impl Swim {
         self.drive(now, |engine, effects| engine.announce(to, effects));
     }
 
-    /// Lets the engine do one thing, and does what it asks for.
+    /// Runs one engine operation and applies its effects.
     fn drive(
         &mut self,
         now: Instant,

@@ -1,62 +1,58 @@
-//! What a node sees of the others.
+//! A node's view of the liveness of all nodes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use model::{Incarnation, Instant, NodeId, Timestamp};
 
-/// All nodes of the cluster, as one of them sees them. It suggests; only the catalog decides.
+/// One node's view of the cluster. It is advisory; the catalog is authoritative.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberView {
-    /// Every node, by id, the one that sees among them.
+    /// All nodes, including this one, sorted by id.
     pub members: Vec<MemberSeen>,
 }
 
 /// A node in a [`MemberView`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberSeen {
-    /// What is seen.
     pub row: MemberRow,
-    /// Since when, in civil time as it was then.
+    /// The wall-clock time of the last liveness change.
     pub since: Timestamp,
 }
 
-/// What is seen of a node.
+/// The observed state of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberRow {
-    /// Which.
     pub id: NodeId,
-    /// Whether it is there.
     pub liveness: Liveness,
-    /// Since when.
+    /// The monotonic time of the last liveness change.
     pub since: Instant,
-    /// Which of its registrations was heard.
+    /// The incarnation seen in gossip.
     pub incarnation: Option<Incarnation>,
-    /// Where its datagrams go.
+    /// The node's UDP address.
     pub address: Option<SocketAddr>,
-    /// How long its last direct answer took.
+    /// The round-trip time of the last direct ping.
     pub round_trip: Option<Duration>,
-    /// Whether connections to it failed a moment ago.
+    /// True if a connection to the node failed recently.
     pub is_link_suspected: bool,
-    /// Whether it answers by TCP only: UDP does not get through, one way or both.
+    /// True if the node acks only over TCP, because UDP is blocked in at least one direction.
     pub are_datagrams_lost: bool,
 }
 
-/// Whether a node is there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Liveness {
-    /// It answers, somebody at least.
+    /// The node acks probes, directly or indirectly.
     Alive,
-    /// It did not answer, and has a moment to object.
+    /// The node missed a probe, and can still refute the suspicion.
     Suspected,
-    /// It is not there.
+    /// The node left, or did not refute a suspicion in time.
     Down,
-    /// Nothing was heard of it yet.
+    /// No message from or about the node has arrived yet.
     NeverSeen,
 }
 
 impl Liveness {
-    /// The word for it in every API.
+    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -67,7 +63,7 @@ impl Liveness {
         }
     }
 
-    /// Whether it is to be treated as there: a suspicion is no verdict.
+    /// Returns whether the node counts as up. A suspected node still does.
     #[must_use]
     pub const fn is_up(self) -> bool {
         matches!(self, Self::Alive | Self::Suspected)
@@ -75,8 +71,8 @@ impl Liveness {
 }
 
 impl MemberView {
-    /// What is seen at `now`, which is `wall` in civil time. What has not changed since `before` keeps
-    /// the civil time it had.
+    /// Builds the next view. `now` and `wall` are the same moment on the two clocks. Unchanged rows keep their
+    /// timestamp from `before`, even if the wall clock has jumped.
     #[must_use]
     pub fn after(before: &Self, rows: Vec<MemberRow>, now: Instant, wall: Timestamp) -> Self {
         let dated = |row: MemberRow| {
@@ -93,14 +89,12 @@ impl MemberView {
         }
     }
 
-    /// One node.
     #[must_use]
     pub fn get(&self, id: NodeId) -> Option<&MemberSeen> {
         let place = self.members.binary_search_by_key(&id, |seen| seen.row.id);
         self.members.get(place.ok()?)
     }
 
-    /// Whether a node is there.
     #[must_use]
     pub fn liveness(&self, id: NodeId) -> Liveness {
         self.get(id)
@@ -129,7 +123,7 @@ mod tests {
         let none = MemberView::default();
         let first = MemberView::after(&none, vec![row(Liveness::Alive, 3)], at(5), wall(1005));
         assert_eq!(first.get(NodeId(1)).unwrap().since, wall(1003));
-        // The civil clock jumps back by an hour.
+        // The wall clock jumps backwards.
         let second = MemberView::after(&first, vec![row(Liveness::Alive, 3)], at(9), wall(9));
         assert_eq!(second.get(NodeId(1)).unwrap().since, wall(1003));
         let third = MemberView::after(&second, vec![row(Liveness::Down, 9)], at(10), wall(10));

@@ -41,7 +41,7 @@ fn a_frame_counts_for_what_it_takes_in_memory() {
     assert!(count * size_of::<Item>() <= limits::PEER_ANSWER_BYTES_QUEUED_MAX);
 }
 
-/// Bytes that tell when they are let go.
+/// A body whose drop is visible in the token's reference count.
 struct Owned {
     bytes: Vec<u8>,
     _token: Arc<()>,

@@ -1,4 +1,4 @@
-//! How long to wait before the next attempt.
+//! Exponential backoff with jitter between connection attempts.
 
 use std::time::Duration;
 
@@ -7,7 +7,6 @@ use tokio::time::Instant;
 
 use crate::PeerTimings;
 
-/// Waits longer with every failure.
 #[derive(Debug)]
 pub(super) struct Backoff {
     min: Duration,
@@ -28,7 +27,7 @@ impl Backoff {
         }
     }
 
-    /// When the next attempt may be made.
+    /// Returns the earliest time for the next attempt.
     pub(super) const fn next(&self) -> Instant {
         self.next
     }
@@ -45,7 +44,7 @@ impl Backoff {
     }
 }
 
-/// Half of `duration` to all of it, so that nodes do not dial in step.
+/// Returns 50 to 100 % of `duration`, so that nodes do not reconnect in lockstep.
 fn jittered(rng: &mut Rng, duration: Duration) -> Duration {
     let half = duration / 2;
     half + half * rng.below(1024) as u32 / 1023

@@ -1,4 +1,4 @@
-//! One connection to another node: requests out, answers in, in any order.
+//! One outgoing connection: writes requests, and matches responses that arrive in any order.
 
 mod pending;
 mod round_trip;
@@ -27,13 +27,13 @@ use crate::reader::{self, ReadError, Received};
 use crate::transport::Transport;
 use crate::{PeerTimings, Service};
 
-/// The number of every ping; those of calls are larger.
+/// The call id reserved for keep-alive pings.
 const PING: u64 = 0;
-/// However often pings are asked for.
+/// The lower bound of the ping interval.
 const TICK_MIN: Duration = Duration::from_millis(1);
 const NOT_IN_USE: &str = "not in use";
 
-/// What callers hold. The connection is closed with the last of them.
+/// A shared handle to a connection. Dropping the last reference closes the connection.
 pub(super) struct Connection {
     met: Met,
     since: Instant,
@@ -83,17 +83,17 @@ impl Connection {
         })
     }
 
-    /// What this side said of itself.
+    /// Returns the identity that this node presented in the handshake.
     pub(super) const fn we(&self) -> &Claim {
         &self.met.we
     }
 
-    /// What the other side said of itself.
+    /// Returns the identity that the peer presented in the handshake.
     pub(super) const fn they(&self) -> &Claim {
         &self.met.they
     }
 
-    /// Whether it takes calls.
+    /// Returns whether the connection accepts new calls.
     pub(super) fn is_open(&self) -> bool {
         self.pending.is_open()
     }
@@ -106,12 +106,12 @@ impl Connection {
         self.activity.silence()
     }
 
-    /// Smoothed; none before the first ping was answered.
+    /// Returns the smoothed round-trip time, or `None` before the first pong.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         self.round_trip.smoothed()
     }
 
-    /// The least of the last ones; none before the first.
+    /// Returns the minimum recent round-trip time, or `None` before the first pong.
     pub(super) fn distance(&self) -> Option<Duration> {
         self.round_trip.least()
     }
@@ -152,7 +152,7 @@ impl Connection {
         answer.inspect_err(|error| dispatch.set(error.delivery()))
     }
 
-    /// Waits for a place in line.
+    /// Acquires a call slot and `bytes` of the connection's request budget.
     async fn ticket(&self, bytes: usize) -> Result<Arc<Ticket>, CallError> {
         let closed = |_| CallError::Closed;
         let bytes = u32::try_from(bytes).map_err(|_| CallError::TooLarge(bytes))?;
@@ -170,7 +170,7 @@ impl Drop for Connection {
     }
 }
 
-/// Runs a connection.
+/// The task that reads responses, sends pings, and closes a dead or idle connection.
 struct Driver {
     timings: PeerTimings,
     activity: Arc<Activity>,
@@ -188,7 +188,7 @@ enum Event {
     WriterEnded(String),
 }
 
-/// Whether a connection goes on, or how it ends.
+/// `Ok` to continue, or the reason for closing the connection.
 type Course = Result<(), String>;
 
 impl Driver {

@@ -1,4 +1,4 @@
-//! The way to one address: its connection, if there is one, and the attempts to make one.
+//! Maintains the connection for one address and lane, reconnecting with backoff.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::peers::Shared;
 use crate::transport;
 use crate::{Lane, Security};
 
-/// A connection that ends sooner counts as a failed attempt.
+/// A connection that closes sooner than this counts as a failed attempt.
 const SHORT_LIFE: Duration = Duration::from_secs(1);
 
 pub(super) struct Link {
@@ -25,7 +25,7 @@ pub(super) struct Link {
     address: String,
     lane: Lane,
     connection: Mutex<Option<Arc<Connection>>>,
-    /// Held while dialling, so that all who want to share one attempt.
+    /// Held while dialling, so that concurrent callers share one attempt.
     attempts: tokio::sync::Mutex<Attempts>,
 }
 
@@ -55,7 +55,7 @@ impl Link {
         })
     }
 
-    /// The connection that is open, whichever node answered.
+    /// Returns the open connection without checking the peer's identity.
     pub(super) fn open_connection(&self) -> Option<Arc<Connection>> {
         let connection = self.connection.lock();
         connection.as_ref().filter(|it| it.is_open()).cloned()
@@ -65,7 +65,7 @@ impl Link {
         self.connection.lock().take();
     }
 
-    /// A connection to whom is expected; makes one attempt at most.
+    /// Returns a connection to the `expected` node, dialling at most once.
     pub(super) async fn connection(
         self: &Arc<Self>,
         expected: Option<NodeId>,
@@ -75,14 +75,14 @@ impl Link {
         }
         let link = Arc::clone(self);
         let wanted = Instant::now();
-        // In a task of its own: an attempt goes on when its caller times out.
+        // Spawned, so that the attempt continues if this caller times out.
         let attempt = tokio::spawn(async move { link.establish(expected, wanted).await });
         attempt
             .await
             .unwrap_or_else(|stopped| Err(self.unreachable(&stopped)))
     }
 
-    /// The open connection, if it is to the one expected and what either side said of itself still holds.
+    /// Returns the open connection if it leads to the `expected` node and both handshake identities are still valid.
     fn usable(&self, expected: Option<NodeId>) -> Option<Arc<Connection>> {
         let connection = self.open_connection()?;
         let admission = &self.shared.admission;
@@ -128,7 +128,7 @@ impl Link {
         }
     }
 
-    /// A connection that ended at once is no success: a peer that closes every one is not dialled in a loop.
+    /// Counts a short-lived connection as a failure, to avoid redialling in a tight loop.
     fn count_short_life(&self, backoff: &mut Backoff) {
         let mut connection = self.connection.lock();
         if connection.as_ref().is_some_and(|it| !it.is_open()) {
@@ -184,7 +184,8 @@ impl Link {
     }
 }
 
-/// With TLS 1.3, who dials learns only from the first read that its certificate was turned down.
+/// Explains a TLS error from the first read. With TLS 1.3, that is when a client learns that its certificate was
+/// rejected.
 fn late_tls_error(error: HandshakeError, security: &Security) -> HandshakeError {
     match error {
         HandshakeError::Io(error) => transport::tls_error(error, security),

@@ -1,4 +1,5 @@
-//! Certificates for the port of clients, signed by the cluster's authority. None has the name that nodes demand of each other.
+//! Certificates for the client port, signed by the cluster's CA. They lack the DNS name required of nodes, so they
+//! cannot be used on the peer port.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -14,28 +15,28 @@ use super::{
 };
 use crate::security::SecurityError;
 
-/// So that commands on a node's own machine reach it.
+/// Added to every server certificate, so that local commands can connect.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-/// How the names in the certificates of nodes end.
+/// The DNS suffix reserved for node certificates.
 const OF_NODES: &str = "hark.internal";
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// A server certificate is valid from this long ago, because clocks differ.
+/// Server certificates are backdated by this much to allow for clock skew.
 const SERVER_BACKDATED: Duration = DAY.saturating_mul(30);
-/// Its validity from now on. Apple's systems refuse server certificates that are valid for more than 825 days in all.
+/// The lifetime of a server certificate. Apple's systems reject a total validity above 825 days.
 const SERVER_VALID: Duration = DAY.saturating_mul(790);
 
-/// Whom a certificate for the port of clients is for.
+/// The subject of a certificate for the client port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientSide {
     /// A node that clients reach by these host names or addresses.
     Server(Vec<String>),
-    /// The user of this name.
+    /// A user, by name.
     User(String),
 }
 
 impl ClientSide {
-    /// The stem of its two files.
+    /// Returns the file stem of the certificate and the key.
     #[must_use]
     pub const fn stem(&self) -> &'static str {
         match self {
@@ -44,7 +45,7 @@ impl ClientSide {
         }
     }
 
-    /// Returns its directory in `dir`; an error if that exists.
+    /// Returns the directory to create in `dir`. Fails if it already exists.
     pub fn place(&self, dir: &Path) -> Result<PathBuf, SecurityError> {
         match self.directory(dir)? {
             taken if taken.exists() => Err(SecurityError::Exists(taken)),
@@ -61,7 +62,7 @@ impl ClientSide {
         Ok(dir.join(format!("{}-{name}", self.stem())))
     }
 
-    /// Returns the contents of its certificate, valid from now on.
+    /// Returns the parameters of a certificate issued now.
     fn params(&self) -> Result<CertificateParams, SecurityError> {
         let Self::Server(hosts) = self else {
             let mut params = leaf_params(self.name(), Vec::new(), vec![ClientAuth])?;
@@ -78,7 +79,7 @@ impl ClientSide {
         let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let now = date_time_ymd(1970, 1, 1) + since_1970.unwrap_or_default();
         (params.not_before, params.not_after) = (now - SERVER_BACKDATED, now + SERVER_VALID);
-        // By default it is derived from the key, and Firefox refuses a renewal that repeats a serial number.
+        // The default serial number derives from the key, and Firefox rejects a renewal that repeats a serial number.
         let serial = getrandom::u64().map_err(|error| SecurityError::Making(error.to_string()))?;
         params.serial_number = Some(serial.into());
         Ok(params)
@@ -93,7 +94,7 @@ impl ClientSide {
 }
 
 impl Authority {
-    /// A certificate that is valid from the first day of one year to that of another.
+    /// Issues a certificate that is valid from 1 January of `years.0` to 1 January of `years.1`.
     pub fn issue_for(
         &self,
         side: &ClientSide,
@@ -105,7 +106,7 @@ impl Authority {
     }
 }
 
-/// Makes a directory for each, and the authority in `dir` unless it is there.
+/// Creates a directory with a certificate for each subject, and the CA in `dir` if it is missing.
 pub fn make_for_clients(dir: &Path, sides: &[(ClientSide, PathBuf)]) -> Result<(), SecurityError> {
     let (authority, ..) = open_authority(dir)?;
     make_dirs(sides, |side, draft| {
@@ -118,9 +119,10 @@ pub fn make_for_clients(dir: &Path, sides: &[(ClientSide, PathBuf)]) -> Result<(
     })
 }
 
-/// Replaces the server certificate that was made for the first of `hosts`, and returns its path.
+/// Renews the server certificate of the first of `hosts`, and returns its path.
 ///
-/// The new one has the names of the old one and all `hosts`. The key stays, so a running node never sees a mismatched pair.
+/// The new certificate covers the old names and all `hosts`. The key is kept, so a running node never sees a mismatched
+/// pair.
 pub fn renew_server(dir: &Path, hosts: &[String]) -> Result<PathBuf, SecurityError> {
     let own = ClientSide::Server(hosts.to_vec()).directory(dir)?;
     let identity = tls::Identity {

@@ -1,4 +1,4 @@
-//! Certificates and keys as files.
+//! Reads and writes certificate and key files.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{ErrorKind, Write as _};
@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use crate::ClusterKeys;
 use crate::security::SecurityError;
 
-/// Makes a directory that is its owner's alone; one that is there is left as it is.
+/// Creates a directory with mode 0700. Leaves an existing directory unchanged.
 pub(super) fn make_dir(path: &Path) -> Result<(), SecurityError> {
     let mut builder = DirBuilder::new();
     builder.recursive(true);
@@ -20,11 +20,11 @@ pub(super) fn make_dir(path: &Path) -> Result<(), SecurityError> {
     builder.create(path).map_err(failed("make", path))
 }
 
-/// Gives new directories their names: all of them, or none.
+/// Renames each draft directory to its final path, and rolls back on failure.
 pub(super) fn name_dirs(dirs: &[(PathBuf, PathBuf)]) -> Result<(), SecurityError> {
     for (at, (draft, path)) in dirs.iter().enumerate() {
         if let Err(error) = fs::rename(draft, path) {
-            // The error that is told is the first one.
+            // Ignore rollback errors, and report the original one.
             for (draft, path) in dirs.iter().take(at) {
                 let _ = fs::rename(path, draft);
             }
@@ -34,12 +34,12 @@ pub(super) fn name_dirs(dirs: &[(PathBuf, PathBuf)]) -> Result<(), SecurityError
     Ok(())
 }
 
-/// Removes a directory with what is in it, as far as that can be done.
+/// Removes a directory tree, ignoring errors.
 pub(super) fn remove_dir(path: &Path) {
     let _ = fs::remove_dir_all(path);
 }
 
-/// Removes a file; an absent one is fine.
+/// Removes a file if it exists.
 pub(super) fn remove(path: &Path) -> Result<(), SecurityError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("remove", path)(error)),
@@ -47,23 +47,21 @@ pub(super) fn remove(path: &Path) -> Result<(), SecurityError> {
     }
 }
 
-/// Whether a file is there. One without any bytes does not count: a full disk may have left it.
+/// Returns whether a non-empty file exists. A full disk may leave an empty one behind.
 pub(super) fn is_there(path: &Path) -> bool {
-    // The reader reports why that fails.
+    // An unreadable file counts as present; the later read reports the error.
     !matches!(files::durable::read_unless_empty(path), Ok(None))
 }
 
-/// Closes a directory to other users if it is empty, or says that they can look into it.
+/// Restricts an empty directory to its owner. Returns `Some` if other users can still access the directory.
 pub(super) fn close(path: &Path) -> Result<Option<OpenDirectory>, SecurityError> {
     files::text::close_to_others(path).map_err(failed("close", path))
 }
 
-/// Who may read a file.
+/// The read permission of a file.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Readers {
-    /// Everybody.
     All,
-    /// Its owner alone.
     Owner,
 }
 
@@ -76,7 +74,7 @@ impl Readers {
     }
 }
 
-/// Makes a file, whole or not at all.
+/// Creates a file atomically.
 pub(super) fn create(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
     files::durable::create(path, text.as_bytes(), readers.mode()).map_err(failed("write", path))
 }
@@ -86,7 +84,7 @@ pub(super) fn replace(path: &Path, text: &str, readers: Readers) -> Result<(), S
     files::durable::replace(path, text.as_bytes(), readers.mode()).map_err(failed("write", path))
 }
 
-/// Writes a file into a new directory, which is removed if that fails.
+/// Writes and syncs a file in a draft directory. Not atomic: the caller removes the draft on failure.
 pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
     let mut options = OpenOptions::new();
     let options = options.write(true).create_new(true).mode(readers.mode());
@@ -97,7 +95,6 @@ pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Sec
     written.map_err(failed("write", path))
 }
 
-/// The keys of a cluster in a file.
 pub(crate) fn read_cluster_keys(path: &Path) -> Result<ClusterKeys, SecurityError> {
     let text = read_secret(path)?;
     ClusterKeys::from_text(&text).map_err(|source| SecurityError::Key {
@@ -106,12 +103,12 @@ pub(crate) fn read_cluster_keys(path: &Path) -> Result<ClusterKeys, SecurityErro
     })
 }
 
-/// A secret. Refused when other users can read it.
+/// Reads a secret file. Fails if other users can read it.
 pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, SecurityError> {
     files::text::read_secret(path, PEER_SECURITY_FILE_BYTES_MAX).map_err(unread(path))
 }
 
-/// A text of reasonable length.
+/// Reads a text file of limited size.
 pub(super) fn read_text(path: &Path) -> Result<Zeroizing<String>, SecurityError> {
     files::text::read(path, PEER_SECURITY_FILE_BYTES_MAX).map_err(unread(path))
 }

@@ -1,4 +1,4 @@
-//! Who a node says it is, in bytes.
+//! The wire format of a node's claimed identity.
 
 use catalog::Claim;
 use model::limits::KNOWN_BOOTS_MAX;
@@ -6,9 +6,10 @@ use wire::codec::{Coded, DecodeError};
 
 use super::{Protocol, Reader, Writer};
 
-/// Storage, boot, cluster (zeros without), id (`u16`, 0 without), incarnation (`u64`), and the earlier boots with their
-/// count before them (`u8`).
-/// A claim is always read with a cluster and an id: only the flags of a hello say that they are absent.
+/// Layout: storage id, boot id, cluster id (zeros if absent), node id (`u16`, 0 if absent), incarnation (`u64`), the
+/// count of earlier boots (`u8`), and their ids.
+///
+/// Decoding always yields a cluster id and a node id. Only the flags of a hello mark them as absent.
 impl Coded<Protocol> for Claim {
     fn write(&self, to: &mut Writer) {
         let boots = self.known_boots.iter().take(KNOWN_BOOTS_MAX);

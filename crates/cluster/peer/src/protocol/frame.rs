@@ -1,12 +1,12 @@
-//! Frames: calls and their answers, in any order.
+//! Frames, which multiplex calls on one connection.
 //!
 //! | bytes | field | |
 //! |---|---|---|
 //! | 0..4 | length | u32, bytes after this field: 10 to `PEER_FRAME_BYTES_MAX` − 4 |
-//! | 4..12 | call | u64, drawn by who asks; 0 for pings, goodbyes and busy |
+//! | 4..12 | call | u64, chosen by the caller; 0 for pings, goodbyes and busy |
 //! | 12 | kind | see [`FrameKind`] |
-//! | 13 | detail | request: the service; failure: 1 not taken, 2 failed; goodbye: the code; else 0 |
-//! | 14.. | body | request, answer: theirs; failure, goodbye: the reason in UTF-8; else empty |
+//! | 13 | detail | request: the service; failure: 1 not processed, 2 failed; goodbye: the code; else 0 |
+//! | 14.. | body | request, answer: the payload; failure, goodbye: the reason in UTF-8; else empty |
 
 use bytes::Bytes;
 use model::limits;
@@ -15,59 +15,45 @@ use thiserror::Error;
 use crate::error::{Rejection, RejectionCode};
 use crate::numbered::numbered;
 
-/// Bytes before the body.
 pub const FRAME_HEADER_BYTES: usize = 14;
 const LENGTH_FIELD_BYTES: usize = 4;
 const NOT_TAKEN: u8 = 1;
 const FAILED: u8 = 2;
 
-/// One step of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
-    /// Asks.
     Request {
-        /// Names the call among those of this connection that have no answer yet.
+        /// The call id, unique among the pending calls of this connection.
         call: u64,
-        /// The number of the service; it may be one that is not known here.
+        /// The service number, which this release may not know.
         service: u8,
-        /// What is asked.
         body: Bytes,
     },
-    /// Answers.
     Answer {
-        /// Which call.
         call: u64,
-        /// The answer.
         body: Bytes,
     },
-    /// There will be no answer.
+    /// The call failed, and no response will follow.
     Failure {
-        /// Which call.
         call: u64,
-        /// Whether the request may have had an effect.
+        /// True if the request may have had an effect.
         taken: bool,
-        /// Why.
         reason: String,
     },
-    /// The answer is not wanted any more.
+    /// The caller no longer wants the response.
     Cancel {
-        /// Which call.
         call: u64,
     },
-    /// No new requests are taken; those that were are still answered when the code is
-    /// [`RejectionCode::Closing`].
+    /// The server accepts no new requests. With [`RejectionCode::Closing`], it still responds to the accepted ones.
     Goodbye {
-        /// Why.
         code: RejectionCode,
-        /// Why.
         reason: String,
     },
-    /// The sender is there, and does not read for now.
+    /// A keep-alive from a server that has paused reading.
     Busy,
 }
 
 impl Frame {
-    /// The frame of this header and body.
     pub fn from_parts(header: FrameHeader, body: Bytes) -> Result<Self, FrameError> {
         let FrameHeader { call, detail, .. } = header;
         match header.kind {
@@ -92,8 +78,7 @@ impl Frame {
         }
     }
 
-    /// Header and body, to be written one after the other. The body must fit: see
-    /// [`limits::PEER_FRAME_BYTES_MAX`].
+    /// Encodes the frame as a header and a body. The caller must respect [`limits::PEER_FRAME_BYTES_MAX`].
     #[must_use]
     pub fn into_parts(self) -> ([u8; FRAME_HEADER_BYTES], Bytes) {
         let (call, kind, detail, body) = match self {
@@ -127,7 +112,7 @@ impl Frame {
         (header.encode(), body)
     }
 
-    /// What the frame takes on the wire.
+    /// Returns the encoded size, including the header.
     #[must_use]
     pub fn wire_bytes(&self) -> usize {
         let body_bytes = match self {
@@ -148,22 +133,19 @@ impl From<Rejection> for Frame {
     }
 }
 
-/// Everything before a frame's body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FrameHeader {
-    /// The call.
     pub call: u64,
-    /// What the frame is.
     pub kind: FrameKind,
     /// Depends on the kind.
     pub detail: u8,
-    /// Length of what follows, at most [`limits::PEER_FRAME_BYTES_MAX`] less the header.
+    /// The body length: at most [`limits::PEER_FRAME_BYTES_MAX`] minus the header.
     pub body_bytes: usize,
 }
 
 impl FrameHeader {
-    /// Reads the header at the beginning of `bytes`; none when they are too few. What is too long for its
-    /// kind is refused here, before there is memory for it.
+    /// Decodes the header at the start of `bytes`, or returns `None` if it is incomplete. Rejects an oversized body
+    /// before any memory is allocated for it.
     pub fn decode(bytes: &[u8]) -> Result<Option<Self>, FrameError> {
         let Some((header, _)) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>() else {
             return Ok(None);
@@ -193,25 +175,19 @@ impl FrameHeader {
 }
 
 numbered! {
-    /// What a frame is.
+    /// The frame type. The dialling node sends `Request` and `Cancel`; the accepting node sends the rest.
     pub enum FrameKind {
-        /// From who dialled.
         Request = 1,
-        /// From who was dialled.
         Answer = 2,
-        /// From who was dialled.
         Failure = 3,
-        /// From who dialled.
         Cancel = 4,
-        /// From who was dialled.
         Goodbye = 5,
-        /// From who was dialled.
         Busy = 6,
     }
 }
 
 impl FrameKind {
-    /// What a body of this kind may be long, the limit of all frames apart.
+    /// Returns the body limit of this kind. The limit on the whole frame applies as well.
     const fn body_bytes_max(self) -> usize {
         match self {
             Self::Request | Self::Answer => limits::PEER_FRAME_BYTES_MAX,
@@ -221,19 +197,18 @@ impl FrameKind {
     }
 }
 
-/// The bytes are not a frame. The connection cannot go on.
+/// A protocol violation, which closes the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum FrameError {
-    /// Shorter than a header, or longer than the limit for who sends it.
+    /// The frame is shorter than a header, or longer than its sender's limit.
     #[error("a frame of {0} bytes")]
     Length(u32),
-    /// Not a kind of frame.
     #[error("a frame of the unknown kind {0}")]
     Kind(u8),
-    /// A body where there is none, or a reason that is too long or not text.
+    /// The body is unexpected, too long for the kind, or a reason that is not UTF-8.
     #[error("the body of a frame does not fit its kind")]
     Body,
-    /// A frame that the other side does not send, or a call that there is already.
+    /// The frame was sent in the wrong direction, or reuses a pending call id.
     #[error("a frame that is out of place")]
     Unexpected,
 }
@@ -258,7 +233,7 @@ fn reason(body: &[u8]) -> Result<String, FrameError> {
     Ok(text.to_owned())
 }
 
-/// A reason, cut to what others take.
+/// Truncates a reason to the length that peers accept.
 pub(super) fn shortened(reason: String) -> Bytes {
     let end = reason.floor_char_boundary(limits::PEER_REASON_BYTES_MAX);
     Bytes::from(reason).slice(..end)

@@ -42,15 +42,12 @@ use super::{Reader, Writer};
 use crate::error::RejectionCode;
 use crate::{Lane, Release};
 
-/// The version of the frames that follow the handshake.
+/// The version of the frame protocol that follows the handshake.
 pub const VERSION: u8 = 1;
-/// The newest version spoken here: its hello says which release the sender is.
+/// The newest supported version. It adds the sender's release to the hello.
 pub const NEWEST_VERSION: u8 = 2;
-/// Bytes before a message's body.
 pub const MESSAGE_HEADER_BYTES: usize = 11;
-/// Random bytes of a hello.
 pub const NONCE_BYTES: usize = 32;
-/// Bytes of a proof.
 pub const PROOF_BYTES: usize = 40;
 
 const MAGIC: &[u8; 8] = b"HARKPEER";
@@ -59,48 +56,41 @@ const HAS_ID: u8 = 2;
 const HAS_KEY: u8 = 4;
 const KNOWN_FLAGS: u8 = HAS_CLUSTER | HAS_ID | HAS_KEY;
 
-/// A message of the handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// Who is there.
     Hello(Hello),
-    /// That the sender holds the cluster key, unless it has none.
+    /// Proof that the sender holds the cluster key; `None` if it has no key.
     Proof(Option<[u8; PROOF_BYTES]>),
-    /// Frames may follow.
+    /// The handshake has succeeded, and frames may follow.
     Welcome {
-        /// What both speak.
+        /// The negotiated protocol version.
         version: u8,
     },
-    /// The sender closes the connection.
+    /// The sender rejects the peer and closes the connection.
     Refusal {
-        /// Why.
         code: RejectionCode,
-        /// Why.
         reason: String,
     },
 }
 
-/// Who is there.
+/// The first message from each side: its supported versions and its identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
-    /// The newest version that the sender speaks.
+    /// The newest version that the sender supports.
     pub newest: u8,
-    /// The oldest one.
+    /// The oldest version that the sender supports.
     pub oldest: u8,
-    /// What the connection is for.
     pub lane: Lane,
-    /// Whether the sender has a cluster key, and expects the other to have it.
+    /// True if the sender has a cluster key and requires the peer to have it too.
     pub has_key: bool,
-    /// Random, so that no proof is good for another connection.
+    /// Random bytes that prevent replaying a proof on another connection.
     pub nonce: [u8; NONCE_BYTES],
-    /// Who the sender says it is.
     pub claim: Claim,
-    /// Which program it runs; said from [`NEWEST_VERSION`] on.
+    /// The sender's release. Present from version 2 on.
     pub release: Option<Release>,
 }
 
 impl Message {
-    /// Header and body.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let (kind, body) = match self {
@@ -117,7 +107,7 @@ impl Message {
         to.finish().into()
     }
 
-    /// Reads one whole message, as [`body_bytes`] told its length.
+    /// Decodes a message. `body` must have the length that [`body_bytes`] returned.
     pub fn decode(header: &[u8; MESSAGE_HEADER_BYTES], body: &[u8]) -> Result<Self, MessageError> {
         if body.len() != body_bytes(header)? {
             return Err(MessageError::Malformed);
@@ -143,12 +133,12 @@ impl Message {
     }
 }
 
-/// The length of the body that follows this header.
+/// Validates a header, and returns the length of the body that follows.
 pub fn body_bytes(header: &[u8; MESSAGE_HEADER_BYTES]) -> Result<usize, MessageError> {
     let [magic @ .., _, high, low] = header;
     if magic != MAGIC {
         return Err(match magic {
-            // A handshake record, or an alert, of TLS.
+            // A TLS alert or handshake record.
             [0x15 | 0x16, 3, ..] => MessageError::Tls,
             _ => MessageError::Magic,
         });
@@ -203,26 +193,20 @@ impl Hello {
     }
 }
 
-/// The bytes are not a message of this handshake.
+/// An invalid handshake message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum MessageError {
-    /// Somebody else's protocol.
     #[error("what is there does not speak the protocol between nodes; is it the right port?")]
     Magic,
-    /// TLS.
     #[error("the other node speaks TLS and this one does not; give both a certificate, or neither")]
     Tls,
-    /// Versions that are not known here.
     #[error(
         "the other node speaks versions {oldest} to {newest} of the protocol between nodes, and this one version {VERSION}; install releases that are nearer to each other"
     )]
     Version {
-        /// Theirs.
         newest: u8,
-        /// Theirs.
         oldest: u8,
     },
-    /// Neither.
     #[error("a malformed message")]
     Malformed,
 }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncWriteExt, ReadBuf};
 
 use super::*;
 
-/// Gives its bytes in pieces of these lengths, again and again.
+/// A reader that returns `bytes` in chunks, cycling through `lengths`.
 struct Pieces {
     bytes: Bytes,
     lengths: Vec<usize>,
@@ -31,7 +31,7 @@ impl AsyncRead for Pieces {
     }
 }
 
-/// All frames in these bytes, and why the stream ends.
+/// Returns all frames in `bytes`, and the error that ends the stream.
 fn read_all(bytes: &[u8], lengths: &[usize]) -> (Vec<Frame>, String) {
     let pieces = Pieces {
         bytes: Bytes::copy_from_slice(bytes),
@@ -81,7 +81,7 @@ proptest! {
         prop_assert_eq!(end, ReadError::Ended.to_string());
     }
 
-    /// A changed bit spoils no frame before it, and what comes of the rest does not depend on how it was cut.
+    /// A flipped bit does not affect earlier frames, and the outcome does not depend on chunking.
     #[test]
     fn changed_bits_are_read_alike_however_they_were_cut(
         bodies in prop::collection::vec(0..60_usize, 1..6),
@@ -111,7 +111,7 @@ proptest! {
     }
 }
 
-/// The header of the longest frame, and this much of its body.
+/// Sends the header of a maximum-size frame and `sent` body bytes. Returns the capacity of the read buffer.
 async fn longest_with(sent: usize) -> usize {
     let (mut far, near) = tokio::io::duplex(8 << 20);
     let mut header = u32::try_from(limits::PEER_FRAME_BYTES_MAX - 4)
@@ -142,7 +142,7 @@ async fn a_length_alone_takes_little_memory() {
     }
 }
 
-/// A connection as its answering side sees it: where its bytes go in, what it may take, and its line.
+/// Returns a stream, the read limits and the write queue of a server-side connection.
 fn connection(shared: &Arc<Semaphore>) -> (tokio::io::DuplexStream, Intake, Outbox) {
     let (outbox, _) = Outbox::new();
     let intake = Intake {
@@ -203,7 +203,7 @@ async fn nothing_is_begun_while_too_much_stands_in_line_and_nothing_is_held_for_
         Duration::ZERO,
         "it is not the other side that is silent"
     );
-    // The line is written away.
+    // Drain the write queue.
     let _writer = lines.spawn(tokio::io::sink(), activity, Duration::from_secs(1));
     let received = frames.next().await.unwrap().unwrap();
     assert_eq!(received.frame, request(1, 500_000));

@@ -1,12 +1,12 @@
-//! What is said when a call takes a way through another node. Integers are big-endian.
+//! The wire format of relayed calls. Integers are big-endian.
 //!
 //! | service | body |
 //! |---|---|
-//! | Relay | to which node `u16`, the service that it is asked `u8`, how long its answer is waited for `u32` ms, the request |
-//! | Passed | who asks, as in a hello (`storage` to `earlier boots`), the service `u8`, the request |
+//! | Relay | target node `u16`, service `u8`, timeout in ms `u32`, the request |
+//! | Passed | the caller's identity as in a hello (`storage` to `earlier boots`), service `u8`, the request |
 //!
-//! The answer to both is a code `u8`, and the answer of the service (0), or why there is none: the request did not
-//! arrive (1), or nobody knows whether it did (2).
+//! Both responses start with a `u8` code. 0 is followed by the service's response. 1 (not delivered) and 2 (delivery
+//! unknown) are followed by the reason.
 
 use std::time::Duration;
 
@@ -18,31 +18,25 @@ use crate::Service;
 use crate::error::{CallError, Delivery};
 use crate::protocol::{Reader, Writer};
 
-/// A call that another node is to pass on.
+/// A call on its first hop, from the caller to the relay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relayed {
-    /// To this node.
     pub to: NodeId,
-    /// What it is asked.
     pub service: Service,
-    /// How long its answer is waited for.
     pub patience: Duration,
-    /// The request.
     pub body: Bytes,
 }
 
-/// A call that another node passes on.
+/// A call on its second hop, from the relay to the target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Passed {
-    /// The caller, as it has proved to the node that passes it on.
+    /// The original caller, as authenticated by the relay.
     pub from: Claim,
-    /// What is asked.
     pub service: Service,
-    /// The request.
     pub body: Bytes,
 }
 
-/// Returns whether a service may be relayed: only those between members, and never through a second relay.
+/// Returns whether a service may be relayed. Only services between members may, and never through a second relay.
 fn may_be_passed(service: Service) -> bool {
     matches!(
         service,
@@ -51,7 +45,6 @@ fn may_be_passed(service: Service) -> bool {
 }
 
 impl Relayed {
-    /// The bytes of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let millis = u32::try_from(self.patience.as_millis()).unwrap_or(u32::MAX);
@@ -60,7 +53,7 @@ impl Relayed {
         to.raw(&self.body).finish().into()
     }
 
-    /// Reads a message; `None` if it is invalid or may not be passed on.
+    /// Decodes the message. Returns `None` if it is malformed or its service may not be relayed.
     #[must_use]
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let mut from = Reader::shared(&bytes);
@@ -74,7 +67,6 @@ impl Relayed {
 }
 
 impl Passed {
-    /// The bytes of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut to = Writer::with_capacity(128 + self.body.len());
@@ -82,12 +74,12 @@ impl Passed {
         to.raw(&self.body).finish().into()
     }
 
-    /// Reads a message; `None` if it is invalid or may not be passed on.
+    /// Decodes the message. Returns `None` if it is malformed or its service may not be relayed.
     #[must_use]
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let mut from = Reader::shared(&bytes);
         Some(Self {
-            // Only calls of members are passed on, so there is a cluster and an id.
+            // Only members' calls are relayed, so the cluster id and node id are always present.
             from: from.get().ok()?,
             service: Service::from_number(from.u8().ok()?).filter(|it| may_be_passed(*it))?,
             body: from.rest(),
@@ -95,12 +87,12 @@ impl Passed {
     }
 }
 
-/// The answer of the service.
+/// Encodes a successful response.
 pub(super) fn answered(answer: &Bytes) -> Bytes {
     [&[0], &answer[..]].concat().into()
 }
 
-/// Why there is none.
+/// Encodes a failure.
 pub(super) fn failed(delivery: Delivery, why: &str) -> Bytes {
     let code = match delivery {
         Delivery::NotSent => 1,
@@ -109,7 +101,7 @@ pub(super) fn failed(delivery: Delivery, why: &str) -> Bytes {
     [&[code], why.as_bytes()].concat().into()
 }
 
-/// The answer that came from `to` through `relay`.
+/// Decodes the response that came from `to` through `relay`.
 pub(super) fn opened(relay: NodeId, to: NodeId, mut answer: Bytes) -> Result<Bytes, CallError> {
     let code = answer.try_get_u8();
     let why = || String::from_utf8_lossy(&answer).into_owned();

@@ -1,4 +1,4 @@
-//! Decides when the link to a node is probed. One task runs for each node with unanswered calls, however many they are.
+//! Decides when to probe the link to a node. One task runs per node with unanswered calls.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use tokio::time::{sleep, timeout};
 use super::path::Route;
 use super::{Direct, Routes};
 
-/// A link that has been silent for this long, and two round trips, is probed. A link that carries data never is.
+/// A link is probed after this much silence plus two round trips.
 const SILENCE_MAX: Duration = Duration::from_millis(400);
-/// The pause between two probes of a node that answered nobody.
+/// The interval between probes of a node that no route reaches.
 const UNREACHABLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The least pause between two probes, however many calls fail.
+/// The minimum interval between probes, however many calls fail.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 impl Routes {

@@ -8,21 +8,20 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// How long a node is not asked to relay after it refused the service.
+/// The time for which a node is not used as a relay after it rejected the service.
 const UNABLE_TO_RELAY_FOR: Duration = Duration::from_secs(60);
 
-/// How a node is reached.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Route {
     #[default]
     Direct,
     Via(NodeId),
-    /// It answers neither this node nor a relay. Calls keep waiting on the direct link, because the node may only be
-    /// slow or paused.
+    /// Neither this node nor a relay gets a response. Calls keep waiting on the direct link, because the node may only
+    /// be slow or paused.
     Unreachable,
 }
 
-/// The route to one node and its use.
+/// The route to one node, and the calls that use it.
 #[derive(Debug, Default)]
 pub(super) struct Path {
     route: watch::Sender<Route>,
@@ -34,14 +33,14 @@ pub(super) struct Path {
 #[derive(Debug, Default)]
 struct Usage {
     in_flight: usize,
-    /// Whether a call has ended without a direct answer since the monitor last checked.
+    /// True if a call has ended without a direct response since the monitor last checked.
     has_unanswered: bool,
     is_monitored: bool,
     probes_started: u64,
     refused_to_relay: Option<Instant>,
 }
 
-/// Counts as a call on its path until it is dropped.
+/// A guard that counts as one call in flight on its path.
 #[derive(Debug)]
 pub(super) struct InFlight {
     path: Arc<Path>,

@@ -16,17 +16,17 @@ use super::path::Route;
 use super::{Call, Direct, Routes};
 use crate::{CallError, Dispatch, Lane, Service};
 
-/// How long a direct ping runs before relays are asked too.
+/// The delay between the direct ping and the indirect pings.
 const HEAD_START: Duration = Duration::from_millis(100);
-/// How long a node that has answered a relay gets to answer directly. TCP retransmits a lost packet after 200 ms.
+/// The time allowed for a direct response after an indirect one arrived. TCP retransmits a lost packet after 200 ms.
 const GRACE: Duration = Duration::from_millis(400);
 /// The steps in which the grace period is counted.
 const GRACE_STEPS: u32 = 16;
-/// How long a node has to answer anybody.
+/// The timeout for a response over any route.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The round trips that every timeout allows on top: a ping may need a new connection.
+/// The round trips added to every timeout, because a ping may need a new connection.
 const ROUND_TRIPS: u32 = 4;
-/// How many nodes are asked to relay a ping.
+/// The number of relays that are tried for an indirect ping.
 const RELAYS_MAX: usize = 2;
 
 impl Routes {
@@ -48,7 +48,7 @@ impl Routes {
         // A slow answer through the relay means a busy machine or network, which delays the direct answer too.
         let grace = GRACE + margin + started.elapsed().saturating_sub(HEAD_START) * 2;
         let answers = counting_own_time(grace, ping(direct, to, grace + limit)).await;
-        // On a slow link the ping may be queued behind data, which then arrives instead.
+        // On a slow link the pong may be queued behind data, so any received data counts too.
         let is_active = direct.silence(to).is_some_and(|it| it < started.elapsed());
         match answers || is_active {
             true => Route::Direct,
@@ -100,7 +100,7 @@ impl Routes {
         }
     }
 
-    /// Returns the first of the best relays that gets an answer from a node.
+    /// Pings a node through the best relays in parallel, and returns the first relay that succeeds.
     async fn find_relay(
         &self,
         direct: &impl Direct,
@@ -143,7 +143,7 @@ impl Call {
     }
 }
 
-/// Returns whether a node answers directly. A refusal is an answer.
+/// Returns whether a node responds directly. A rejection counts as a response.
 async fn ping(direct: &impl Direct, to: NodeId, limit: Duration) -> bool {
     let (ping, dispatch) = (Call::ping(to, Instant::now() + limit), Dispatch::default());
     !matches!(

@@ -1,4 +1,4 @@
-//! Routes in simulated time, so durations are exact.
+//! Routing tests. They run on paused time, so durations are exact.
 
 mod net;
 

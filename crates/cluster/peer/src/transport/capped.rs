@@ -1,4 +1,4 @@
-//! A stream from which only a limited amount is read until the other side is known.
+//! Limits the bytes read from a peer until it has authenticated.
 
 use std::io;
 use std::pin::Pin;
@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use model::limits;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Fails a read after [`limits::PEER_HANDSHAKE_BYTES_MAX`], unless the cap was lifted before.
+/// A stream whose reads fail after [`limits::PEER_HANDSHAKE_BYTES_MAX`] bytes, unless the cap is lifted first.
 pub(crate) struct Capped<S> {
     stream: S,
     bytes_left: Option<usize>,

@@ -1,4 +1,4 @@
-//! Why there is no TLS connection, in words, with what to do about it where that is known.
+//! Translates TLS failures into messages with a cause and a remedy.
 
 use std::io;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::Security;
 use crate::error::{Rejection, RejectionCode, Side};
 use crate::handshake::HandshakeError;
 
-/// A failure of TLS on a connection of a node with this security.
+/// Converts a recognized TLS failure into a rejection. Other errors stay I/O errors.
 pub(crate) fn tls_error(error: io::Error, security: &Security) -> HandshakeError {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     let Some(inner) = inner else {
@@ -47,7 +47,7 @@ pub(crate) fn tls_error(error: io::Error, security: &Security) -> HandshakeError
     Rejection { code, reason, by }.into()
 }
 
-/// What is wrong with a certificate.
+/// Describes a certificate error, as a phrase that follows "the certificate".
 fn fault(why: &CertificateError) -> String {
     match why {
         CertificateError::ExpiredContext { not_after, .. } => {
@@ -69,7 +69,8 @@ fn fault(why: &CertificateError) -> String {
     }
 }
 
-/// The other side says little of what it has against this node's certificate, so it is looked at here.
+/// Explains why the peer rejected this node's certificate. A TLS alert has little detail, so this verifies the
+/// certificate locally.
 fn own_fault(alert: Alert, security: &Security) -> String {
     let tls = security.tls.as_ref();
     match tls.and_then(|tls| tls.own_fault()) {
@@ -81,7 +82,7 @@ fn own_fault(alert: Alert, security: &Security) -> String {
     }
 }
 
-/// As `2026-01-31`.
+/// Formats a date as `2026-01-31`.
 fn day(time: UnixTime) -> String {
     let since_1970 = Duration::from_secs(time.as_secs()).try_into();
     let time = since_1970.map(|since| date_time_ymd(1970, 1, 1).checked_add(since));

@@ -1,4 +1,4 @@
-//! Calls between nodes that want each other.
+//! Calls between nodes that admit each other.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -112,7 +112,7 @@ async fn callers_with_little_time_share_an_attempt_that_takes_longer() {
         raw::read_to_end(&mut stream).await;
     });
     let who = one.peers.who(&target, PATIENCE);
-    // The next to come is the other lane, which dials for itself.
+    // `who` uses the control lane, which opens its own connection.
     let other_lane = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         raw::accept(&mut stream, claim(2)).await;

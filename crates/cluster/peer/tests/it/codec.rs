@@ -1,4 +1,4 @@
-//! Frames and messages as bytes: what is written is read, and nothing else is.
+//! Round trips and invalid input for frames and handshake messages.
 
 use bytes::Bytes;
 use catalog::Claim;
@@ -64,7 +64,7 @@ fn a_reason_is_cut_at_a_character() {
     assert!(reason.as_bytes().starts_with(&body));
 }
 
-/// Before there is memory for it.
+/// The check must happen before the body is allocated.
 #[test]
 fn a_header_alone_tells_what_is_too_long_for_its_kind() {
     let reason = u32::try_from(PEER_REASON_BYTES_MAX).unwrap();
@@ -132,7 +132,7 @@ proptest! {
         prop_assert_eq!(read(&bytes[..cut]), None);
         let mut changed = bytes.to_vec();
         changed[cut] ^= 1_u8 << bit;
-        // What is still a message is written as a message again.
+        // A corrupted message that still decodes must round-trip.
         if let Some(other) = read(&changed) {
             prop_assert_eq!(read(&other.encode()), Some(other));
         }

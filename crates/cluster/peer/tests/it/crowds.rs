@@ -1,4 +1,4 @@
-//! Too many at once: those who say nothing, and those who ask for much and do not read.
+//! Overload: floods of silent connections, and callers that do not read their responses.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ async fn connect_from(from: &str, to: &str) -> TcpStream {
     socket.connect(to).await.unwrap()
 }
 
-/// A node that gives strangers all the time there is.
+/// Starts a node with the maximum handshake timeout.
 async fn patient_node(id: u16) -> Node {
     let patient = PeerTimings {
         handshake: PEER_HANDSHAKE_TIMEOUT,
@@ -112,7 +112,7 @@ async fn who_reads_slowly_slows_only_itself() {
     let in_line = PEER_ANSWER_BYTES_QUEUED_MAX / (2 * MIB);
     eventually("its line is full", || seen() >= in_line).await;
     raw::pause(Duration::from_millis(300)).await;
-    // What the system holds for both of them is not in line.
+    // Allow for responses in the kernel's socket buffers, which do not count as queued.
     assert!(seen() < CALLS as usize - 20, "{} were taken", seen());
     let large = "x".repeat(3 * MIB);
     for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! Connections that end: nobody is there, nobody says anything any more, or a node stops.
+//! Connection failures: unreachable peers, silent peers, and shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ async fn a_peer_that_was_restarted_is_reached_again() {
     assert_eq!(one.ask(&two, "before").await.unwrap(), "before");
     let address = two.address.clone();
     for restart in 0..3 {
-        // Until the old one is gone its address is taken.
+        // The old listener must close before its address can be reused.
         two.peers.close(PATIENCE).await;
         let two = Node::start_at(&address, claim(2), Security::loopback()).await;
         let answer = one.ask(&two, "after").await;
@@ -82,8 +82,8 @@ async fn a_silent_peer_is_given_up() {
     silent.await.unwrap();
 }
 
-/// What is written to a machine that has lost its power goes into a buffer of this one, and for a long
-/// time none of it fails.
+/// Writes to a host that has lost power succeed into the local socket buffer for a long time, so they must not count as
+/// activity.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_peer_is_given_up_though_it_is_called_all_the_time() {
     let impatient = PeerTimings {
@@ -119,7 +119,7 @@ async fn a_connection_that_is_not_used_is_closed_and_made_again_when_it_is() {
         eventually("it is open", || !one.peers.round_trips().is_empty()).await;
         eventually("it is closed", || one.peers.round_trips().is_empty()).await;
     }
-    // One on which somebody waits is in use.
+    // A connection with a pending call is not idle.
     let long = Duration::from_millis(400);
     let answer = one.ask_within(&two, "wait", long).await;
     assert!(

@@ -1,4 +1,4 @@
-//! What a node bears: bad bytes, too many of them, too much at once.
+//! Malformed input, and the limits on frame size and bytes in flight.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ async fn bytes_that_are_no_handshake_close_only_their_connection() {
     ];
     for bytes in cases {
         let mut stream = TcpStream::connect(&two.address).await.unwrap();
-        // It may close before it has taken all of it.
+        // The node may close the connection before it has read everything.
         let _closed = tokio::io::AsyncWriteExt::write_all(&mut stream, bytes).await;
         raw::read_to_end(&mut stream).await;
         assert_eq!(one.ask(&two, "still there").await.unwrap(), "still there");

@@ -1,4 +1,4 @@
-//! Who meets whom: handshakes that end well, and those that do not.
+//! Successful and rejected handshakes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::raw;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_node_than_the_one_dialled_is_not_asked() {
     let [one, two] = [Node::plain(1).await, Node::plain(2).await];
-    // First with an open connection to it, then without.
+    // First without an open connection to the node, then with one.
     for dial_anybody_first in [false, true] {
         if dial_anybody_first {
             let anybody = Target::anybody(&two.address);
@@ -60,8 +60,7 @@ async fn who_is_not_admitted_is_told_why_by_either_side() {
     }
 }
 
-/// A node that has just come to its cluster, or to life, has an empty catalog, which admits everybody.
-/// Its place in the cluster is known to members only, and they say who they are first.
+/// A node exits when it learns that it was removed, so it must trust that refusal only from an authenticated peer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_is_told_by_a_stranger_that_it_was_removed() {
     let one = Node::plain(1).await;
@@ -154,10 +153,10 @@ async fn a_process_without_an_id_may_only_ask_to_be_let_in() {
             false => assert!(matches!(answer, Err(CallError::NotTaken(_))), "{service:?}"),
         }
     }
-    // It has got an id: the next call shows it.
+    // Once the process has an id, its next call presents it.
     fresh.identity.become_known_as(claim(7));
     assert_eq!(fresh.ask(&two, "whoami").await.unwrap(), "Some(7)");
-    // And can be reached under it, over the connection to the process without one.
+    // Other nodes can now call it by that id.
     assert_eq!(two.ask(&fresh, "x").await.unwrap(), "x");
 }
 

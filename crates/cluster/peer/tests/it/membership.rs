@@ -1,4 +1,4 @@
-//! Memberships against a simulated network, and over real sockets.
+//! Membership tests, on a simulated network and over real sockets.
 
 #![expect(
     clippy::unwrap_used,

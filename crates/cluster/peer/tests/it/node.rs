@@ -1,4 +1,4 @@
-//! A node as small as can be: it answers what the tests ask.
+//! A minimal node with a scriptable service.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -65,7 +65,7 @@ impl Node {
         }
     }
 
-    /// The node with this id, without TLS.
+    /// Starts node `id` without TLS.
     pub(crate) async fn plain(id: u16) -> Self {
         Self::start(claim(id), Security::loopback()).await
     }
@@ -102,7 +102,7 @@ impl Node {
             .await
     }
 
-    /// Asks in a task of its own.
+    /// Makes the call in a spawned task.
     pub(crate) fn begin_to_ask(
         &self,
         other: &Self,
@@ -125,7 +125,7 @@ pub(crate) fn timings() -> PeerTimings {
     }
 }
 
-/// A node of the cluster of all tests, in its first start.
+/// Returns the identity of node `id` of the test cluster, in its first boot.
 pub(crate) fn claim(id: u16) -> Claim {
     let [high, low] = id.to_be_bytes();
     Claim {
@@ -138,7 +138,7 @@ pub(crate) fn claim(id: u16) -> Claim {
     }
 }
 
-/// A process that has not joined a cluster.
+/// Returns the identity of a process that has not joined a cluster.
 pub(crate) fn stranger() -> Claim {
     Claim {
         cluster: None,
@@ -149,7 +149,7 @@ pub(crate) fn stranger() -> Claim {
 
 type Judge = Box<dyn Fn(&Claim) -> Result<(), Refusal> + Send + Sync>;
 
-/// Who a node is, and whom it admits; tests change both.
+/// A node's identity and admission policy, which tests can change.
 pub(crate) struct Identity {
     claim: Mutex<Claim>,
     judge: Mutex<Judge>,
@@ -185,15 +185,15 @@ impl Admission for Identity {
     }
 }
 
-/// Answers words with words:
+/// A service whose response depends on the start of the request:
 ///
-/// - `count`: with the number of bytes;
-/// - `wait`: once the gate is opened, with the rest;
-/// - `give`: once the gate is opened, with that many bytes;
-/// - `panic`: not at all;
-/// - `whoami`: with the caller's id;
-/// - `maybe`: with whether the caller may have the id that follows;
-/// - else: with the same.
+/// - `count`: the request's length;
+/// - `wait`: the rest of the request, once `gate` has a permit;
+/// - `give N`: N bytes, once `gate` has a permit;
+/// - `panic`: no response, because the handler panics;
+/// - `whoami`: the caller's id;
+/// - `maybe ID`: whether the caller's certificate is valid for ID;
+/// - anything else: an echo.
 pub(crate) struct Desk {
     pub(crate) gate: Semaphore,
     pub(crate) at_work: AtomicUsize,
@@ -262,7 +262,7 @@ impl Drop for Working<'_> {
     }
 }
 
-/// Waits, without holding up the tasks of the test.
+/// Polls `condition` without blocking the runtime.
 pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let started = std::time::Instant::now();
     while !condition() {
@@ -274,7 +274,7 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
     }
 }
 
-/// That one of two did not want the other, for this reason.
+/// Asserts that the call was rejected with `code` by the side `by`.
 pub(crate) fn assert_rejected<T: std::fmt::Debug>(
     outcome: Result<T, CallError>,
     code: RejectionCode,

@@ -1,4 +1,4 @@
-//! The bytes of a connection by hand, to send what no node would.
+//! A hand-driven connection, for sending bytes that a real node would not send.
 
 use std::time::Duration;
 
@@ -26,12 +26,12 @@ pub(crate) fn hello(claim: Claim) -> Hello {
     }
 }
 
-/// Plain, without a cluster key, with the handshake behind it.
+/// Connects and completes the handshake, without TLS or a cluster key.
 pub(crate) async fn connect(address: &str, claim: Claim) -> TcpStream {
     connect_with(address, hello(claim)).await
 }
 
-/// The same, with these words.
+/// Connects like [`connect`], with a custom hello.
 pub(crate) async fn connect_with(address: &str, hello: Hello) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
     write(&mut stream, &Message::Hello(hello).encode()).await;
@@ -43,14 +43,14 @@ pub(crate) async fn connect_with(address: &str, hello: Hello) -> TcpStream {
     stream
 }
 
-/// Where somebody can be dialled who does what the test says.
+/// Binds a listener on which the test plays the server.
 pub(crate) async fn listen() -> (TcpListener, Target) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let target = Target::anybody(listener.local_addr().unwrap().to_string());
     (listener, target)
 }
 
-/// The other side of [`connect`].
+/// Runs the server side of the handshake.
 pub(crate) async fn accept(stream: &mut TcpStream, claim: Claim) {
     assert!(matches!(read_message(stream).await, Message::Hello(_)));
     write(stream, &Message::Hello(hello(claim)).encode()).await;
@@ -85,10 +85,10 @@ pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> Frame {
     Frame::from_parts(header, body.into()).unwrap()
 }
 
-/// Waits until the other side closes; what it has sent before.
+/// Waits until the peer closes the connection, and returns the remaining bytes.
 pub(crate) async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
     let mut rest = Vec::new();
-    // A reset is a close too.
+    // A TCP reset also counts as closed.
     let _reset = within(stream.read_to_end(&mut rest)).await;
     rest
 }
@@ -97,7 +97,7 @@ async fn within<T>(future: impl Future<Output = T>) -> T {
     timeout(PATIENCE, future).await.expect("no answer in time")
 }
 
-/// Sleeps, where a test is about a pause and not about luck.
+/// Sleeps. Use it only where the delay itself is part of the scenario.
 pub(crate) async fn pause(duration: Duration) {
     tokio::time::sleep(duration).await;
 }

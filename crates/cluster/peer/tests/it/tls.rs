@@ -1,4 +1,4 @@
-//! Certificates: whose, for whom, from whom; and the files they are in.
+//! Certificate checks in the handshake, and the certificate files.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,10 +29,10 @@ async fn nodes_with_what_init_made_talk_to_each_other() {
     assert!(made.authority_is_new);
     let load = |id| Security::load(dir.path(), Some(NodeId(id))).unwrap();
     let one = Node::start(claim(1), load(1)).await;
-    // Its own directory, as it would lie on its machine.
+    // Load from the node's own directory, as after copying it to the node's host.
     let security = Security::load(&dir.path().join("node-2"), None).unwrap();
     let two = Node::start(claim(2), security).await;
-    // There is none for node 3: it takes the one that is good for any.
+    // Node 3 has no directory, so it falls back to `node-any`.
     let three = Node::start(claim(3), load(3)).await;
     for from in [&one, &two, &three] {
         for to in [&one, &two, &three] {
@@ -67,7 +67,7 @@ async fn the_certificate_must_be_that_of_the_claimed_id() {
         RejectionCode::Certificate,
         Side::Us,
     );
-    // Before it has an id, any certificate of the authority will do.
+    // A process without an id may use any node certificate from the CA.
     let fresh = Node::start(stranger(), tls(&authority, Holder::Node(NodeId(7)))).await;
     assert_eq!(fresh.peers.who(&one.target(), PATIENCE).await, Ok(claim(1)));
 }
@@ -82,7 +82,7 @@ async fn another_authority_is_not_trusted_by_either_side() {
         RejectionCode::Certificate,
         Side::Us,
     );
-    // It trusts us, and we do not trust it: what it dials, it learns from the one who answers.
+    // Node 3 trusts our CA, but we do not trust its CA, so the rejection comes from the server.
     let both = [ours.certificate(), theirs.certificate()].concat();
     let trusting = security(&both, &theirs.issue(Holder::Any).unwrap());
     let three = Node::start(claim(3), trusting).await;
@@ -93,7 +93,7 @@ async fn another_authority_is_not_trusted_by_either_side() {
     );
 }
 
-/// The dialling node learns it from its own certificate, for the other side says little.
+/// The dialling node inspects its own certificate, because the TLS alert has no date.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_outside_of_its_time_is_named_with_the_day() {
     let authority = Authority::generate().unwrap();
@@ -239,7 +239,7 @@ fn an_authority_whose_key_was_taken_away_is_not_replaced() {
 
 #[test]
 fn what_a_full_disk_has_stopped_can_be_done_again() {
-    // What is left of the files, by an earlier release too: nothing, an empty file, or all.
+    // Each case lists the files left empty and the files left missing, including states from earlier releases.
     let cases: [(&str, &[&str], &[&str]); 5] = [
         ("the first file", &["cluster.key"], &["ca.crt", "ca.key"]),
         ("the certificate", &["ca.crt"], &["ca.key"]),
@@ -265,7 +265,7 @@ fn what_a_full_disk_has_stopped_can_be_done_again() {
 fn nodes_are_made_all_or_none() {
     let dir = tempdir().unwrap();
     let holders = [0, 1, 2].map(|id| Holder::Node(NodeId(id)));
-    // Where the second one is to be written.
+    // A file blocks the draft directory of the second node.
     let in_the_way = dir.path().join("node-1.new");
     std::fs::write(&in_the_way, "").unwrap();
     pki::make(dir.path(), &holders).unwrap_err();

@@ -9,7 +9,7 @@ fn is_dismissed(stranger: &mut Stranger) -> bool {
     stranger.dismissed.try_recv() == Err(oneshot::error::TryRecvError::Closed)
 }
 
-/// Who is left of these, by place.
+/// Returns the indexes of the slots that were not evicted.
 fn left(waiting: &mut [Stranger]) -> Vec<usize> {
     let places = waiting.iter_mut().enumerate();
     let left = places.filter_map(|(place, one)| (!is_dismissed(one)).then_some(place));
@@ -58,7 +58,7 @@ fn a_crowd_from_everywhere_makes_room_from_its_oldest() {
     let mut crowd: Vec<_> = (1..PEER_HANDSHAKES_MAX)
         .map(|number| room.arrive(source(number), &known).unwrap())
         .collect();
-    // From the address that two come from, though others wait longer.
+    // The source with two connections loses one, although other sources have older connections.
     let mut twice = room.arrive(source(100), &known).unwrap();
     assert!(is_dismissed(&mut crowd[99]));
     assert!(!is_dismissed(&mut twice));

@@ -91,7 +91,7 @@ proptest! {
         prop_assert_eq!(read(&bytes[..cut]).is_ok(), is_whole);
     }
 
-    /// Whatever is read at all is read for what it says.
+    /// A corrupted message that still decodes must encode to the same bytes.
     #[test]
     fn a_changed_bit_is_refused_or_says_something_else(header in header(), claims in prop::collection::vec(claim(), 0..5), place: prop::sample::Index, bit in 0_u8..8) {
         let mut bytes = write(&header, &claims);
@@ -112,7 +112,7 @@ proptest! {
         let _ = read(&bytes);
     }
 
-    /// The engine stops filling a message where the next claim does not fit.
+    /// foca relies on the error to stop adding claims to a full message.
     #[test]
     fn nothing_is_written_beyond_the_limit(header in header(), claim in claim(), room in 0usize..200) {
         let mut bytes = Vec::new().limit(room);

@@ -1,21 +1,19 @@
-//! What is counted.
+//! Counters of the gossip task.
 
 use crate::datagram::DatagramCounters;
 use crate::membership::SwimCounters;
 
-/// Datagrams, messages and claims, by what became of them.
+/// Counts of datagrams, messages and claims by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GossipCounters {
-    /// Bytes sent, without the headers of UDP and IP.
+    /// Bytes sent, excluding UDP and IP headers.
     pub bytes_sent: u64,
-    /// Bytes received, without the headers of UDP and IP.
+    /// Bytes received, excluding UDP and IP headers.
     pub bytes_received: u64,
-    /// Datagrams that the system did not take.
+    /// Datagrams that could not be sealed or written to the socket.
     pub unsent: u64,
-    /// Datagrams dropped: from another machine, while this cluster has no key.
+    /// Datagrams dropped because the cluster has no key and the sender is not on loopback.
     pub not_from_here: u64,
-    /// Sealing and opening.
     pub datagrams: DatagramCounters,
-    /// The protocol.
     pub swim: SwimCounters,
 }

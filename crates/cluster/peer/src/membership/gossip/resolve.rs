@@ -1,4 +1,4 @@
-//! Addresses of the roster: `host:port` becomes an address that a datagram can go to.
+//! Resolves the `host:port` addresses in the member list to socket addresses.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,17 +12,16 @@ use super::Request;
 use crate::membership::{Listed, Registered};
 use crate::names;
 
-/// How long a name may take.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Names are looked up again after this time, in case they mean another address by then.
+/// The interval at which names are resolved again, to follow DNS changes.
 const AGAIN: Duration = Duration::from_secs(30);
-/// Names that are looked up at the same time, so that a slow one holds up few.
+/// The number of concurrent lookups, so that one slow name does not block the rest.
 const LOOK_UPS_AT_ONCE: usize = 16;
 
 type Roster = Vec<Registered>;
 
-/// Passes every roster on, at once as far as addresses are known, and again when names were looked up. A name
-/// that is not found any more keeps the address it had.
+/// Forwards each member list twice: immediately with cached addresses, and again after resolving its names. A name that
+/// no longer resolves keeps its last address.
 pub(super) async fn run<F>(
     mut rosters: watch::Receiver<Roster>,
     to: mpsc::Sender<Request>,
@@ -57,11 +56,11 @@ pub(super) async fn run<F>(
     }
 }
 
-/// The system's answer, in time.
+/// Resolves a name with the system resolver. Returns `None` on failure or timeout.
 pub(super) async fn look_up(host: String) -> Option<SocketAddr> {
     let found = timeout(PATIENCE, names::look_up(&host)).await;
     let mut addresses = found.ok()?.ok()?;
-    // IPv4 first: a name often has an IPv6 address that nothing listens on.
+    // Prefer IPv4: a name often has an IPv6 address that nothing listens on.
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.first().copied()
 }
@@ -125,7 +124,7 @@ mod tests {
         (1..).zip(hosts).map(listed).collect()
     }
 
-    /// The last part of each address that the next roster has.
+    /// Receives the next member list, and returns the last octet of each address.
     async fn next(asked: &mut Asked) -> Vec<Option<u8>> {
         let Some(Request::Roster(listed)) = asked.recv().await else {
             panic!("no roster")
@@ -153,7 +152,7 @@ mod tests {
         let (to, mut asked) = mpsc::channel(8);
         let task = tokio::spawn(run(receiver, to, answer));
         assert_eq!(next(&mut asked).await, [None, None, Some(3)]);
-        // Another node comes while the slow name is awaited.
+        // A node joins while the slow lookup is pending.
         tokio::time::sleep(PATIENCE / 2).await;
         rosters.send_replace(roster(&["slow:1", "quick:1", "10.0.0.3:1", "10.0.0.4:1"]));
         let expected = [None, Some(9), Some(3), Some(4)];

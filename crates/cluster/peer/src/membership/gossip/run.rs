@@ -1,4 +1,4 @@
-//! The task that lets the machine run: one loop over everything that can happen.
+//! The event loop that drives the SWIM state machine.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,14 +18,13 @@ use crate::datagram::{NONCE_BYTES, Sealer};
 use crate::membership::{Input, MemberRow, MemberView, Output, Swim};
 use crate::sparing::Sparing;
 
-/// How old a round trip in the published view may get.
+/// The interval at which round-trip times and counters are republished.
 const FRESHNESS: Duration = Duration::from_secs(1);
-/// Exchanges that wait for their answers at once. Without datagrams, every message is one.
+/// The limit on concurrent `MemberSync` calls. If UDP is blocked, every message needs one.
 const EXCHANGES_MAX: usize = 32;
-/// How long an answer is waited for.
 const EXCHANGE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// What the task shares with those who look at it.
+/// The task's outputs and dependencies.
 pub(super) struct Shared {
     pub(super) publish: watch::Sender<Arc<MemberView>>,
     pub(super) counters: Arc<Mutex<GossipCounters>>,
@@ -33,7 +32,6 @@ pub(super) struct Shared {
     pub(super) exchange: Arc<dyn Exchange>,
 }
 
-/// Everything that can happen.
 enum Event {
     Datagram(usize, SocketAddr),
     Request(Option<Request>),
@@ -45,7 +43,7 @@ struct Run {
     swim: Swim,
     sealer: Sealer,
     socket: UdpSocket,
-    /// Without keys, only this machine is listened to.
+    /// True if the cluster has no key. Only loopback senders are accepted then.
     is_keyless: bool,
     shared: Shared,
     counters: GossipCounters,
@@ -53,19 +51,19 @@ struct Run {
     exchanges: JoinSet<(NodeId, Option<Bytes>)>,
     published_at: Instant,
     challenges: Sparing,
-    /// Nodes that datagrams do not get through to, as was logged.
+    /// Nodes for which the warning about blocked UDP has been logged.
     without_datagrams: BTreeSet<NodeId>,
     ended: bool,
 }
 
-/// Who waits for which answer.
+/// Incoming `MemberSync` calls that await a response, by ticket.
 #[derive(Default)]
 struct Answers {
     waiting: Vec<(u64, oneshot::Sender<Option<Bytes>>)>,
     given: u64,
 }
 
-/// Runs until the node leaves, or nobody holds the other end.
+/// Runs until the node leaves or the request channel closes.
 pub(super) async fn run(
     options: GossipOptions,
     socket: UdpSocket,
@@ -89,7 +87,7 @@ pub(super) async fn run(
         ended: false,
     };
     run.input(Input::Tick);
-    // One byte more than is taken, so that what is too long is seen to be.
+    // The extra byte reveals oversized datagrams, which the socket would silently truncate.
     let mut buffer = [0; DATAGRAM_BYTES_TAKEN + 1];
     while !run.ended {
         let event = run.next(&mut buffer, &mut requests).await;
@@ -98,8 +96,8 @@ pub(super) async fn run(
 }
 
 impl Run {
-    /// Datagrams come before the clock: what has arrived in time is read before anybody is called late. They come
-    /// last of the rest, for anybody can send many.
+    /// Waits for the next event. Datagrams take priority over timers, so that an ack that arrived in time is read
+    /// before its probe times out. They yield to all other events, because anyone can flood the port.
     async fn next(&mut self, buffer: &mut [u8], requests: &mut mpsc::Receiver<Request>) -> Event {
         let wait = self
             .swim
@@ -114,7 +112,7 @@ impl Run {
             },
             received = self.socket.recv_from(buffer) => match received {
                 Ok((length, from)) => Event::Datagram(length, from),
-                // The system reports here what became of an earlier datagram. Those are never certain.
+                // The error concerns an earlier datagram, and the protocol tolerates loss.
                 Err(_) => Event::Time,
             },
             () = tokio::time::sleep(wait) => Event::Time,
@@ -138,7 +136,7 @@ impl Run {
         let is_heard = !self.is_keyless || from.ip().to_canonical().is_loopback();
         self.counters.not_from_here += u64::from(!is_heard);
         let opened = is_heard.then(|| self.sealer.open(datagram)).flatten();
-        // What does not open lets time pass at least: a flood of it stops no clock.
+        // An invalid datagram still ticks the machine, so that a flood cannot starve the timers.
         self.input(opened.map_or(Input::Tick, |opened| {
             Input::Message(Bytes::from(opened.message))
         }));
@@ -164,7 +162,7 @@ impl Run {
         }
     }
 
-    /// Gives the machine an input and does all that it wants done.
+    /// Feeds an input to the state machine and executes its outputs.
     fn input(&mut self, input: Input) {
         let now = self.shared.clock.now();
         self.swim.handle(now, input);
@@ -188,7 +186,7 @@ impl Run {
         self.publish(now, changed);
     }
 
-    /// A datagram that cannot be sent at once is lost: the protocol expects it of any.
+    /// Drops the datagram if the socket is not ready. The protocol tolerates loss.
     fn send(&mut self, message: &[u8], to: SocketAddr) {
         let mut nonce = [0; NONCE_BYTES];
         let sealed = getrandom::fill(&mut nonce)
@@ -211,7 +209,7 @@ impl Run {
         });
     }
 
-    /// Notifies only of what changed; round trips are brought up to date in silence.
+    /// Publishes the view, but wakes subscribers only if `changed` is set.
     fn publish(&mut self, now: Instant, changed: bool) {
         if !changed && now.since(self.published_at) < FRESHNESS {
             return;
@@ -230,7 +228,7 @@ impl Run {
 }
 
 impl Run {
-    /// Names the cause where only TCP works: firewalls and port mappings often leave UDP out.
+    /// Logs when UDP to a node stops or resumes working. Firewalls and port mappings often allow only TCP.
     fn note_datagrams(&mut self, row: &MemberRow) {
         let (node, address) = (row.id, row.address.map(tracing::field::display));
         if !row.are_datagrams_lost {

@@ -1,8 +1,7 @@
-//! Messages that go by calls.
+//! Sends membership messages over TCP where UDP is blocked.
 //!
-//! Some networks let TCP through and no UDP. There, a message that got no answer as a datagram goes once more in a
-//! call, and what it makes the other node say to this one comes back as the answer of the call. If only calls bring
-//! answers, everything goes both ways from then on, so that it is noticed when datagrams arrive again.
+//! An unanswered datagram is sent again as a call, and the peer's replies come back in the response. Once only calls
+//! get acks, every message is sent over both transports, so that the node notices when UDP works again.
 
 use bytes::Bytes;
 use foca::{Header, Message};
@@ -13,23 +12,23 @@ use super::{Output, Swim};
 use crate::membership::MemberId;
 use crate::membership::codec::{self, Received};
 
-/// Probes in a row that were answered by calls only, before all messages go by calls too.
+/// Consecutive probes acked only over TCP, after which every message is also sent over TCP.
 const PROBES_UNTIL_ALL: u8 = 2;
-/// The same before datagrams count as lost: some loss is ordinary.
+/// Consecutive probes acked only over TCP, after which UDP is reported as blocked. Occasional loss is normal.
 const PROBES_UNTIL_LOST: u8 = 5;
 
-/// How a node answers.
+/// Tracks the transport over which a node's acks arrive.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Ways {
-    /// Probes in a row that it answered by calls only.
+    /// Consecutive probes that were acked only over TCP.
     by_call_only: u8,
-    /// The number of the probe that was counted last.
+    /// The number of the last probe counted.
     counted: Option<u8>,
-    /// It was greeted, and has not said anything since.
+    /// True if an announce was sent to the node and nothing has arrived from it since.
     is_greeted: bool,
 }
 
-/// What is said to the node whose call is being answered.
+/// The messages to return in the response to the call being handled.
 #[derive(Debug)]
 pub(super) struct Reply {
     to: NodeId,
@@ -37,7 +36,6 @@ pub(super) struct Reply {
 }
 
 impl Ways {
-    /// Whether datagrams to or from it are lost, as far as it is known.
     pub(super) const fn are_datagrams_lost(self) -> bool {
         self.by_call_only >= PROBES_UNTIL_LOST
     }
@@ -57,7 +55,7 @@ impl Ways {
 }
 
 impl Swim {
-    /// Sends a message to a node, by all ways that it needs.
+    /// Sends a message: in the response if the node's call is being handled, otherwise over UDP and, if needed, TCP.
     pub(super) fn put_out(&mut self, to: &MemberId, message: Vec<u8>) {
         let message = Bytes::from(message);
         let reply = self.reply.as_mut();
@@ -76,7 +74,7 @@ impl Swim {
         });
     }
 
-    /// A greeting that follows one without an answer goes by a call, too.
+    /// Also sends an announce over TCP if the previous one got no reply.
     pub(super) fn greet_again(&mut self, node: NodeId, greeting: &[u8]) {
         let Some(known) = self.roster.get_mut(&node) else {
             return;
@@ -87,7 +85,7 @@ impl Swim {
         }
     }
 
-    /// Asks the member that did not answer in time by a call.
+    /// Repeats an unanswered ping over TCP.
     pub(super) fn probe_by_call(&mut self, silent: &MemberId) {
         let Some(number) = self.doubt.unanswered_by(silent) else {
             return;
@@ -104,7 +102,7 @@ impl Swim {
         }
     }
 
-    /// Reads a message that came by a call; what it makes this node say to the sender.
+    /// Handles a message from an incoming call, and returns the replies to its sender.
     pub(super) fn on_called(&mut self, now: Instant, message: &[u8]) -> Vec<Bytes> {
         let sender = match codec::read(message) {
             Ok(Received::Protocol(header, _)) => Some(header.src.node),
@@ -118,14 +116,14 @@ impl Swim {
         self.reply.take().map(|it| it.messages).unwrap_or_default()
     }
 
-    /// Reads a message that came by a call, or with its answer.
+    /// Handles a message that arrived over TCP, in a request or a response.
     pub(super) fn read_by_call(&mut self, now: Instant, message: &[u8]) {
         self.is_by_call = true;
         self.on_message(now, message);
         self.is_by_call = false;
     }
 
-    /// Notes how a node was heard.
+    /// Records the transport over which a message arrived.
     pub(super) fn note_way(&mut self, header: &Header<MemberId>) {
         let Some(known) = self.roster.get_mut(&header.src.node) else {
             return;
@@ -154,7 +152,7 @@ mod tests {
         for probe in 0..5 {
             assert_eq!(ways.need_calls(), probe >= 2, "{probe}");
             assert!(!ways.are_datagrams_lost());
-            // Both the call and a call back may bring the same answer.
+            // The same ack may arrive twice: in the response, and in a call from the peer.
             ways.answered(probe, true);
             ways.answered(probe, true);
         }

@@ -1,8 +1,8 @@
-//! What others claim, and when somebody is believed to be down.
+//! Filters gossiped claims, and decides when a suspected member is down.
 //!
-//! That a member is down cannot be taken back, so it is the one claim that is not believed at once: only
-//! of a member that has been suspected here for half the time it has to object, or that says so itself.
-//! Otherwise the claim counts as a suspicion, and the member is told.
+//! A *down* state cannot be refuted, so a *down* claim is accepted only if the member made it itself, or has been
+//! suspected here for half the suspicion timeout. Otherwise the claim is downgraded to a suspicion, and the member is
+//! notified.
 
 use foca::{Member, Message, State};
 use model::{Instant, NodeId};
@@ -11,23 +11,21 @@ use super::Swim;
 use super::timers::Due;
 use crate::membership::MemberId;
 
-/// The counter in a claim of *down* that the member made itself.
+/// The counter value that marks a *down* claim as a voluntary leave.
 const SAID_BY_ITSELF: u16 = u16::MAX;
 
-/// A suspicion that runs.
+/// A pending suspicion of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Case {
-    /// Who.
     pub(super) id: MemberId,
-    /// Its counter; a larger one since is an objection.
+    /// The member's counter when it became suspected. A higher counter refutes the suspicion.
     pub(super) counter: u16,
-    /// Since when it runs.
     pub(super) since: Instant,
 }
 
 impl Swim {
-    /// Which of these claims go to the engine, and in which form. `from` is who claims, unless it was an
-    /// exchange.
+    /// Returns the claims to pass to the engine, dropping or downgrading the rest. `from` is the sender, or `None` in a
+    /// full state exchange.
     pub(super) fn sift(
         &mut self,
         now: Instant,
@@ -66,8 +64,8 @@ impl Swim {
         self.sift_down(now, claim)
     }
 
-    /// A claim about this node: about this process, or another one. Given up by the others, this process
-    /// comes back only when a datagram says so: that calls work does not make it alive.
+    /// Filters a claim about this node. A *down* claim makes this process rejoin only if it came in a SWIM message,
+    /// because a working state exchange does not show that probes get through.
     fn sift_own(
         &mut self,
         now: Instant,
@@ -110,7 +108,7 @@ impl Swim {
         Some(Member::new(id, counter, State::Suspect))
     }
 
-    /// Gives a suspected member the time to object, and tells it.
+    /// Starts the suspicion timer and notifies the member.
     fn open_case(&mut self, now: Instant, id: MemberId, counter: u16) {
         let case = Case {
             id,
@@ -122,14 +120,14 @@ impl Swim {
         self.warn(id, counter);
     }
 
-    /// Tells a member that it is suspected.
+    /// Notifies a member that it is suspected, so that it can refute.
     pub(super) fn warn(&mut self, id: MemberId, counter: u16) {
         let claim = Member::new(id, counter, State::Suspect);
         self.tell(id, Message::Gossip, &[claim]);
     }
 
-    /// A suspected member had its time. It is down if it did not object, but not before it was told, and
-    /// later when this process has reason to doubt itself.
+    /// Declares a member down unless it has refuted the suspicion. The timeout counts from when the suspicion was
+    /// gossiped, and grows with poor local health.
     pub(super) fn judge(&mut self, now: Instant, case: Case) {
         let Some(row) = self.rows.get(&case.id.node) else {
             return;
@@ -148,7 +146,7 @@ impl Swim {
         }
     }
 
-    /// A node that hears nobody keeps this to itself.
+    /// Marks the member down. Gossips that only if `hears` is set, meaning that this node still receives messages.
     fn declare_down(&mut self, now: Instant, case: Case, hears: bool) {
         let verdict = Member::new(case.id, case.counter, State::Down);
         self.drive(now, |engine, effects| {
@@ -162,7 +160,7 @@ impl Swim {
         self.refresh(now, &[case.id.node]);
     }
 
-    /// A node that is not in the roster any more.
+    /// Drops a node that has left the member list.
     pub(super) fn forget(&mut self, now: Instant, node: NodeId) {
         self.changed = true;
         if let Some(row) = self.rows.remove(&node) {

@@ -1,29 +1,28 @@
-//! What is counted.
+//! Counters of the SWIM state machine.
 
-/// Messages and claims, by what became of them.
+/// Counts of messages and claims by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SwimCounters {
-    /// Messages dropped: not of this protocol.
+    /// Messages dropped because they could not be decoded.
     pub malformed: u64,
-    /// Messages and claims dropped: of nodes that are not in the roster.
+    /// Messages and claims dropped because their node is not in the member list.
     pub strangers: u64,
-    /// Messages dropped: of another process of this node, or of one whose place another has.
+    /// Messages dropped because they came from another process of this node, or from a replaced process.
     pub superseded: u64,
-    /// Messages and claims dropped: of a start of another node that the catalog here does not have, or not yet.
+    /// Messages and claims dropped because the local catalog does not have their boot.
     pub unregistered: u64,
-    /// How often somebody said that another process has the place of this one.
+    /// Claims that another process has replaced this one.
     pub challenged: u64,
-    /// Messages dropped by the protocol engine.
+    /// Operations that foca rejected.
     pub refused: u64,
-    /// Answers to nodes that were not known yet, made shorter or left out so that they are not longer than
-    /// the question.
+    /// Responses to unknown members that were shortened or dropped to prevent amplification.
     pub cut: u64,
-    /// Claims that a node is down, not believed at once.
+    /// *Down* claims that were ignored or downgraded to suspicions.
     pub doubted: u64,
-    /// How often this process noticed that it had not been running.
+    /// Stalls of this process, detected by late timers.
     pub late: u64,
-    /// Suspicions kept to oneself, because nobody was heard.
+    /// Suspicions that were not gossiped because this node was receiving nothing.
     pub deaf: u64,
-    /// How often this process came back under a new name after it was given up for dead.
+    /// Rejoins of this process under a new identity.
     pub renewed: u64,
 }

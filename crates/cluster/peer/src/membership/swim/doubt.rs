@@ -1,9 +1,9 @@
-//! Doubt in oneself.
+//! Local health, after Lifeguard (Dadgar, Phillips and Currey, 2018).
 //!
-//! A process that was stopped, starved or cut off sees everybody else silent. It is more likely that
-//! one has a fault than that all have, so such a process waits longer, and what it concludes while it hears
-//! nobody it does not spread. When it hears again, it starts over under a new name: the others have
-//! given it up, and it them.
+//! To a paused, starved or isolated process, every other node looks dead. One faulty node is more likely than many, so
+//! such a process lengthens its suspicion timeouts, and does not gossip suspicions while it receives nothing. If it
+//! declared members down while isolated, it discards those verdicts on the next message and rejoins under a new
+//! identity.
 
 use std::time::Duration;
 
@@ -15,21 +15,21 @@ use crate::membership::MemberId;
 use crate::membership::codec::WireCodec;
 use crate::membership::random::EngineRng;
 
-/// Each step makes suspicions half as long again; the longest lasts three times the usual.
+/// Each step adds 50 % to the suspicion timeout, so the maximum is three times the configured value.
 const STEPS_MAX: u32 = 4;
 
-/// What this process knows about its own ability to judge.
+/// Evidence that this process, and not its peers, is the faulty one.
 #[derive(Debug, Default)]
 pub(super) struct Doubt {
     steps: u32,
     heard_at: Option<Instant>,
     probe: Option<Probe>,
-    /// Whether there are suspicions that nobody was told of.
+    /// True if some suspicions have not been gossiped yet.
     is_quiet: bool,
     concluded_alone: bool,
 }
 
-/// A question that was asked directly.
+/// The most recent direct ping.
 #[derive(Debug)]
 struct Probe {
     to: MemberId,
@@ -48,7 +48,7 @@ impl Doubt {
         });
     }
 
-    /// The answer to the question asked last, directly or passed on: how long it took.
+    /// Records a direct or forwarded ack. Returns the round-trip time if the ack matches the pending probe.
     pub(super) fn answered(&mut self, now: Instant, by: &MemberId, number: u8) -> Option<Duration> {
         let probe = self.probe.as_mut()?;
         if probe.is_answered || probe.to != *by || probe.number != number {
@@ -76,12 +76,12 @@ impl Doubt {
         self.concluded_alone = true;
     }
 
-    /// Somebody is heard after conclusions that were drawn while nobody was.
+    /// Returns whether this process declared a member down while it was isolated.
     pub(super) const fn must_start_over(&self) -> bool {
         self.concluded_alone
     }
 
-    /// How long a suspicion lasts.
+    /// Scales the suspicion timeout by the current health score.
     pub(super) fn stretch(&self, suspicion: Duration) -> Duration {
         suspicion + suspicion * self.steps / 2
     }
@@ -96,13 +96,13 @@ impl Doubt {
         self.steps = self.steps.saturating_sub(1);
     }
 
-    /// The number of the question that this member was asked last and did not answer.
+    /// Returns the number of the pending probe, if it was sent to `member`.
     pub(super) fn unanswered_by(&self, member: &MemberId) -> Option<u8> {
         let probe = self.probe.as_ref().filter(|probe| !probe.is_answered)?;
         (probe.to == *member).then_some(probe.number)
     }
 
-    /// The member that was asked last and did not answer, and whether nobody else was heard either.
+    /// Returns the target of the pending probe, and whether nothing at all has arrived since it was sent.
     fn unanswered(&self) -> Option<(MemberId, bool)> {
         let probe = self.probe.as_ref().filter(|probe| !probe.is_answered)?;
         Some((probe.to, !self.has_heard_since(probe.asked_at)))
@@ -110,8 +110,8 @@ impl Doubt {
 }
 
 impl Swim {
-    /// When own timers are late, this process did not run, and what others sent meanwhile is still to be
-    /// read. Everything is done later by as much, and a little more.
+    /// Postpones all timers after a stall of this process, by the stall plus one ack timeout. Messages that arrived
+    /// during the stall are then read before any timeout fires.
     pub(super) fn forgive_lateness(&mut self, now: Instant) {
         let late = self.timers.next().map(|due| now.since(due));
         if let Some(late) = late.filter(|late| *late > self.profile.lateness) {
@@ -135,7 +135,8 @@ impl Swim {
         self.refresh(now, &touched);
     }
 
-    /// A member is silent. If so is everybody, a word from anyone will tell which side the fault is on.
+    /// Contacts two more members if nothing has arrived since the probe. Any reply shows that this node is not
+    /// isolated.
     fn ask_around(&mut self, now: Instant, silent: &MemberId) {
         if !self.doubt.unanswered().is_some_and(|(_, is_deaf)| is_deaf) {
             return;
@@ -145,7 +146,7 @@ impl Swim {
         }
     }
 
-    /// Some members that are there, at random.
+    /// Picks up to `wanted` random live members.
     fn choose(&mut self, wanted: usize, except: &MemberId) -> Vec<MemberId> {
         let mut others: Vec<MemberId> = self
             .engine
@@ -160,8 +161,8 @@ impl Swim {
         chosen
     }
 
-    /// Somebody is heard: suspicions kept to oneself are told, to those they are about and to some others,
-    /// and run from now on.
+    /// Gossips the suspicions that were withheld during isolation, to each suspect and three other members, and
+    /// restarts their timeouts.
     pub(super) fn speak_up(&mut self, now: Instant) {
         if !std::mem::take(&mut self.doubt.is_quiet) {
             return;
@@ -182,8 +183,8 @@ impl Swim {
         }
     }
 
-    /// The engine is about to suspect whom it asked last, and to say so. When nobody was heard, the suspicion
-    /// is put in its table first: then it is no news.
+    /// Returns the target of the probe that has just failed, if any. If this node is isolated, inserts the suspicion
+    /// into the engine's table first, so that the engine sees no change to gossip.
     fn close_probe(&mut self, now: Instant) -> Option<model::NodeId> {
         let (silent, is_deaf) = self.doubt.unanswered()?;
         let others = self.engine.num_members().saturating_sub(1);
@@ -207,8 +208,8 @@ impl Swim {
         Some(silent.node)
     }
 
-    /// Forgets everything that was concluded, and comes back under a new name. Who is not concluded to be
-    /// down stays in sight: it may have died meanwhile, and nobody else need know of it.
+    /// Restarts the engine under a new identity, discarding all *down* verdicts. Other members are kept: one may have
+    /// died during the isolation, and no other node may be tracking it.
     pub(super) fn start_over(&mut self, now: Instant, heard: MemberId) {
         let renewed = foca::Identity::renew(&self.me).unwrap_or(self.me);
         let config = self.profile.config(self.roster.len() + 1);

@@ -1,4 +1,4 @@
-//! What the protocol engine asks for, and how it is done.
+//! Executes the sends and timers that foca requests.
 
 use foca::{Header, Message, Notification, Runtime, Timer};
 use model::Instant;
@@ -11,7 +11,7 @@ use crate::datagram::MESSAGE_BYTES_MAX;
 use crate::membership::MemberId;
 use crate::membership::codec::{self, Received};
 
-/// Collects what the engine asks for during one call.
+/// The sends and timers requested during one engine operation.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
     messages: Vec<(MemberId, Vec<u8>)>,
@@ -19,7 +19,7 @@ pub(super) struct Effects {
 }
 
 impl Runtime<MemberId> for Effects {
-    /// What changes is read from the engine's table, which also has the suspicions.
+    /// Ignores notifications. Changes are read from the engine's table, which also includes suspicions.
     fn notify(&mut self, _: Notification<'_, MemberId>) {}
 
     fn send_to(&mut self, to: MemberId, message: &[u8]) {
@@ -32,7 +32,7 @@ impl Runtime<MemberId> for Effects {
 }
 
 impl Swim {
-    /// Does what the engine asked for. A suspicion is ended by [`Swim::judge`] instead of the engine.
+    /// Executes the collected effects. Suspicion timers are redirected to [`Swim::judge`].
     pub(super) fn absorb(&mut self, now: Instant) {
         if *self.engine.identity() != self.me {
             self.me = *self.engine.identity();
@@ -61,7 +61,7 @@ impl Swim {
         }
     }
 
-    /// Sends what the engine wrote.
+    /// Sends a message that the engine encoded.
     fn send(&mut self, now: Instant, to: MemberId, mut message: Vec<u8>) {
         let Ok(Received::Protocol(header, _)) = codec::read(&message) else {
             return;
@@ -83,7 +83,7 @@ impl Swim {
         }
     }
 
-    /// Sends a message of the protocol that the engine did not think of.
+    /// Sends a SWIM message without going through the engine.
     pub(super) fn tell(
         &mut self,
         to: MemberId,
@@ -99,8 +99,8 @@ impl Swim {
         self.put_out(&to, codec::write(&header, claims));
     }
 
-    /// An unknown sender gets no longer answer than the question was, so that nobody can have a
-    /// third party flooded: first the claims are left out, then the answer.
+    /// Prevents amplification attacks: a response to an unknown sender may not be longer than the request. Strips the
+    /// claims, and returns `None` if that is not enough.
     fn within_limit(&mut self, header: &Header<MemberId>, message: Vec<u8>) -> Option<Vec<u8>> {
         let (node, longest) = self.answer_limit.unwrap_or((header.dst.node, usize::MAX));
         if header.dst.node != node || message.len() <= longest {

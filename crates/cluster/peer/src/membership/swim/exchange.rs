@@ -1,21 +1,19 @@
-//! The exchange of everything.
+//! Anti-entropy: the periodic exchange of the full membership state.
 //!
-//! Gossip passes each piece of news on a limited number of times, so a node may miss one forever. From time
-//! to time each node therefore compares what it knows with a random other one: first a fingerprint, and only
-//! if they differ, everything.
+//! Gossip retransmits each update a limited number of times, so a node can miss one. Each node therefore periodically
+//! sends a fingerprint of its state to a random node. If the fingerprints differ, the two exchange all their claims.
 //!
 //! | body | bytes |
 //! |---|---|
-//! | ask | 1, sender (node, u16), fingerprint (u64) |
-//! | tell | 2, how many claims (u32), the claims |
-//! | answer: the same | 3 |
-//! | answer: what I know | 4, how many claims (u32), the claims |
-//! | a message, as in a datagram | 5, the message |
-//! | answer: messages in return | 6, for each: its length (u16), the message |
+//! | request: compare | 1, sender (node, u16), fingerprint (u64) |
+//! | request: push | 2, claim count (u32), the claims |
+//! | response: no difference | 3 |
+//! | response: full state | 4, claim count (u32), the claims |
+//! | request: a SWIM message over TCP | 5, the message |
+//! | response: replies to that message | 6, for each: its length (u16), the message |
 //!
-//! Claims are as in a message. Neither of the two is in the fingerprint, and no node claims anything of itself:
-//! that calls reach a node does not make it alive, or one whose datagrams are lost would come and go with every
-//! exchange.
+//! Claims are encoded as in datagrams. The fingerprint excludes both participants, and a node sends no claim about
+//! itself. Otherwise a node that fails its probes would flap between down and alive with every exchange.
 
 use std::time::Duration;
 
@@ -35,9 +33,9 @@ const SAME: u8 = 3;
 const KNOWN: u8 = 4;
 const MESSAGE: u8 = 5;
 const MESSAGES: u8 = 6;
-/// How much sooner than usual the second exchange comes; each later one takes half of that.
+/// Divides the interval after the first exchange. The divisor halves with each further exchange.
 const HURRY: u32 = 16;
-/// The shortest claim: a member with an IPv4 address, its counter and its state.
+/// The size of the shortest claim: a member with an IPv4 address, its counter and its state.
 const CLAIM_BYTES_MIN: usize = 37 + 2 + 1;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -49,19 +47,19 @@ pub(super) enum Body {
     Tell(Vec<Member<MemberId>>),
     Same,
     Known(Vec<Member<MemberId>>),
-    /// Of the protocol, for which datagrams are no way.
+    /// A SWIM message sent over TCP.
     Message(Bytes),
-    /// What the message is answered with.
+    /// The replies to a [`Self::Message`].
     Messages(Vec<Bytes>),
 }
 
 impl Swim {
-    /// With anybody in the roster, heard or not: the call takes another way than datagrams do. One that
-    /// believes alone that all others are down asks on, though it uses no answer: a node that was removed is
-    /// told so only when it calls.
+    /// Starts an exchange with a random listed node, alive or not, since TCP may work where UDP does not. An isolated
+    /// node keeps calling although it ignores the responses, because a removed node learns of its removal only from a
+    /// refused call.
     pub(super) fn begin_exchange(&mut self, now: Instant) {
         self.ask_somebody();
-        // The first ones come quickly: who is new learns, and is learned of, in steps that double.
+        // The first intervals are short and double each time, so that a new node converges quickly.
         let (least, most) = self.profile.exchange_period;
         let wait = self.random.between(least, most)
             / HURRY.checked_shr(self.exchanges).unwrap_or(0).max(1);
@@ -69,7 +67,7 @@ impl Swim {
         self.timers.add(now.after(wait), Due::Exchange);
     }
 
-    /// Calls a random node of the roster.
+    /// Sends this node's fingerprint to a random listed node.
     pub(super) fn ask_somebody(&mut self) {
         let place = self.random.index(self.roster.len());
         let with = self.roster.keys().nth(place).copied();
@@ -83,7 +81,7 @@ impl Swim {
         }
     }
 
-    /// This process is new to the others, and they to it.
+    /// Restarts the fast initial exchange schedule after a rejoin.
     pub(super) fn hurry_exchanges(&mut self, now: Instant) {
         self.exchanges = 0;
         self.timers.remove(&Due::Exchange);
@@ -95,7 +93,7 @@ impl Swim {
 
     pub(super) fn on_asked(&mut self, now: Instant, ticket: u64, body: &[u8]) {
         let answer = match read(body) {
-            // What was concluded alone is nothing to tell, and nothing to add to.
+            // State built in isolation is about to be discarded, so neither send it nor merge into it.
             Some(Body::Ask { .. } | Body::Tell(_)) if self.doubt.must_start_over() => {
                 Some(Body::Same)
             }
@@ -156,7 +154,7 @@ impl Swim {
         self.refresh(now, &touched);
     }
 
-    /// What this node claims of others.
+    /// Returns this node's claims about all other listed nodes.
     fn everything(&self) -> Vec<Member<MemberId>> {
         self.engine
             .iter_membership_state()
@@ -166,8 +164,8 @@ impl Swim {
     }
 }
 
-/// The same for the same claims of all but two nodes, in whatever order. How a member came to be down does not
-/// matter.
+/// Hashes the claims in an order-independent way, skipping the nodes in `except` and the counters of members that are
+/// down.
 fn fingerprint(claims: &[Member<MemberId>], except: [NodeId; 2]) -> u64 {
     let counted = claims
         .iter()

@@ -1,4 +1,4 @@
-//! Messages, and who may send them.
+//! Handles incoming messages and updates of the member list.
 
 use foca::{Header, Member, Message, State};
 use model::Instant;
@@ -59,7 +59,7 @@ impl Swim {
         touched.push(from.node);
         let mut message = codec::write(&header, &claims);
         if message.len() > MESSAGE_BYTES_MAX {
-            // A node of an earlier release may send more than the engine takes at once.
+            // Earlier releases may send longer messages than the engine accepts, so apply the claims separately.
             message = codec::write(&header, &[]);
             self.drive(now, |engine, effects| {
                 engine.apply_many(claims.into_iter(), true, effects)
@@ -71,7 +71,7 @@ impl Swim {
         self.remind(&from);
     }
 
-    /// Who is heard and still suspected does not know of it: what told it was lost, and is told only so often.
+    /// Notifies a sender that is still suspected. It has not refuted, so it probably missed the earlier notices.
     fn remind(&mut self, heard: &MemberId) {
         let row = self.rows.get(&heard.node).filter(|row| row.id == *heard);
         if let Some(counter) = row
@@ -82,9 +82,8 @@ impl Swim {
         }
     }
 
-    /// What is meant for this process under an earlier name is taken as meant for it, so that members
-    /// that all come back at the same time hear of each other. Only that the earlier name is down is old
-    /// news. Says whether the message is to be read.
+    /// Redirects a message for an earlier identity of this process to the current one, so that members that rejoin at
+    /// the same time can find each other. Returns `false` for a stale "you are down", which must be ignored.
     fn readdress(&self, header: &mut Header<MemberId>) -> bool {
         let is_earlier_name = header.dst != self.me
             && header.dst.node == self.me.node
@@ -95,7 +94,7 @@ impl Swim {
         !(is_earlier_name && header.message == Message::TurnUndead)
     }
 
-    /// Notes that somebody is there and, if it is the answer to a probe, how long it took.
+    /// Records that a message arrived, and the round-trip time if it acks the pending probe.
     fn hear(&mut self, now: Instant, header: &Header<MemberId>) {
         let from = header.src;
         self.on_link(now, from.node, false);
@@ -147,7 +146,7 @@ impl Swim {
         }
         let config = self.profile.config(self.roster.len() + 1);
         self.drive(now, |engine, _| engine.set_config(config));
-        // They have spoken already, and were not believed.
+        // Contact the processes whose messages were ignored before the catalog registered them.
         for member in awaited {
             self.announce(now, member);
         }

@@ -1,7 +1,7 @@
-//! Several processes of one node.
+//! Resolves conflicts between processes of the same node.
 //!
-//! The one registered last wins. Who that is, only the catalog says: everybody who has, or once had, the cluster key
-//! can write a datagram in which some node has started again.
+//! The process registered last wins, and only the catalog can say which one that is: anyone who ever had the cluster
+//! key can forge a datagram that claims a restart.
 
 use model::Instant;
 
@@ -10,7 +10,7 @@ use crate::membership::MemberId;
 use crate::membership::codec;
 
 impl Swim {
-    /// Whether the catalog has this start of another node, or a later one.
+    /// Returns whether the catalog has registered this boot of another node, or a later one.
     pub(super) fn is_registered(&mut self, id: &MemberId) -> bool {
         let Some(known) = self.roster.get_mut(&id.node) else {
             return false;
@@ -23,13 +23,13 @@ impl Swim {
         is_registered
     }
 
-    /// The later process of the same node, if one is known.
+    /// Returns a later process of the same node, if one is known.
     pub(super) fn successor(&self, of: &MemberId) -> Option<MemberId> {
         let known = self.rows.get(&of.node)?.id;
         (known.process() > of.process()).then_some(known)
     }
 
-    /// Another process of this node talks.
+    /// Handles a message from another process with this node's id.
     pub(super) fn on_namesake(&mut self, now: Instant, other: &MemberId) {
         self.counters.superseded += 1;
         if other.process() > self.me.process() {
@@ -46,7 +46,7 @@ impl Swim {
         }
     }
 
-    /// Somebody says that another process has the place of this one. If so, the members refuse its calls.
+    /// Verifies a claim that `by` has replaced this process by calling a member, which refuses the call if it is true.
     pub(super) fn on_challenge(&mut self, now: Instant, by: MemberId) {
         self.counters.challenged += 1;
         let is_asked = |at| now.since(at) < self.profile.seek_period;

@@ -1,4 +1,4 @@
-//! What is known of every node.
+//! The per-node state table from which the view is built.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,23 +10,23 @@ use super::Swim;
 use crate::membership::MemberId;
 use crate::membership::view::{Liveness, MemberRow};
 
-/// What is known of a node that was heard, or heard of.
+/// The state of a member that the engine knows.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row {
     pub(super) id: MemberId,
     pub(super) state: State,
-    /// How often it objected to a suspicion.
+    /// The member's refutation counter (SWIM's incarnation number).
     pub(super) counter: u16,
-    /// When it came into this state.
+    /// The time of the last state change.
     pub(super) since: Instant,
-    /// When the present suspicion was made known to others.
+    /// The time at which the current suspicion was gossiped; `None` while it is withheld.
     pub(super) told: Option<Instant>,
     pub(super) round_trip: Option<Duration>,
 }
 
 impl Swim {
-    /// Where the datagrams of a process go. This node looks the registered name up itself: what another machine
-    /// finds under its own name may be an address that leads back to the node that uses it, such as 127.0.1.1.
+    /// Returns the UDP address of a process. Prefers the locally resolved registered address, because a host may
+    /// resolve its own name to a loopback address such as 127.0.1.1.
     pub(super) fn address_of(&self, id: &MemberId) -> SocketAddr {
         let known = self.roster.get(&id.node);
         let registered = known.filter(|known| {
@@ -42,7 +42,7 @@ impl Swim {
             .is_some_and(|row| row.id == *id && row.state != State::Down)
     }
 
-    /// Brings the rows of these nodes up to what the engine has.
+    /// Copies the state of `nodes` from the engine into the table.
     pub(super) fn refresh(&mut self, now: Instant, nodes: &[NodeId]) {
         if nodes.is_empty() {
             return;

@@ -25,7 +25,7 @@ fn at(millis: u64) -> Instant {
     Instant::from_nanos(millis * 1_000_000)
 }
 
-/// Node 0 of five.
+/// Creates node 0 of a five-node cluster.
 fn swim() -> Swim {
     let mut swim = Swim::new(at(0), id(0, 5), Profile::LAN, 1);
     let roster = (0..5).map(|node| listed(id(node, 1)));
@@ -34,7 +34,7 @@ fn swim() -> Swim {
     swim
 }
 
-/// A node whose last start is this one.
+/// Returns a member list entry with `last` as the latest boot.
 fn listed(last: MemberId) -> Listed {
     Listed {
         id: last.node,
@@ -62,7 +62,7 @@ fn message(
     Bytes::from(codec::write(&header, claims))
 }
 
-/// What goes out to a node after this message.
+/// Delivers `bytes`, and returns the messages then sent to `node`.
 fn sent_to(swim: &mut Swim, now: Instant, node: u16, bytes: Bytes) -> Vec<Bytes> {
     swim.handle(now, Input::Message(bytes));
     let sent = |output| match output {
@@ -80,7 +80,7 @@ fn liveness(swim: &Swim, node: u16) -> Liveness {
         .liveness
 }
 
-/// Lets the members that are given know this one, and it them.
+/// Delivers a message from each of `nodes`, so that they count as alive.
 fn meet(swim: &mut Swim, nodes: &[u16]) {
     for node in nodes {
         let me = swim.me();
@@ -102,7 +102,7 @@ fn nobody_unknown_gets_a_longer_answer_than_the_question() {
     assert_eq!(answers.len(), 1);
     assert_eq!(answers[0].len(), ping.len());
     assert_eq!(swim.counters().cut, 1);
-    // Once it is known, news travels with the answer.
+    // A known member gets claims piggybacked on the ack.
     let answers = sent_to(&mut swim, at(3), 1, ping.clone());
     assert!(answers[0].len() > ping.len());
 }
@@ -180,14 +180,14 @@ fn a_claim_of_down_is_first_a_suspicion() {
     let me = swim.me();
     let down = Member::new(id(2, 1), 0, State::Down);
     let claim = message(id(1, 1), me, Message::Gossip, &[down]);
-    // The one concerned is told.
+    // The suspect is notified.
     let told = sent_to(&mut swim, at(10), 2, claim.clone());
     let suspected = Member::new(id(2, 1), 0, State::Suspect);
     let warning = message(me, id(2, 1), Message::Gossip, &[suspected]);
     assert_eq!(told, [warning]);
     assert_eq!(liveness(&swim, 2), Liveness::Suspected);
     assert_eq!(swim.counters().doubted, 1);
-    // It objects: the claim is void, now and later.
+    // The suspect refutes, which also voids a repeat of the claim.
     let header = Header {
         src: id(2, 1),
         src_incarnation: 1,
@@ -221,7 +221,7 @@ fn a_claim_of_down_is_believed_of_who_had_time_to_object_and_of_oneself() {
         Input::Message(message(id(3, 1), me, Message::Gossip, &[gone])),
     );
     assert_eq!(liveness(&swim, 3), Liveness::Down);
-    // Passed on, it is still its own word.
+    // A voluntary leave is accepted even when another member forwards it.
     swim.handle(at(1100), claim(1, u16::MAX, State::Down));
     assert_eq!(liveness(&swim, 1), Liveness::Down);
 }
@@ -235,7 +235,7 @@ fn an_objection_voids_claims_made_before_it() {
         let claim = Member::new(id(2, 1), counter, state);
         Input::Message(message(id(1, 1), me, Message::Gossip, &[claim]))
     };
-    // Suspected again after it objected once: the first accusation's verdict comes late.
+    // The member refuted once and is suspected again; the verdict on the first suspicion arrives late.
     swim.handle(at(10), claim(1, State::Suspect));
     swim.handle(at(1900), claim(0, State::Down));
     assert_eq!(liveness(&swim, 2), Liveness::Suspected);
@@ -258,7 +258,7 @@ fn what_is_meant_for_an_earlier_name_is_heard() {
     assert_eq!(swim.me().renewals, 1, "old news");
 }
 
-/// Everybody who has, or had, the cluster key can say so.
+/// Anyone who ever had the cluster key can forge this claim.
 #[test]
 fn a_node_said_to_have_been_replaced_goes_on_and_asks_a_member() {
     let ways: [fn(MemberId, MemberId) -> Bytes; 3] = [
@@ -274,7 +274,7 @@ fn a_node_said_to_have_been_replaced_goes_on_and_asks_a_member() {
             other.address.set_port(1);
             let me = swim.me();
             let (mut challenged, mut calls) = (0, 0);
-            // As often as it likes, within half a second.
+            // Many claims within half a second trigger one check.
             for millis in 2..500 {
                 swim.handle(at(millis), Input::Message(way(me, other)));
                 for output in drain(&mut swim) {
@@ -312,7 +312,7 @@ fn a_later_start_of_another_node_counts_once_the_catalog_has_it() {
         1,
         "heard as before"
     );
-    // It was there before the news of it, so it is greeted now.
+    // The process sent messages before it was registered, so this node now contacts it.
     let roster = vec![listed(later), listed(id(2, 1))];
     swim.handle(at(4), Input::Roster(roster));
     let greeted = |output: &Output| matches!(output, Output::Send { to, .. } if *to == NodeId(1));
@@ -344,7 +344,7 @@ fn a_superseded_process_is_told_by_whom() {
 fn late_timers_take_nobody_down() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2]);
-    // Until somebody is being asked.
+    // Run until a probe is pending.
     for millis in 1..600 {
         swim.handle(at(millis), Input::Tick);
     }

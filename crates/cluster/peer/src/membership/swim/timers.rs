@@ -1,4 +1,4 @@
-//! What is to be done when.
+//! The timer queue of the SWIM state machine.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,22 +9,22 @@ use model::{Instant, NodeId};
 use super::claims::Case;
 use crate::membership::MemberId;
 
-/// One thing to do.
+/// The action to run when a timer fires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Due {
-    /// The protocol engine asked to be called.
+    /// A timer that foca requested.
     Engine(Timer<MemberId>),
-    /// A suspected member had its time to object.
+    /// A suspicion times out.
     Judge(Case),
-    /// Look for nodes that are not heard.
+    /// Contact listed nodes that are not known to be alive.
     Seek,
-    /// Exchange everything with somebody.
+    /// Start a full state exchange.
     Exchange,
-    /// A link has been suspected for long enough.
+    /// The suspicion of a link expires.
     LinkCleared(NodeId),
 }
 
-/// Things to do, by time, and in the order they were added.
+/// Pending timers, ordered by deadline and then by insertion.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     due: BTreeMap<(Instant, u64), Due>,
@@ -41,7 +41,7 @@ impl Timers {
         self.due.retain(|_, due| due != unwanted);
     }
 
-    /// Forgets what belongs to an engine that was replaced.
+    /// Cancels the timers of an engine that was replaced.
     pub(super) fn forget_engine(&mut self) {
         self.due
             .retain(|_, due| !matches!(due, Due::Engine(_) | Due::Judge(_)));
@@ -56,7 +56,7 @@ impl Timers {
         (first.key().0 <= now).then(|| first.remove())
     }
 
-    /// Everything happens later by this much, as if the clock had stood still.
+    /// Delays every timer by `by`.
     pub(super) fn postpone(&mut self, by: Duration) {
         let due = std::mem::take(&mut self.due);
         self.due = due

@@ -1,4 +1,4 @@
-//! The calls of one connection that wait for their answers.
+//! Tracks the calls on one connection that await a response.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use crate::error::{CallError, Delivery};
 use crate::outbox::{Outbox, Ticket};
 use crate::protocol::Frame;
 
-/// Why there is no answer.
+/// The reason why a call ended without a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// The other side has not looked at the request.
+    /// The peer did not process the request.
     NotTaken(String),
-    /// It could not answer.
+    /// The peer processed the request but could not respond.
     Failed(String),
-    /// The connection has ended.
+    /// The connection closed.
     Lost(String),
 }
 
 type Answer = Result<Bytes, Ended>;
 
-/// Who waits for which call.
+/// The waiting callers, by call id.
 #[derive(Debug, Default)]
 pub(super) struct Pending(Mutex<State>);
 
@@ -32,7 +32,7 @@ pub(super) struct Pending(Mutex<State>);
 struct State {
     waiting: HashMap<u64, oneshot::Sender<Answer>>,
     calls_so_far: u64,
-    /// Why new calls are refused.
+    /// The reason for rejecting new calls, once the connection is closing.
     closed: Option<String>,
 }
 
@@ -49,7 +49,7 @@ impl Pending {
         self.0.lock().calls_so_far
     }
 
-    /// Waits for a call that is about to be sent.
+    /// Registers a call that is about to be sent.
     pub(super) fn register<'a>(
         &'a self,
         call: u64,
@@ -75,16 +75,16 @@ impl Pending {
         })
     }
 
-    /// Gives an answer to who waits for it; one that nobody waits for any more is dropped.
+    /// Delivers a response to its caller. Drops it if the call was cancelled.
     pub(super) fn complete(&self, call: u64, answer: Answer) {
         let waiting = self.0.lock().waiting.remove(&call);
         if let Some(waiting) = waiting {
-            // It may have given up in this very moment.
+            // The caller may have just cancelled.
             let _given_up = waiting.send(answer);
         }
     }
 
-    /// Takes no new calls.
+    /// Rejects new calls from now on.
     pub(super) fn close(&self) {
         let mut state = self.0.lock();
         state
@@ -92,7 +92,7 @@ impl Pending {
             .get_or_insert_with(|| "the other node takes no new calls".to_owned());
     }
 
-    /// Takes no new calls, if none is waiting.
+    /// Closes if no call is pending, and returns whether it did.
     pub(super) fn close_if_empty(&self, reason: &str) -> bool {
         let mut state = self.0.lock();
         if state.waiting.is_empty() {
@@ -101,7 +101,7 @@ impl Pending {
         state.waiting.is_empty()
     }
 
-    /// The connection is gone: nobody gets an answer any more.
+    /// Fails all pending calls because the connection has closed.
     pub(super) fn end(&self, reason: &str) {
         let waiting = {
             let mut state = self.0.lock();
@@ -109,13 +109,13 @@ impl Pending {
             std::mem::take(&mut state.waiting)
         };
         for sender in waiting.into_values() {
-            // As in `complete`.
+            // The caller may have just cancelled.
             let _given_up = sender.send(Err(Ended::Lost(reason.to_owned())));
         }
     }
 }
 
-/// One who waits. Dropped, it gives the call up, here and on the other side.
+/// A pending call. Dropping it cancels the call, on the peer too.
 pub(super) struct Waiting<'a> {
     pending: &'a Pending,
     outbox: &'a Outbox,

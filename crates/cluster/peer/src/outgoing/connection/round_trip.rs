@@ -1,20 +1,19 @@
-//! How long a ping and its answer take.
+//! Round-trip time estimates from the pings on one connection.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// How many measurements the least one is taken of. A node that was busy for a moment is not farther away.
+/// The number of samples for the minimum, which filters out moments when a node was busy.
 const RECENT: usize = 8;
 
-/// What pings on one connection have measured.
 #[derive(Debug, Default)]
 pub(super) struct RoundTrip(Mutex<Measured>);
 
 #[derive(Debug, Default)]
 struct Measured {
-    /// An exponentially weighted mean, an eighth for each new value, as TCP does (RFC 6298).
+    /// An exponentially weighted moving average with weight 1/8, as in TCP (RFC 6298).
     smoothed: Option<Duration>,
     recent: VecDeque<Duration>,
 }
@@ -24,7 +23,7 @@ impl RoundTrip {
         self.0.lock().smoothed
     }
 
-    /// The least of the last ones.
+    /// Returns the minimum of the recent samples.
     pub(super) fn least(&self) -> Option<Duration> {
         self.0.lock().recent.iter().min().copied()
     }

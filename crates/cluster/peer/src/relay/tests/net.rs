@@ -27,7 +27,7 @@ pub(super) struct Net {
     state: Mutex<State>,
 }
 
-/// Links are named by the nodes at their two ends.
+/// The injected faults. A link is a pair of node ids: `(from, to)`.
 #[derive(Default)]
 pub(super) struct State {
     /// Links that carry no call from the first node to the second.
@@ -36,7 +36,7 @@ pub(super) struct State {
     /// Links on which other data keeps arriving.
     pub busy: BTreeSet<(u16, u16)>,
     pub paused: BTreeSet<u16>,
-    /// Nodes whose process has ended.
+    /// Nodes whose process has exited.
     pub ended: BTreeSet<u16>,
     /// Nodes of a release that cannot relay.
     pub old: BTreeSet<u16>,
@@ -177,7 +177,7 @@ impl Direct for Port {
 
     fn round_trip(&self, to: NodeId) -> Duration {
         let (state, link) = (self.net.state(), (self.me, to.0));
-        // The least round trip does not show a queue.
+        // The minimum round-trip time does not reflect queueing delay.
         let delay = state.delays.get(&link);
         *delay
             .filter(|_| !state.busy.contains(&link))

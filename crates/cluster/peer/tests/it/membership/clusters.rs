@@ -1,4 +1,4 @@
-//! Clusters to begin a test with.
+//! Cluster fixtures.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use peer::membership::Profile;
 
 use super::net::Net;
 
-/// What is tried with several chances.
+/// The seeds that randomized tests run with.
 pub(crate) const SEEDS: Range<u64> = 0..8;
 
 pub(crate) const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// A cluster in which everybody sees everybody, some time after it formed.
+/// Returns a cluster that has converged and then run for ten seconds.
 pub(crate) fn formed(nodes: u16, seed: u64) -> Net {
     let mut net = Net::new(nodes, Profile::LAN, seed);
     net.run_until("all see all", secs(15), Net::all_see_all);
@@ -22,7 +22,7 @@ pub(crate) fn formed(nodes: u16, seed: u64) -> Net {
     net
 }
 
-/// One for each of [`SEEDS`].
+/// Returns a converged five-node cluster for each of [`SEEDS`].
 pub(crate) fn clusters_of_five() -> impl Iterator<Item = Net> {
     SEEDS.map(|seed| formed(5, seed))
 }

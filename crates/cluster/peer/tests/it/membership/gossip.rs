@@ -18,7 +18,7 @@ use tokio::net::UdpSocket;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A cluster of gossips in one process; calls between them go by hand.
+/// An in-process cluster. Datagrams use real sockets, and exchanges are direct function calls.
 #[derive(Default)]
 struct Cluster {
     calls: Calls,
@@ -40,7 +40,7 @@ impl Exchange for Calls {
 }
 
 impl Cluster {
-    /// Starts a process that nobody knows of.
+    /// Starts a process without adding it to any member list.
     async fn process(
         &self,
         node: u16,
@@ -75,7 +75,7 @@ impl Cluster {
         (gossip, me)
     }
 
-    /// Starts a process of a node and tells everybody where it is.
+    /// Starts a process of a node, and updates every member list.
     async fn start(
         &mut self,
         node: u16,
@@ -113,7 +113,7 @@ fn keys(of: &[u8]) -> Option<ClusterKeys> {
     Some(ClusterKeys::new(keys.collect()).unwrap())
 }
 
-/// Waits until each of these sees this of a node.
+/// Waits until all `gossips` see `node` with the given liveness.
 async fn all_see(gossips: &[&Arc<Gossip>], node: u16, liveness: Liveness) {
     let gossips: Vec<Arc<Gossip>> = gossips.iter().map(|gossip| Arc::clone(gossip)).collect();
     let what = format!("node {node} {}", liveness.as_str());
@@ -150,7 +150,7 @@ async fn three_nodes_see_each_other_come_and_go() {
     };
     eventually("a round trip", PATIENCE, measured);
 
-    // One dies and comes back, one leaves.
+    // Node 2 crashes and restarts, then node 1 leaves.
     cluster.stop(third);
     all_see(&[&first, &second], 2, Liveness::Down).await;
     let third = cluster.start(2, 2, None).await;
@@ -172,7 +172,7 @@ async fn keys_shut_others_out_and_can_be_changed() {
     let first = cluster.start(0, 1, keys(&[1])).await;
     let second = cluster.start(1, 1, keys(&[1])).await;
     let other = cluster.start(2, 1, keys(&[2])).await;
-    // There are no connections either without the right key.
+    // Disable exchanges, because real connections also fail with the wrong key.
     let connected = std::mem::take(&mut *cluster.calls.0.lock());
     all_see(&[&first], 1, Liveness::Alive).await;
     all_see(&[&second], 0, Liveness::Alive).await;
@@ -181,7 +181,7 @@ async fn keys_shut_others_out_and_can_be_changed() {
     });
     all_see(&[&first, &second], 2, Liveness::NeverSeen).await;
 
-    // One at a time: first all open the new key, then all seal with it.
+    // Rolling rotation: first every node accepts the new key, then every node encrypts with it.
     first.set_keys(keys(&[1, 2])).await;
     second.set_keys(keys(&[1, 2])).await;
     first.set_keys(keys(&[2, 1])).await;
@@ -199,7 +199,7 @@ async fn a_claim_of_a_later_start_ends_nobody() {
     let first = cluster.start(0, 1, keys(&[1])).await;
     let second = cluster.start(1, 1, keys(&[1])).await;
     all_see(&[&first], 1, Liveness::Alive).await;
-    // It says to both that it is the next start of node 1.
+    // This process claims to both nodes that it is a later boot of node 1.
     let (liar, _) = cluster.process(1, 9, keys(&[1])).await;
     let as_node = |id, known: &Registered| Registered {
         id: NodeId(id),
@@ -215,7 +215,7 @@ async fn a_claim_of_a_later_start_ends_nobody() {
     all_see(&[&first, &second], 1, Liveness::Alive).await;
     let seen = first.view().get(NodeId(1)).unwrap().row.incarnation;
     assert_eq!(seen, Some(Incarnation(1)));
-    // It still takes part.
+    // The real node 1 still takes part.
     cluster.start(2, 1, keys(&[1])).await;
     all_see(&[&second], 2, Liveness::Alive).await;
 }

@@ -1,6 +1,6 @@
-//! Memberships on a simulated network: one queue of events, time that jumps, everything from a seed.
+//! A deterministic discrete-event simulation of a network of SWIM machines.
 
-// Also read from an example, which is elsewhere.
+// The explicit path is needed because an example includes this file too.
 #[path = "net/wire.rs"]
 mod wire;
 
@@ -13,10 +13,10 @@ use peer::membership::{Input, Listed, Liveness, MemberId, Profile, Swim, SwimCou
 
 use self::wire::{Event, address};
 
-/// One process of a node.
+/// The index of a simulated process.
 pub(crate) type Process = usize;
 
-/// Somebody saw a change of somebody.
+/// A liveness change of node `of`, observed by process `by`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sight {
     pub(crate) at: Instant,
@@ -25,7 +25,7 @@ pub(crate) struct Sight {
     pub(crate) liveness: Liveness,
 }
 
-/// Bytes that left a process.
+/// The traffic that a process has sent.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Traffic {
     pub(crate) datagrams: u64,
@@ -49,7 +49,7 @@ pub(crate) struct Net {
     /// Processes whose datagrams are lost, both ways.
     datagrams_lost: BTreeSet<Process>,
     calls: BTreeMap<u64, (Process, NodeId)>,
-    /// What processes take for their address, if it is not theirs.
+    /// Overrides the address that new processes advertise.
     own_address: Option<SocketAddr>,
 }
 
@@ -58,7 +58,7 @@ struct Simulated {
     swim: Swim,
     state: State,
     seen: BTreeMap<NodeId, Liveness>,
-    /// A member has refused a call of it: another process has its place.
+    /// True once a member has refused this process's call because a later process replaced it.
     is_refused: bool,
     waiting: Vec<Input>,
     traffic: Traffic,
@@ -76,7 +76,7 @@ fn boot(process: Process) -> BootId {
 }
 
 impl Net {
-    /// Nodes 0 to `nodes` − 1, each started once, all knowing the list of all.
+    /// Starts nodes `0..nodes`, each with the full member list.
     pub(crate) fn new(nodes: u16, profile: Profile, seed: u64) -> Self {
         let mut net = Self {
             seed,
@@ -126,7 +126,7 @@ impl Net {
         process
     }
 
-    /// Tells every process where every node is now.
+    /// Sends the current member list to every process.
     pub(crate) fn spread_roster(&mut self) {
         for process in 0..self.processes.len() {
             let roster = self.roster();
@@ -139,7 +139,7 @@ impl Net {
         self.spread_roster();
     }
 
-    /// Processes that start from now on take this for their address.
+    /// Makes processes that start from now on advertise `address`.
     pub(crate) fn set_own_address(&mut self, address: SocketAddr) {
         self.own_address = Some(address);
     }
@@ -162,7 +162,7 @@ impl Net {
         self.processes[process].state = State::Paused;
     }
 
-    /// What waited in the system is read first, as a real process would.
+    /// Resumes a process. It reads its buffered datagrams first, as a real process would.
     pub(crate) fn resume(&mut self, process: Process) {
         self.processes[process].state = State::Running;
         for input in std::mem::take(&mut self.processes[process].waiting) {
@@ -171,12 +171,12 @@ impl Net {
         self.input(process, Input::Tick);
     }
 
-    /// Nothing passes from `from` to `to` any more.
+    /// Drops all traffic from `from` to `to`.
     pub(crate) fn cut(&mut self, from: Process, to: Process) {
         self.cut.insert((from, to));
     }
 
-    /// Nothing passes between processes of different groups.
+    /// Drops all traffic between different groups.
     pub(crate) fn partition(&mut self, groups: &[&[Process]]) {
         let all = groups.iter().flat_map(|group| group.iter());
         for (a, b) in all.clone().flat_map(|a| all.clone().map(move |b| (*a, *b))) {
@@ -192,7 +192,7 @@ impl Net {
         self.datagrams_lost.clear();
     }
 
-    /// No datagram from or to this process arrives any more; calls do.
+    /// Drops all datagrams to and from `process`. Calls still work.
     pub(crate) fn lose_datagrams_of(&mut self, process: Process) {
         self.datagrams_lost.insert(process);
     }
@@ -215,7 +215,7 @@ impl Net {
         self.now = until;
     }
 
-    /// Runs until `condition` holds: how long it took.
+    /// Runs until `condition` holds, and returns the elapsed time.
     pub(crate) fn run_until(
         &mut self,
         what: &str,
@@ -243,7 +243,7 @@ impl Net {
         (0..self.processes.len()).filter(is_running).collect()
     }
 
-    /// Whether every running process sees every running node alive.
+    /// Returns whether every running process sees every running node as alive.
     pub(crate) fn all_see_all(&self) -> bool {
         let running = self.running();
         running.iter().all(|by| {
@@ -253,15 +253,14 @@ impl Net {
         })
     }
 
-    /// Whether every running process sees this of a node.
+    /// Returns whether every running process sees node `of` with the given liveness.
     pub(crate) fn all_see(&self, of: NodeId, liveness: Liveness) -> bool {
         self.running()
             .iter()
             .all(|by| self.liveness(*by, of) == liveness)
     }
 
-    /// Times that somebody declared a node down since `since`, except of the nodes in `dead` and by the
-    /// processes in `blind`.
+    /// Returns the *down* verdicts since `since`, except those about nodes in `dead` or by processes in `blind`.
     pub(crate) fn false_downs(
         &self,
         since: Instant,
@@ -277,7 +276,7 @@ impl Net {
         self.sights.iter().filter(is_false).copied().collect()
     }
 
-    /// That [`Self::false_downs`] are none.
+    /// Asserts that [`Self::false_downs`] is empty.
     pub(crate) fn assert_no_false_downs(&self, since: Instant, dead: &[u16], blind: &[Process]) {
         let dead: Vec<NodeId> = dead.iter().copied().map(NodeId).collect();
         let found = self.false_downs(since, &dead, blind);
@@ -300,7 +299,7 @@ impl Net {
         self.processes[process].swim.counters()
     }
 
-    /// Everything that was seen, a line each.
+    /// Returns all observations, one per line.
     pub(crate) fn trace(&self) -> String {
         let line = |s: &Sight| {
             format!(
@@ -327,10 +326,10 @@ impl Net {
         rows.collect()
     }
 
-    /// The latest process of each node.
+    /// Returns the member list, with the latest process of each node.
     fn roster(&self) -> Vec<Listed> {
         let listed = |node: &NodeId| {
-            // Those that are started next find their place in the list already.
+            // List a node that has not started yet under the identity that it will get.
             let next = (usize::from(node.0), Incarnation(1));
             let (process, incarnation) = self.latest(*node).unwrap_or(next);
             Listed {

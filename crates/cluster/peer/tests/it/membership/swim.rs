@@ -1,5 +1,4 @@
-//! What a cluster of memberships does on a simulated network, in simulated time: it forms, and nodes die, leave and
-//! come back.
+//! Simulated clusters that form, and whose nodes crash, leave and restart.
 
 use std::time::Duration;
 
@@ -37,8 +36,8 @@ fn sixty_four_nodes() {
     net.assert_no_false_downs(since, &[7], &[]);
 }
 
-/// A member is asked by somebody twice a second on average, and has two seconds to object. In a cluster of
-/// nine it may happen that all others ask everybody else first.
+/// A member is probed twice a second on average, and has two seconds to refute. The worst case is longer, because every
+/// node may probe the dead member last.
 #[test]
 fn a_killed_node_is_down_to_all_soon() {
     for nodes in [3, 5, 9] {
@@ -50,7 +49,7 @@ fn a_killed_node_is_down_to_all_soon() {
     }
 }
 
-/// How long it takes until all see one that was killed down; nobody else is at any time.
+/// Kills one node, and returns the time until all nodes see it as down. Asserts that there are no false positives.
 fn kill_one(nodes: u16, seed: u64) -> Duration {
     let mut net = formed(nodes, seed);
     let since = net.now;
@@ -114,7 +113,7 @@ fn equal_seeds_give_equal_traces() {
 #[test]
 fn a_restarted_node_is_known_by_its_new_incarnation() {
     for mut net in clusters_of_five() {
-        // Quicker than anybody notices, and after everybody has.
+        // Restart once before the failure is detected, and once after.
         for (incarnation, wait) in [(2, Duration::from_millis(300)), (3, secs(10))] {
             let process = net
                 .running()

@@ -1,4 +1,4 @@
-//! What takes nobody down who is there: pauses, partitions, and nodes that hear nobody or that nobody hears.
+//! Faults that must not mark healthy nodes down: pauses, partitions, packet loss and one-way links.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ fn a_partition_heals() {
         let took = net.run_until("healed", secs(30), Net::all_see_all);
         assert!(took < secs(15), "seed {}: {took:?}", net.seed);
         net.run(secs(60));
-        // No side takes down a node of its own.
+        // No node marks a node on its own side of the partition down.
         let downs = net.false_downs(healed_at, &[], &[]);
         let same_side = |by: usize, of: NodeId| (by < 2) == (of.0 < 2);
         assert!(
@@ -92,7 +92,7 @@ fn a_node_cut_off_alone_takes_nobody_down_when_it_returns() {
     }
 }
 
-/// Too short for anybody to give it up, long enough to suspect the others.
+/// The outage is long enough for node 0 to suspect its peers, but too short for node 0 to be declared down.
 #[test]
 fn a_moment_of_deafness_takes_nobody_down() {
     for mut net in clusters_of_five() {
@@ -106,7 +106,7 @@ fn a_moment_of_deafness_takes_nobody_down() {
     }
 }
 
-/// A node that was cut off starts over when it hears again, and so may all that are left. Nobody may be forgotten.
+/// Isolated nodes reset their state when they rejoin. Even if all survivors do so, they must not forget the dead node.
 #[test]
 fn a_node_that_dies_while_all_are_cut_off_is_down_to_all() {
     for seed in 0..60 {
@@ -136,7 +136,7 @@ fn a_deaf_node_takes_nobody_down() {
             let among_the_rest = sight.by != 0 && sight.of != NodeId(0);
             sight.at > since.after(secs(1)) && among_the_rest && sight.liveness != Liveness::Alive
         });
-        // A probe that was under way may still have been taken for answered by a word from others.
+        // The first second is exempt: a probe in flight at the cut may still lead to a gossiped suspicion.
         assert_eq!(suspected, None, "what it suspects it keeps to itself");
         net.heal();
         net.run_until("healed", secs(20), Net::all_see_all);
@@ -145,7 +145,7 @@ fn a_deaf_node_takes_nobody_down() {
     }
 }
 
-/// A firewall that lets only TCP through: datagrams are lost both ways, calls are not.
+/// Simulates a firewall that allows only TCP.
 #[test]
 fn calls_take_the_place_of_datagrams() {
     for mut net in clusters_of_five() {
@@ -195,7 +195,7 @@ fn a_cluster_without_datagrams_forms_and_heals() {
     }
 }
 
-/// As on Debian, where a machine finds 127.0.1.1 under its own name.
+/// On Debian, a host resolves its own name to 127.0.1.1.
 #[test]
 fn what_a_node_takes_for_its_own_address_misleads_nobody() {
     for seed in SEEDS {

@@ -1,10 +1,10 @@
-//! Whatever arrives.
+//! Property tests with arbitrary input.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// Any message that could be written, from anybody, about anybody.
+/// Generates well-formed messages with arbitrary senders and claims.
 fn any_message() -> impl Strategy<Value = Bytes> {
     let any_id = || {
         (0u16..7, 0u64..8, 0u32..3, 0u16..2).prop_map(|(node, incarnation, renewals, port)| {
@@ -69,8 +69,7 @@ fn any_message() -> impl Strategy<Value = Bytes> {
 }
 
 proptest! {
-    /// Whatever members say, the machine stays sound: it speaks to members only, in messages that fit and
-    /// can be read, and keeps exactly one row for each node.
+    /// For any input, the machine sends only valid messages that fit, only to members, and keeps one row per node.
     #[test]
     fn no_message_breaks_it(messages in prop::collection::vec((any_message(), 0u64..900), 1..60)) {
         let mut swim = swim();

@@ -1,4 +1,4 @@
-//! The exchange of everything.
+//! Tests of the full state exchange.
 
 use super::*;
 use crate::protocol::Writer;
@@ -12,19 +12,19 @@ fn a_call_brings_nobody_back() {
     let body = Bytes::from(tell);
     swim.handle(at(2), Input::Asked { ticket: 1, body });
     assert_eq!(swim.me().renewals, 0);
-    // A datagram does.
+    // The same claim in a datagram triggers a rejoin.
     let given_up = Member::down(swim.me());
     let gossip = message(id(1, 1), swim.me(), Message::Gossip, &[given_up]);
     swim.handle(at(2), Input::Message(gossip));
     assert_eq!(swim.me().renewals, 1);
 }
 
-/// The next exchange that a membership begins: with whom, when, and what it sends.
+/// Runs until the next exchange starts, and returns its time, peer and body.
 fn next_exchange(swim: &mut Swim, from: Instant) -> (Instant, NodeId, Bytes) {
     let mut now = from;
     while now.since(from) < Duration::from_secs(60) {
         for output in drain(swim) {
-            // Messages without an answer go by calls too.
+            // Skip SWIM messages sent over TCP (kind 5).
             if let Output::Exchange { with, body } = output
                 && body.first() != Some(&5)
             {
@@ -55,7 +55,7 @@ fn an_exchange_tells_both_what_the_other_knows() {
             _ => None,
         })
     };
-    // Whichever node was drawn, it is node 0 that answers here.
+    // Node 0 responds, whichever node was picked.
     let answer = answer_of(&mut one, ask);
     two.handle(now, Input::Exchanged { with, answer });
     assert!(
@@ -106,7 +106,7 @@ fn one_that_believes_all_others_to_be_down_asks_on() {
     assert_eq!(liveness(&swim, 1), Liveness::Down);
     let (at, with, _) = next_exchange(&mut swim, now);
     assert!(at.since(now) < Duration::from_secs(31));
-    // What the other knows is not added to what was concluded alone.
+    // An isolated node does not merge the peer's state.
     let mut known = vec![4, 0, 0, 0, 1];
     known.extend(Writer::encode(&Member::alive(id(2, 1))));
     let answer = Some(Bytes::from(known));

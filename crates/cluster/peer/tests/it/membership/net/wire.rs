@@ -1,4 +1,4 @@
-//! What happens on it: events in the order of their times, and what they make processes do.
+//! The simulation's event queue: delivers datagrams and calls, and wakes processes.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -11,18 +11,17 @@ use super::{Net, Process, Sight, State};
 
 /// Bytes that sealing adds to a message.
 const SEALED: u64 = 71;
-/// Datagrams that wait in the system for a process that does not run.
+/// The number of datagrams that the kernel buffers for a paused process.
 const SOCKET_QUEUE: usize = 256;
 /// 10.0.0.1.
 const FIRST_ADDRESS: u32 = 0x0A00_0001;
-/// How long a call waits for somebody who does not answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) enum Event {
     Wake(Process),
     Deliver(Process, Input),
-    /// A call without an answer is over.
+    /// A call times out.
     GiveUp(u64),
 }
 
@@ -174,7 +173,7 @@ impl Net {
     }
 }
 
-/// Where the process of this number is.
+/// Returns the simulated address of a process.
 pub(super) fn address(process: Process) -> SocketAddr {
     let number = u32::try_from(process).unwrap() + FIRST_ADDRESS;
     SocketAddr::from((number.to_be_bytes(), 7946))
