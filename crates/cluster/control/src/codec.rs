@@ -1,24 +1,23 @@
-//! Bytes of everything that control writes to its database and sends to other nodes.
+//! The encoding of everything that this crate stores in `control.db` or sends to other nodes.
 //!
-//! Integers, `bytes` and optional values are those of [`wire::codec`].
+//! Integers, `bytes` and optional values are encoded as in [`wire::codec`].
 //!
 //! | value | encoding |
 //! |---|---|
 //! | leader | term `u64`, node `u64` |
 //! | vote | leader, committed `u8` |
-//! | position | leader, index `u64` |
+//! | position (log id) | leader, index `u64` |
 //! | entry | position, kind `u8`; kind 0 blank; 1 command: proposal id 16 bytes, command `bytes`; 2 membership |
 //! | membership | count of voter sets `u8`, each: count `u16`, nodes `u64`; count of all nodes `u32`, nodes `u64` |
 //! | stored membership | position (optional), membership |
 //!
-//! On disk every value is followed by the CRC-32C of its bytes: see [`seal`].
+//! On disk, every value is followed by its CRC-32C; see [`seal`].
 
 mod raft;
 
 use bytes::Bytes;
 use wire::codec::{Coded, DecodeError, Fault, Format};
 
-/// The format above.
 #[derive(Debug)]
 pub(crate) struct Consensus;
 
@@ -29,24 +28,24 @@ impl Format for Consensus {
 pub(crate) type Reader<'a> = wire::codec::Reader<'a, Consensus>;
 pub(crate) type Writer = wire::codec::Writer<Consensus>;
 
-/// A value as it is stored.
+/// Encodes a value for storage, with a checksum.
 pub(crate) fn sealed(value: &impl Coded<Consensus>) -> Vec<u8> {
     seal(Writer::encode(value))
 }
 
-/// Reads what [`sealed`] wrote.
+/// Verifies and decodes the output of [`sealed`].
 pub(crate) fn unsealed<T: Coded<Consensus>>(bytes: Vec<u8>) -> Result<T, DecodeError> {
     Reader::shared(&unseal(bytes)?).last()
 }
 
-/// The bytes with their checksum behind, as stored.
+/// Appends the CRC-32C of `bytes`.
 pub(crate) fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
     let sum = crc32c::crc32c(&bytes);
     bytes.extend_from_slice(&sum.to_be_bytes());
     bytes
 }
 
-/// The bytes without their checksum, when it is right.
+/// Verifies and strips the trailing checksum.
 pub(crate) fn unseal(sealed: Vec<u8>) -> Result<Bytes, DecodeError> {
     let damaged = DecodeError {
         at: sealed.len(),

@@ -1,4 +1,4 @@
-//! What a node holds of the agreement: who it is, the engine once it is a member, the catalog.
+//! [`Control`]: a node's identity, its Raft instance, and its replica of the catalog.
 
 mod loaded;
 
@@ -27,62 +27,63 @@ use crate::writer::Writer;
 use crate::{Entropy, OpenError, Seams, Store, StoreError, Timings};
 use crate::{Status, controller};
 
-/// How long a node that closes waits for what is under way.
+/// The timeout for each phase of a graceful shutdown.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How many times as long as a leader may be deaf a node may be without one, and count as led. An election is over by then.
+/// A node counts as leaderless after this multiple of `Timings::deaf` without a leader, which is long enough for an
+/// election.
 const LEADERLESS: u32 = 3;
 
-/// A node's part in the agreement on the catalog. Clones are the same.
+/// A handle to this node's member of the Raft group that replicates the catalog. Clones share the state.
 ///
-/// A life goes [`Control::open`]; then, on a new data directory, [`Control::found`] or, after another
-/// node has taken [`Control::registration`], [`Control::joined`]; on one that is a member already
-/// [`Control::register`]; and [`Control::close`].
+/// After [`Control::open`], a node does one of three things:
+/// - it starts a new cluster with [`Control::found`];
+/// - it joins one, by sending [`Control::registration`] to a member and passing the outcome to [`Control::joined`];
+/// - if it is already a member, it calls [`Control::register`].
+///
+/// [`Control::close`] shuts it down.
 #[derive(Debug, Clone)]
 pub struct Control {
     pub(crate) inner: Arc<Inner>,
 }
 
-/// How control is opened.
 #[derive(Debug, Clone)]
 pub struct ControlOptions {
-    /// Where it keeps what must survive.
     pub store: Arc<dyn Store>,
-    /// How long things take.
     pub timings: Timings,
-    /// Entries of the log between two snapshots; the default when not given.
+    /// The number of log entries between snapshots, or `None` for the default.
     pub snapshot_after: Option<u64>,
 }
 
 pub(crate) struct Inner {
-    /// Among nodes in one place. See [`Inner::timings`].
+    /// The timings before scaling for network distance. See [`Inner::timings`].
     near: Timings,
     pub(crate) seams: Seams,
     pub(crate) scope: Scope,
-    /// This start.
+    /// The id of this process's boot.
     pub(crate) boot: BootId,
     pub(crate) views: Views,
     pub(crate) gate: Gate,
     pub(crate) engine: OnceLock<Running>,
     pub(crate) incoming: Mutex<Option<Incoming>>,
     pub(crate) duplicates: Duplicates,
-    /// When a leader last said that it hands over.
+    /// The time at which the last leadership transfer request arrived.
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
-    /// When this node last led a quorum, or heard a controller.
+    /// The last time that this node led a quorum or received a message from the leader.
     led: Mutex<tokio::time::Instant>,
     pub(crate) identity: Arc<Mutex<Identity>>,
     snapshot_after: Option<u64>,
     pub(crate) writer: Writer,
     pub(crate) log: LogStore,
-    /// The writer's.
+    /// Used only to close the store. The writer task owns it.
     store: Weak<dyn Store>,
-    /// Until the engine takes it.
+    /// The state machine, until Raft starts and takes it.
     machine: Mutex<Option<Machine>>,
-    /// One step of a node's life at a time.
+    /// Serializes founding, joining and registering.
     pub(crate) life: tokio::sync::Mutex<()>,
 }
 
-/// The engine of a member.
+/// The running Raft instance of a cluster member.
 #[derive(Clone)]
 pub(crate) struct Running {
     pub(crate) raft: Raft,
@@ -90,60 +91,58 @@ pub(crate) struct Running {
 }
 
 impl Control {
-    /// Opens what the store holds. A member takes part in the agreement from here on.
+    /// Loads the store, and starts Raft if this node is already a member.
     pub async fn open(options: ControlOptions, seams: Seams) -> Result<Self, OpenError> {
         let loaded = Self::load(options, &*seams.entropy).await?;
         loaded.start(seams).await
     }
 
-    /// Who this node is.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.inner.identity.lock().clone()
     }
 
-    /// This start of it.
+    /// Returns the id of this process's boot.
     #[must_use]
     pub fn boot(&self) -> BootId {
         self.inner.boot
     }
 
-    /// What this process says of itself to those it talks to.
+    /// Returns the identity that this process presents in handshakes.
     #[must_use]
     pub fn claim(&self) -> Claim {
         self.inner.identity.lock().claim(self.inner.boot)
     }
 
-    /// The newest catalog that this node has applied.
+    /// Returns the latest catalog that this node has applied. It may be stale; see [`Self::fresh`].
     #[must_use]
     pub fn view(&self) -> Arc<Catalog> {
         self.inner.views.catalog.borrow().clone()
     }
 
-    /// The same, and a notification of the next.
+    /// Subscribes to catalog changes.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<Catalog>> {
         self.inner.views.catalog.subscribe()
     }
 
-    /// What this node knows of the agreement.
+    /// Returns this node's Raft status.
     #[must_use]
     pub fn status(&self) -> Status {
         Status::of(&self.inner)
     }
 
-    /// Whether this node is the controller, or has heard one lately. Without one it learns nothing new, and nothing can be
-    /// agreed on from here.
+    /// Returns whether this node is the leader or has recently heard from one. Without a leader, the catalog may be
+    /// stale and proposals fail.
     #[must_use]
     pub fn is_led(&self) -> bool {
         self.inner.led.lock().elapsed() < self.inner.timings().deaf * LEADERLESS
     }
 
-    /// Takes no part any more and leaves everything on disk.
+    /// Shuts down Raft, and flushes and closes the store.
     ///
-    /// After 5 s it ends everything where it stands, as a loss of power would. What is given up then was
-    /// acknowledged to nobody: a write that is under way may yet reach the disk or not, and the position up
-    /// to which the log is agreed on may be an older one, which costs the next start one message.
+    /// After 5 s it aborts all tasks, which is as safe as a power failure: a pending write was never acknowledged, and
+    /// a stale commit index is corrected by the leader's next message.
     pub async fn close(&self) {
         if tokio::time::timeout(CLOSE_PATIENCE, self.end())
             .await
@@ -171,14 +170,14 @@ impl Control {
         }
     }
 
-    /// Ends everything where it stands, as a loss of power would.
+    /// Aborts all tasks, to simulate a power failure.
     #[cfg(any(test, feature = "testing"))]
     pub fn crash(&self) {
         self.inner.scope.end();
     }
 
-    /// What stops everything that this node does by itself for a while, as `SIGSTOP` does with a process.
-    /// A task that calls its methods meanwhile must be stopped by another one.
+    /// Returns a switch that freezes this node's tasks, like `SIGSTOP`. Tasks that call into this node are not
+    /// affected, and need their own [`Pause`](crate::testing::Pause).
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
     pub fn pause(&self) -> crate::testing::Pause {
@@ -212,23 +211,23 @@ impl Control {
 }
 
 impl Inner {
-    /// There is a controller just now.
+    /// Records that the cluster has a working leader now.
     pub(crate) fn note_led(&self) {
         *self.led.lock() = tokio::time::Instant::now();
     }
 
-    /// How long things take, as far apart as the nodes are.
+    /// Returns the timings, scaled for the measured round-trip times.
     pub(crate) fn timings(&self) -> Timings {
         self.near.at(self.scope.pace())
     }
 
-    /// How long an answer of this node is waited for that would have `near` to come from one in the same place.
+    /// Returns the timeout for a call to `node`: `near` plus two round trips.
     pub(crate) fn patience(&self, node: RaftId, near: Duration) -> Duration {
         let round_trip = self.seams.network.round_trip(node);
         near + round_trip.unwrap_or_default() * 2
     }
 
-    /// Takes the pace that suits the distances to the others.
+    /// Adapts the time scale to the longest round-trip times to voters and learners.
     pub(crate) fn keep_pace(&self, voters: &BTreeSet<RaftId>, learners: &BTreeSet<RaftId>) {
         let farthest = |nodes: &BTreeSet<RaftId>| {
             let round_trips = nodes.iter();
@@ -242,17 +241,17 @@ impl Inner {
         }
     }
 
-    /// Why nothing is written any more, if so.
+    /// Returns the error that stopped all writes to the store, if any.
     pub(crate) fn store_failure(&self) -> Option<StoreError> {
         self.writer.failure()
     }
 
-    /// Random bytes from the seam.
+    /// Returns random bytes from the injected [`Entropy`].
     pub(crate) fn draw<const N: usize>(&self) -> [u8; N] {
         draw(&*self.seams.entropy)
     }
 
-    /// Waits until the catalog of this node holds everything up to `index`.
+    /// Waits until this node has applied the log up to `index`. Returns `false` on timeout.
     pub(crate) async fn wait_applied(&self, index: u64, patience: Duration) -> bool {
         let mut applied = self.views.applied.subscribe();
         let arrival = applied.wait_for(|applied| applied.is_some_and(|applied| applied >= index));

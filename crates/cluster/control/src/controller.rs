@@ -1,5 +1,4 @@
-//! The control loop: on every node it watches whether the leader must fall silent, and on the
-//! controller it does what [`decide`] says.
+//! The controller loop. It runs on every node, and on the Raft leader it executes the actions that [`decide`] returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -18,20 +17,18 @@ use crate::network::INSTALL_PATIENCE;
 use crate::status::{heard, is_half_done, is_stable, quorum_heard};
 use crate::{Control, ProposeError};
 
-/// Everything that the loop wakes for.
 enum Event {
-    /// It is time to look again.
     Look,
-    /// The actions that were under way are done.
+    /// The running actions have all succeeded.
     Done,
-    /// One of them failed, and the rest was given up.
+    /// An action failed, and the remaining ones were skipped.
     Failed,
 }
 
-/// The longest that one change of the voters may take.
+/// The timeout for one action, such as a membership change.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Looks after the cluster until the node is gone.
+/// Runs until the [`Control`] is dropped or Raft stops.
 pub(crate) async fn run(inner: Weak<Inner>) {
     let mut memory = Memory::default();
     let mut work: Option<JoinHandle<bool>> = None;
@@ -44,7 +41,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             Event::Done => work = None,
             Event::Failed => {
                 work = None;
-                // What the engine refuses at once, it would refuse again at once, forever.
+                // Wait for the next tick, or an action that fails immediately would be retried in a busy loop.
                 continue;
             }
         }
@@ -52,7 +49,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             return;
         };
         inner.forget_stale_snapshot();
-        // A node that starts again without a majority knows what it had written down.
+        // Persist the commit index, so that a restart without a quorum still applies the committed entries.
         inner.log.flush_soon();
         let Some(facts) = inner.facts() else {
             return;
@@ -83,7 +80,7 @@ async fn next(work: &mut Option<JoinHandle<bool>>, look: Duration) -> Event {
 }
 
 impl Inner {
-    /// What is seen from here; nothing once the engine has stopped.
+    /// Collects the input for [`decide`]. Returns `None` once Raft has stopped.
     fn facts(&self) -> Option<Facts> {
         let running = self.engine.get()?;
         let metrics = running.raft.metrics().borrow_watched().clone();
@@ -124,19 +121,19 @@ impl Inner {
         facts.collect()
     }
 
-    /// Frees what came of a snapshot whose sender is gone.
+    /// Drops a partly received snapshot whose sender has stopped sending.
     fn forget_stale_snapshot(&self) {
         let patience = self.timings().call.saturating_mul(INSTALL_PATIENCE);
         Incoming::forget_stale(&mut self.incoming.lock(), self.seams.clock.now(), patience);
     }
 
-    /// Opens or closes the leader's gate at once, and gives back what takes time.
+    /// Applies `Silence` actions immediately, and returns the remaining, asynchronous ones.
     fn silence(&self, mut actions: Vec<Action>) -> Vec<Action> {
         actions.retain(|action| match action {
             Action::Silence(silent) => {
                 let before = self.gate.close(*silent);
                 match (before, *silent) {
-                    // Again and again, for as long as there is no majority.
+                    // Debug level, because this repeats for as long as there is no quorum.
                     (false, true) => tracing::debug!("this leader cannot lead and falls silent"),
                     (true, false) => tracing::debug!("this node's leader speaks again"),
                     _ => {}
@@ -158,8 +155,8 @@ fn matched(
         .collect()
 }
 
-/// Does these things one after the other, up to the first that fails: without a quorum each of the others
-/// would only take its time to fail. What is left is decided again at the next look. Whether all were done.
+/// Performs the actions in order, and returns whether all succeeded. Stops at the first failure, because without a
+/// quorum the rest would only time out too. A later tick decides them again.
 async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
     for action in actions {
         let Some(inner) = inner.upgrade() else {
@@ -199,7 +196,7 @@ async fn perform(inner: Arc<Inner>, running: &Running, action: Action) -> Result
                 fenced,
             };
             return match (Control { inner }).propose(command).await {
-                // It was decided on what has changed since; the others have not.
+                // This action was based on stale state, but the remaining actions are still valid.
                 Ok(_) | Err(ProposeError::Refused(_)) => Ok(()),
                 Err(error @ ProposeError::Unavailable(_)) => Err(error.to_string()),
             };
@@ -214,7 +211,7 @@ async fn perform(inner: Arc<Inner>, running: &Running, action: Action) -> Result
         }
         Action::Forget(nodes) => ChangeMembers::RemoveNodes(numbers(nodes)),
         Action::Vote(voters) => ChangeMembers::ReplaceAllVoters(numbers(voters)),
-        // A change of nothing: the engine goes on to the newer of the two sets.
+        // An empty change makes openraft leave the joint configuration.
         Action::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
     };
     let changed = running.raft.change_membership(changes, true).await;

@@ -1,17 +1,15 @@
-//! The rules of the controller, pure: what it sees goes in, what is to be done comes out.
+//! The controller's policy, as a pure function from cluster state to actions.
 //!
-//! - Every registered node follows the log; raft nodes of removed nodes and replaced disks do not.
-//! - One, three or five nodes vote, as many as are fit. One that is removed, drained or down leaves for
-//!   another that takes its place; without another only one that is removed, so that voters never dwindle
-//!   by themselves, and what drains keeps the vote that it can still cast.
-//! - A node that membership says is down is fenced after a while, and freed when it is back.
-//! - Leadership goes to the highest live voter, quietly: caught up, steady for 30 s, once a minute. Where
-//!   one node votes alone, the vote goes to the higher one of two in the same way.
-//! - A leader that hears no quorum falls silent for a while, again and again, so that others can elect.
+//! - Every registered node is at least a Raft learner. Removed nodes and replaced disks leave the group.
+//! - There are one, three or five voters, depending on the number of healthy nodes. A voter that is removed, draining
+//!   or down is replaced by a learner. Without a spare learner, only a removal shrinks the voter set.
+//! - A node that gossip reports as down is fenced after a delay, and unfenced when it is back.
+//! - Leadership moves to the live voter with the highest id once that voter has been caught up for 30 s, at most once a
+//!   minute. In a two-node cluster, the single vote moves in the same way.
+//! - A leader without a quorum periodically stops sending, so that its followers can elect another leader.
 //!
-//! One change of the voters at a time, and none unless a majority of the old and of the new set answers, of
-//! the new one even if one more is lost.
-//! What an earlier leader left half done is finished first.
+//! Voters change through joint consensus, one change at a time. A change requires a responsive majority of the old set,
+//! and of the new set even after one more failure. A joint configuration left by an earlier leader is completed first.
 
 mod look;
 mod voters;
@@ -26,112 +24,104 @@ use model::{Incarnation, Instant, NodeId};
 use crate::decide::look::Look;
 use crate::{Liveliness, Timings};
 
-/// How many entries a node may lack and still count as caught up.
+/// The number of entries by which a node may lag and still count as caught up.
 pub(crate) const LAG_MAX: u64 = 512;
 
-/// What the controller, or a node that is not, sees.
+/// The input to [`decide`]: the cluster state as one node sees it.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
-    /// When it is seen.
     pub now: Instant,
-    /// By whom.
     pub me: RaftId,
-    /// Only of the leader.
+    /// `Some` only on the leader.
     pub leading: Option<Leading>,
-    /// The registered nodes.
+    /// The nodes registered in the catalog.
     pub nodes: Vec<NodeFacts>,
-    /// What membership believes.
+    /// Each node's liveness according to gossip.
     pub members: BTreeMap<NodeId, Liveliness>,
-    /// Who votes; in a change of them, who did or will.
+    /// The voters. In a joint configuration, the union of the old and new sets.
     pub voters: BTreeSet<RaftId>,
-    /// The nodes that follow the log without a vote.
     pub learners: BTreeSet<RaftId>,
-    /// The last change of these is agreed on, and nothing is half done.
+    /// True if the Raft configuration is committed and not joint.
     pub stable: bool,
-    /// The first half of a change is agreed on, and the leader that began it may be gone.
+    /// True if a joint configuration is committed. The leader that started the change may be gone.
     pub half_done: bool,
-    /// When this node last heard a leader say that it hands over.
+    /// The time at which this node last received a leadership transfer request.
     pub transfer_seen: Option<Instant>,
 }
 
-/// What only a leader knows.
+/// The replication state that only the leader has.
 #[derive(Debug, Clone, Default)]
 pub struct Leading {
-    /// The term that it leads in.
     pub term: u64,
-    /// How long ago a quorum was heard; never in this term, if none.
+    /// The time since a quorum last acknowledged this leader; `None` if none has in this term.
     pub quorum_heard: Option<Duration>,
-    /// Position of the last entry.
+    /// The index of the last log entry.
     pub last: u64,
-    /// How much of the log the others are known to have.
+    /// Each node's match index.
     pub matched: BTreeMap<RaftId, u64>,
-    /// How long ago each of the others answered.
+    /// The time since each node last responded.
     pub heard: BTreeMap<RaftId, Duration>,
 }
 
-/// A registered node.
+/// The catalog's record of a node.
 #[derive(Debug, Clone)]
 pub struct NodeFacts {
-    /// Which.
     pub id: NodeId,
-    /// As which it votes.
     pub raft_id: RaftId,
-    /// Its present start.
+    /// The incarnation of the node's latest registered boot.
     pub incarnation: Incarnation,
-    /// What breaks together.
+    /// The node's failure domain.
     pub rack: Option<String>,
-    /// What it may hold.
     pub state: NodeState,
-    /// Whether the catalog says that it is down.
+    /// True if the catalog marks the node as down.
     pub fenced: bool,
-    /// Its disk was given up, and the next one has not come.
+    /// True if the node's disk was declared lost and no replacement has registered yet.
     pub awaits_disk: bool,
 }
 
-/// What is to be done.
+/// An action for the controller to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Let this node's leader speak to nobody, or to everybody again. Always the first action.
+    /// Stop (`true`) or resume sending as the leader. Always the first action.
     Silence(bool),
-    /// Say in the catalog that a node is down, or up again.
+    /// Mark a node as down (`fenced`) or up in the catalog.
     Fence {
-        /// Which.
         id: NodeId,
-        /// The start that was seen.
+        /// The incarnation that the decision is based on. The catalog rejects the command if the node has restarted
+        /// since.
         incarnation: Incarnation,
-        /// Down, or up again.
         fenced: bool,
     },
-    /// Let these follow the log.
+    /// Add these nodes as learners.
     Follow(BTreeSet<RaftId>),
-    /// These no longer follow.
+    /// Remove these learners.
     Forget(BTreeSet<RaftId>),
-    /// Exactly these vote.
+    /// Replace the voters with this set.
     Vote(BTreeSet<RaftId>),
-    /// Finish the change of voters that was begun.
+    /// Complete a change that stopped in the joint configuration.
     Finish,
-    /// Hand leadership over.
+    /// Transfer leadership to this voter.
     Transfer(RaftId),
 }
 
-/// What is remembered from one look to the next.
+/// The state that [`decide`] keeps between ticks.
 #[derive(Debug, Default)]
 pub struct Memory {
-    /// The term that this node leads in, and since when.
+    /// The term in which this node leads, and the time at which it became leader.
     led: Option<(u64, Instant)>,
-    /// Leadership was to be handed over in this term.
+    /// The time at which a leadership transfer was started in this term.
     handing_over: Option<Instant>,
-    /// The last transfer that is known of.
+    /// The time of the last known leadership transfer by any node.
     last_transfer: Option<Instant>,
-    /// When each start of a node was first seen in the catalog, by this leader.
+    /// Each node's incarnation, and the time at which this leader first saw it.
     seen: BTreeMap<NodeId, (Incarnation, Instant)>,
-    /// When this leader first saw each fence that still stands.
+    /// The time at which this leader first saw each current fence.
     fenced: BTreeMap<NodeId, Instant>,
-    /// Since when each node has been alive and caught up.
+    /// The time since which each node has been alive and caught up.
     steady: BTreeMap<RaftId, Instant>,
 }
 
-/// What is to be done now. `busy` while earlier actions are under way.
+/// Returns the actions to perform now. Set `busy` while earlier actions are still running.
 pub fn decide(memory: &mut Memory, timings: &Timings, facts: &Facts, busy: bool) -> Vec<Action> {
     memory.note(timings, facts);
     let Some(leading) = &facts.leading else {
@@ -156,7 +146,7 @@ pub fn decide(memory: &mut Memory, timings: &Timings, facts: &Facts, busy: bool)
         actions.push(change);
     } else if let Some(step) = look.hand_over() {
         memory.last_transfer = Some(facts.now);
-        // From here on the engine takes no commands. A vote that is given away holds up nothing.
+        // openraft rejects proposals once a transfer has started. Moving the single vote does not block them.
         memory.handing_over = matches!(step, Action::Transfer(_)).then_some(facts.now);
         actions.push(step);
     }

@@ -1,10 +1,9 @@
-//! Whether a process that speaks for a node is the one that the cluster means by it.
+//! Detects a second process that runs on a copy of a live node's data directory.
 //!
-//! A copy of a live voter's directory knows the registered start just as the node itself does when it
-//! starts again, so no claim tells the two apart; and the engine runs before a start is registered, for
-//! a cluster that starts again as a whole could register nobody otherwise. What tells them apart is
-//! whether the registered start still answers where it was registered. It is asked only while a process
-//! of another start speaks, which is for the moment between a start and its registration.
+//! Such a process presents the same history as the node would after a restart. Raft cannot wait for it to register,
+//! because a cluster that restarts as a whole needs Raft in order to register anyone. So when a Raft message comes from
+//! an unregistered boot, the receiver checks whether the registered boot still responds at its address. Normally that
+//! happens only briefly, between a restart and its registration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,16 +19,16 @@ use crate::BoxFuture;
 use crate::control::Inner;
 use crate::rpc::{Request, Response};
 
-/// How long the registered start has to answer, if it is near. Less than a candidate waits for a vote.
+/// The base timeout for the registered boot to respond. Shorter than a candidate's vote timeout.
 const WHO_PATIENCE: Duration = Duration::from_millis(300);
-/// How long an answer, or none, counts. More than an election takes, so that who was let in can win.
+/// The time for which a check's result is cached. Longer than an election, so that an accepted candidate can win.
 const OUTCOME_LASTS: Duration = Duration::from_secs(2);
 
-/// What was found out lately. One inquiry for each node at most, and only for those of the catalog.
+/// The latest check for each node. Bounded, because only nodes in the catalog are checked.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates(Mutex<BTreeMap<RaftId, Inquiry>>);
 
-/// Whether the registered start of a node runs beside another one.
+/// A pending or cached check of whether the `registered` boot is still running.
 #[derive(Debug)]
 struct Inquiry {
     speaker: BootId,
@@ -39,8 +38,8 @@ struct Inquiry {
 }
 
 impl Inner {
-    /// Whether the start `speaker` of a node takes part beside the one that is registered, as far as can
-    /// be seen from here. Takes [`WHO_PATIENCE`] at most, and no time for the registered start itself.
+    /// Returns whether `speaker` is an unregistered boot of `node` while the registered boot still runs. Returns
+    /// immediately for the registered boot, and otherwise within [`WHO_PATIENCE`] plus two round trips.
     pub(crate) async fn is_duplicate(self: &Arc<Self>, node: RaftId, speaker: BootId) -> bool {
         let registered = {
             let catalog = self.views.catalog.borrow();
@@ -56,7 +55,7 @@ impl Inner {
         }
     }
 
-    /// The inquiry that is under way or has just ended, or a new one.
+    /// Returns the pending or cached check, or starts one.
     fn inquire(
         self: &Arc<Self>,
         node: RaftId,
@@ -83,8 +82,8 @@ impl Inner {
         outcome
     }
 
-    /// Asks in a task of its own: the caller may give up before it is there, and comes
-    /// back for it.
+    /// Checks whether the `registered` boot responds. Spawned, so that a caller that times out finds the result on its
+    /// retry.
     fn runs(
         self: &Arc<Self>,
         node: RaftId,
@@ -96,7 +95,7 @@ impl Inner {
             let answer = inner.ask(node, &Request::Who, patience).await;
             matches!(answer, Ok(Response::ItIs(boot)) if boot == registered)
         });
-        // It is lost only with this node itself, which says yes to nobody any more.
+        // The task is cancelled only when this node shuts down, and rejecting is then safe.
         let outcome = async move { asking.await.unwrap_or(true) };
         outcome.boxed().shared()
     }

@@ -1,4 +1,7 @@
-//! The consensus engine, fixed to our types. One configuration for product and simulation.
+//! The type parameters and configuration of openraft, shared by production and simulation.
+//!
+//! Elections use Pre-Vote (Ongaro's dissertation, 2014, section 9.6), so that a node that returns from a partition does
+//! not depose a healthy leader.
 
 use std::fmt;
 
@@ -12,8 +15,8 @@ use crate::runtime::Runtime;
 use crate::{OpenError, Timings};
 
 openraft::declare_raft_types!(
-    /// The engine's types. Positions in the log are (term, leader, index): two nodes may win one term,
-    /// one after the other, and are told apart by their ids.
+    /// A log id is (term, leader, index). openraft lets two nodes win the same term one after the other, and orders
+    /// them by node id.
     pub(crate) Engine:
         D = Proposal,
         R = Answer,
@@ -33,12 +36,12 @@ pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Emp
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, EmptyNode>;
 pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, EmptyNode, Bytes>;
 
-/// A command on its way into the log. Proposed again under the same id, it takes effect once.
+/// A catalog command in the Raft log. Retries with the same id take effect only once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Proposal {
-    /// Random; tells one proposal from another.
+    /// A random id for deduplication.
     pub(crate) id: [u8; 16],
-    /// What [`catalog::Command::encode`] gave.
+    /// The output of [`catalog::Command::encode`].
     pub(crate) command: Bytes,
 }
 
@@ -48,17 +51,14 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What came of an entry; none of those that carry no command.
+/// The result of applying an entry; `None` for blank and membership entries.
 pub(crate) type Answer = Option<Result<Outcome, Refusal>>;
 
-/// Entries between two snapshots.
 const ENTRIES_PER_SNAPSHOT: u64 = 4096;
-/// Entries that are kept although a snapshot holds them, for nodes that are a little behind.
+/// The entries retained after a snapshot, so that a slightly lagging node does not need the snapshot.
 const ENTRIES_KEPT: u64 = 1024;
-/// Most entries sent to another node at once.
 const ENTRIES_PER_APPEND: u64 = 128;
 
-/// The engine's settings for these timings.
 pub(crate) fn config(timings: &Timings, snapshot_after: Option<u64>) -> Result<Config, OpenError> {
     let millis =
         |duration: std::time::Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -75,7 +75,7 @@ pub(crate) fn config(timings: &Timings, snapshot_after: Option<u64>) -> Result<C
         replication_lag_threshold: per_snapshot.saturating_mul(2),
         removed_leader_step_down: StepDownPolicy::After(millis(timings.heartbeat)),
         enable_pre_vote: Some(true),
-        // A leader that restarts asks for votes like anybody else: it may have been replaced.
+        // A restarted leader must be elected again, because it may have been replaced.
         enable_leader_restore: Some(false),
         backoff: "100ms 200ms ...1000ms".to_owned(),
         ..Config::default()

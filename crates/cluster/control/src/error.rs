@@ -1,4 +1,4 @@
-//! What can go wrong, and whose fault it is.
+//! The errors of [`Control`](crate::Control).
 
 use catalog::Refusal;
 use model::NodeId;
@@ -6,53 +6,47 @@ use thiserror::Error;
 
 use crate::StoreError;
 
-/// Control could not be opened.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The database cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The consensus engine could not start on what the database holds.
     #[error("the log of the cluster cannot be used: {0}")]
     Engine(String),
 }
 
-/// A step in a node's life could not be taken.
+/// A failure to found a cluster, join one, or register a boot.
 #[derive(Debug, Error)]
 pub enum ControlError {
-    /// The cluster, or the node, has been made already.
     #[error("this data directory already belongs to a node of a cluster")]
     AlreadyMember,
-    /// The node has joined no cluster yet.
     #[error("this node has not joined a cluster yet")]
     NotMember,
-    /// The cluster has given up on this data directory, or it is of another cluster.
+    /// The cluster has replaced this data directory, or the directory belongs to another cluster.
     #[error(
         "the cluster has given up on this data directory of node {0}; empty it and start again with --id {arg}",
         arg = .0.argument()
     )]
     Abandoned(NodeId),
-    /// The cluster does not take the command.
+    /// The catalog rejected the command.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// No answer within the deadline.
+    /// The cluster did not respond before the deadline.
     #[error("{0}")]
     Unavailable(String),
     /// The database failed. The node must stop.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The consensus engine could not start on what the database holds.
     #[error("the log of the cluster cannot be used: {0}")]
     Engine(String),
 }
 
-/// A command was not agreed on, or a fresh view not had.
+/// The failure of a proposal or of a linearizable read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// The catalog does not take it. Nothing has changed.
+    /// The command was rejected and had no effect.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Nobody could say within the deadline; a command may yet take effect.
+    /// No result arrived before the deadline. A proposed command may still take effect.
     #[error("{0}")]
     Unavailable(String),
 }

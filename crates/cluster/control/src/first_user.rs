@@ -19,7 +19,7 @@ impl Control {
             return false;
         }
         let (me, timeout) = (self.identity().node(), self.inner.timings().call);
-        // A node that joined meanwhile is not in this catalog, and most likely has its first disk.
+        // A node that joined while this one was down is not in this catalog, and most likely has its first disk.
         let raft_id = |id| {
             catalog
                 .node(id)
@@ -37,7 +37,7 @@ impl Control {
 }
 
 impl Inner {
-    /// Answers [`Request::Users`].
+    /// Handles [`Request::Users`].
     pub(crate) fn users(&self) -> Response {
         let catalog = self.views.catalog.borrow().clone();
         let has_users = catalog.users().next().is_some();

@@ -1,4 +1,4 @@
-//! Leaving in good order: another voter becomes the controller before this one stops.
+//! Transfers leadership before a graceful shutdown.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use crate::control::Running;
 use crate::decide::LAG_MAX;
 use crate::status::{Metrics, answering};
 
-/// Between two looks at whether another one leads.
+/// The interval for polling whether this node has stepped down.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 impl Control {
-    /// When this node is the controller, hands that over to the voter that has the most of the log of those
-    /// that answer, and returns once this node no longer leads, or after `patience`, which is longer where the others are far away. One that votes alone
-    /// gives its vote to such a follower, so that the others go on without it. Without another that is
-    /// alive nothing happens.
+    /// Transfers leadership to the most up-to-date responsive voter, and waits until this node has stepped down.
+    ///
+    /// A sole voter moves its vote to a learner instead, so that the cluster stays available. Does nothing if this node
+    /// is not the leader or has no live successor. `timeout` is scaled up for distant nodes.
     pub async fn hand_over(&self, patience: Duration) {
         let Some(running) = self.inner.engine.get() else {
             return;
@@ -47,8 +47,8 @@ impl Control {
         }
     }
 
-    /// The best of those that could lead instead; nobody when this node does not. A node that answers goes before
-    /// one that has more, for membership sees some that cannot be told anything, and overlooks some that can.
+    /// Picks the successor, or `None` if this node is not the leader. Responsiveness ranks above log length, because
+    /// gossip can be wrong about which nodes the leader reaches.
     fn heir(&self, metrics: &Metrics) -> Option<RaftId> {
         if !metrics.state.is_leader() {
             return None;
@@ -69,15 +69,15 @@ impl Control {
             (answering.contains(&id), has, id)
         });
         let heirs = rated.filter(|(answers, has, id)| match &takes_vote {
-            // While the vote moves both are needed, and it does not come back from one that hears nothing.
+            // Moving the vote needs both nodes and cannot be undone, so the successor must be responsive.
             Some(takes_vote) => *answers && takes_vote(*id, *has),
             None => voters.voter_ids().any(|it| it == id.0) && (*answers || is_seen(*id)),
         });
         heirs.max().map(|(_, _, id)| id)
     }
 
-    /// Tells of a follower whether it may have the only vote: it must be in full use, and lack little, for
-    /// from then on nothing is agreed on before it has everything.
+    /// Returns a predicate for learners that may become the sole voter. The learner must be active and nearly caught
+    /// up, because nothing commits until it has the whole log.
     fn may_vote(&self, last: Option<u64>) -> impl Fn(RaftId, Option<u64>) -> bool {
         let catalog = self.view();
         move |id, has| {
@@ -98,7 +98,7 @@ fn votes_alone(metrics: &Metrics) -> bool {
     voters.all(|voter| voter == metrics.id)
 }
 
-/// With the only vote goes leadership, as soon as the change is agreed on.
+/// Starts the transfer. With `with_vote`, replaces the sole voter, and leadership follows once that change commits.
 async fn hand_to(running: &Running, heir: RaftId, with_vote: bool) -> Result<(), String> {
     if !with_vote {
         let asked = running.raft.trigger().transfer_leader(heir.0).await;

@@ -1,4 +1,4 @@
-//! Answers to what the controls of other nodes ask.
+//! Handles Raft RPCs and forwarded requests from other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,11 @@ use crate::rpc::{Request, Response, SnapshotChunk};
 use crate::runtime::compute;
 use crate::{Control, Status, snapshot};
 
-/// How long the holder of an id has to show that it lives, if it is near.
+/// The base timeout for the current holder of a node id to show that it is alive.
 const WHO_PATIENCE: Duration = Duration::from_millis(500);
 
 impl Control {
-    /// Answers a request of another node's control. `from`, and that it is its start `boot` that asks,
-    /// must be proven, by the connection.
+    /// Handles a request from another node. The caller must have authenticated `from` and `boot`.
     pub async fn handle(&self, from: RaftId, boot: BootId, request: Bytes) -> Bytes {
         let response = match Request::decode(request) {
             Ok(request) => self.inner.answer(from, boot, request).await,
@@ -61,7 +60,8 @@ impl Inner {
             .await
     }
 
-    /// Why a vote cannot be that of the node that sends it, or must not be answered by this process.
+    /// Returns the reason to reject a Raft message: its vote is implausible, or the sender or this process is a
+    /// duplicate.
     async fn suspect(
         self: &Arc<Self>,
         running: &Running,
@@ -117,7 +117,7 @@ impl Inner {
     async fn take_chunk(&self, running: &Running, from: RaftId, chunk: SnapshotChunk) -> Response {
         let vote = running.raft.server_metrics().borrow_watched().vote;
         if chunk.vote < vote {
-            // Of a leader that was replaced, which learns it now and not after the last part.
+            // Tell a deposed leader now, not after the last chunk.
             return Response::SnapshotInstalled(vote);
         }
         self.note_led();
@@ -151,7 +151,7 @@ impl Inner {
     /// entries to be committed, even if their write is still queued.
     async fn wait_durable(&self, index: u64) -> Result<(), String> {
         let timeout = self.timings().call.saturating_mul(INSTALL_PATIENCE);
-        // Entries and snapshots are queued before they are applied, and the writer keeps their order.
+        // Entries and snapshots are queued for writing before they are applied, and the writer preserves their order.
         if !self.wait_applied(index, timeout).await {
             return Err(format!("entry {index} is not applied yet"));
         }
@@ -190,14 +190,14 @@ impl Inner {
         }
     }
 
-    /// Fills in what only the controller can know, or answers at once: when it does not know it now, or
-    /// when nobody must get this into the log.
+    /// Validates a proposal, and fills in the fields of a registration that only the leader can determine. Returns
+    /// `Err` with the response if the proposal must not enter the log.
     async fn complete(&self, running: &Running, proposal: Proposal) -> Result<Proposal, Response> {
         let Ok(command) = Command::decode(&proposal.command) else {
             return Err(Response::Failed("the command cannot be read".to_owned()));
         };
         if let Some(refusal) = self.objection(running, &command) {
-            // Of no position: a refusal waits for none.
+            // Index 0, because a refused proposal has no entry to wait for.
             return Err(Response::Proposed(0, Err(refusal)));
         }
         let Command::Register(mut registration) = command else {
@@ -212,9 +212,10 @@ impl Inner {
         })
     }
 
-    /// Whether the process that holds the wanted id, or the same disk, still runs. It is asked who it is: one that
-    /// answers is not replaced, whatever membership says. Of one that does not, membership knows in a moment whether it
-    /// has ended, and the new process asks again.
+    /// Returns whether the process that holds the requested id, or the same disk, is still running.
+    ///
+    /// A holder that responds is alive, whatever gossip says. For a silent holder, gossip decides. Until it has, this
+    /// returns an error and the new process retries.
     async fn holder_is_alive(
         &self,
         me: RaftId,
@@ -243,8 +244,7 @@ impl Inner {
         }
         let members = self.seams.liveness.members();
         let seen = members.iter().find(|(id, _)| *id == holder.id);
-        // Membership that has just begun has not met everybody: only what it says counts, or, where it
-        // says nothing, what the controller has made of that.
+        // Shortly after a start, gossip may not know the holder. In that case rely on its fence in the catalog.
         match seen {
             Some((_, is)) if !is.alive => Ok(false),
             None if holder.fenced => Ok(false),
@@ -255,7 +255,8 @@ impl Inner {
         }
     }
 
-    /// From where on a read sees everything, after a quorum has said that this node still leads.
+    /// Returns the index that a linearizable read must wait for, after a quorum has confirmed this leader
+    /// (`ReadIndex`).
     async fn confirm_lead(&self, running: &Running) -> Response {
         if leader_of(running) != Some(running.me) {
             return Response::NotLeader(leader_of(running));
@@ -274,7 +275,7 @@ impl Inner {
     }
 }
 
-/// Why nobody would send such a vote.
+/// Returns the reason why a correct node cannot have sent `vote`, if there is one.
 fn impossible(running: &Running, from: RaftId, vote: &Vote) -> Option<String> {
     let named = vote.leader_id.node_id;
     if named != from.0 {
@@ -286,7 +287,7 @@ fn impossible(running: &Running, from: RaftId, vote: &Vote) -> Option<String> {
         .then(|| format!("term {asked} is impossibly far ahead of {term}"))
 }
 
-/// Who leads, as far as this node knows.
+/// Returns the current leader, as far as this node knows.
 pub(crate) fn leader_of(running: &Running) -> Option<RaftId> {
     let metrics = running.raft.server_metrics();
     let leader = metrics.borrow_watched().current_leader;

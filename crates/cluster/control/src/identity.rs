@@ -1,4 +1,4 @@
-//! Who this node is, and which of its starts the cluster knows.
+//! A node's persistent identity and boot history.
 
 use catalog::{Claim, RaftId};
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId, limits};
@@ -6,45 +6,41 @@ use wire::codec::DecodeError;
 
 use crate::codec::{Consensus, Reader, Writer, seal, unseal};
 
-/// Who this node is. Kept in the database and written before anybody is told.
+/// A node's identity. Changes are persisted before they are visible to other nodes.
 ///
-/// Every start draws a new [`BootId`]. It is written as *tried* before the cluster is asked to register
-/// it, and becomes *confirmed* when the cluster has. Of two processes on copies of one directory, only
-/// the one whose past holds the start that the cluster has registered is let in.
+/// Every boot draws a new [`BootId`]. It is stored as *tried* before the cluster is asked to register it, and as
+/// *confirmed* afterwards. If two processes run on copies of one directory, the cluster admits only the one whose
+/// history contains the last registered boot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The data directory, from its making on.
+    /// The id of the data directory, assigned at its creation.
     pub storage: StorageId,
-    /// What it is a member of, once it has joined or founded a cluster.
+    /// Set once the node has founded or joined a cluster.
     pub member: Option<Member>,
-    /// The founding has begun and is to be finished.
+    /// True from the start of founding a cluster until it completes, so that it resumes after a crash.
     pub(crate) founding: bool,
-    /// The last start that the cluster is known to have registered.
+    /// The last boot that the cluster is known to have registered.
     pub confirmed: Option<Confirmed>,
-    /// Starts since then that the cluster was asked to register, the oldest first.
+    /// Later boots whose registration has an unknown outcome, oldest first.
     pub(crate) tried: Vec<BootId>,
 }
 
-/// A node's place in a cluster.
+/// A node's cluster and its Raft id there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member {
-    /// Which cluster.
     pub cluster: ClusterId,
-    /// How the consensus knows the node.
     pub raft_id: RaftId,
 }
 
-/// A start that the cluster has registered.
+/// A boot that the cluster has registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Confirmed {
-    /// The start.
     pub boot: BootId,
-    /// What number it was given.
     pub incarnation: Incarnation,
 }
 
 impl Identity {
-    /// That of a new data directory.
+    /// Creates the identity of a new data directory.
     pub(crate) const fn new(storage: StorageId) -> Self {
         Self {
             storage,
@@ -55,13 +51,13 @@ impl Identity {
         }
     }
 
-    /// Its id, once it has joined.
+    /// Returns the node id, once the node has joined.
     #[must_use]
     pub fn node(&self) -> Option<NodeId> {
         self.member.map(|member| member.raft_id.node())
     }
 
-    /// What the process of this start says of itself.
+    /// Returns the identity that the process of `boot` presents in handshakes.
     pub(crate) fn claim(&self, boot: BootId) -> Claim {
         Claim {
             cluster: self.member.map(|member| member.cluster),
@@ -75,7 +71,7 @@ impl Identity {
         }
     }
 
-    /// The starts before this one that the cluster may have registered.
+    /// Returns the earlier boots that the cluster may have registered.
     pub(crate) fn known_boots(&self, boot: BootId) -> Vec<BootId> {
         let tried = self.tried.iter().copied();
         let confirmed = self.confirmed.map(|confirmed| confirmed.boot);
@@ -83,8 +79,8 @@ impl Identity {
         known.filter(|known| *known != boot).collect()
     }
 
-    /// The cluster is about to be asked to register this start. Too many starts in a row without an
-    /// answer push out the oldest but the first, which are the least likely to have been registered.
+    /// Records that `boot` is about to be registered. If the list is full, evicts the second oldest entry, which is the
+    /// least likely to have been registered.
     pub(crate) fn try_boot(&mut self, boot: BootId) {
         let is_confirmed = self.confirmed.is_some_and(|known| known.boot == boot);
         if is_confirmed || self.tried.contains(&boot) {
@@ -96,14 +92,14 @@ impl Identity {
         self.tried.push(boot);
     }
 
-    /// The cluster has registered this start.
+    /// Records that the cluster has registered `boot`.
     pub(crate) fn confirm(&mut self, boot: BootId, incarnation: Incarnation) {
         self.confirmed = Some(Confirmed { boot, incarnation });
         self.tried.clear();
     }
 
-    /// The same node in its cluster as it is after a recovery, which may know it by any of these earlier
-    /// starts, the oldest first. Only the last of them find room.
+    /// Moves the identity to a recovered cluster, whose catalog may know the node by any of `starts` (oldest first).
+    /// Keeps as many of the newest as fit.
     pub(crate) fn moved_to(
         mut self,
         cluster: ClusterId,
@@ -125,8 +121,9 @@ impl Identity {
         self
     }
 
-    /// Its bytes on disk: version `u8` 1, storage id, member (optional: cluster id, raft id `u64`),
-    /// founding `u8`, confirmed start (optional: boot id, incarnation `u64`), count of tried starts `u16` and these; a checksum.
+    /// Encodes the identity for storage: version `u8` (1), storage id, optional member (cluster id, Raft id `u64`),
+    /// founding `u8`, optional confirmed boot (boot id, incarnation `u64`), the count of tried boots `u16`, their ids,
+    /// and a checksum.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut to = Writer::default();
         to.u8(VERSION)
@@ -139,7 +136,6 @@ impl Identity {
         seal(to.finish())
     }
 
-    /// Reads what `encode` wrote.
     pub(crate) fn decode(bytes: Vec<u8>) -> Result<Self, DecodeError> {
         let bytes = unseal(bytes)?;
         let mut from = Reader::new(&bytes).version(VERSION)?;
@@ -156,7 +152,7 @@ impl Identity {
 
 const VERSION: u8 = 1;
 
-/// With the confirmed one these are all that a registration may name.
+/// A registration may list `KNOWN_BOOTS_MAX` boots, and one of them is the confirmed boot.
 const TRIED_MAX: usize = limits::KNOWN_BOOTS_MAX - 1;
 
 wire::coded! { Consensus:

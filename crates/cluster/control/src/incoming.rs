@@ -1,4 +1,4 @@
-//! A snapshot that comes in parts.
+//! Reassembles a snapshot from the chunks of `InstallSnapshot` requests.
 
 use std::time::Duration;
 
@@ -8,30 +8,30 @@ use model::Instant;
 
 use crate::rpc::SnapshotChunk;
 
-/// The parts that are here. One snapshot at a time; another one takes its place.
+/// A partly received snapshot. A chunk of a different snapshot replaces it.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     from: RaftId,
-    /// The first part, without its bytes: what all parts must agree with.
+    /// The header that every chunk must match.
     first: SnapshotChunk,
     bytes: BytesMut,
-    /// When the last part came.
+    /// The arrival time of the last chunk.
     heard: Instant,
 }
 
-/// What one more part has led to.
+/// The state of the transfer after a chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// More is wanted, from this offset on.
+    /// The sender should continue at this offset.
     Next(u64),
-    /// All is here, and its checksum is right.
+    /// The snapshot is complete, and its checksum matches.
     Whole(Bytes),
-    /// All is here, and is not what was sent.
+    /// The snapshot is complete, but its checksum does not match.
     Damaged,
 }
 
 impl Incoming {
-    /// Takes a part. One that does not go on where the last ended is asked for again.
+    /// Appends a chunk. Ignores a chunk at the wrong offset, and returns the expected offset.
     pub(crate) fn take(
         held: &mut Option<Self>,
         now: Instant,
@@ -62,7 +62,7 @@ impl Incoming {
         }
     }
 
-    /// Lets go of the parts when none has come for so long that their sender must have given up.
+    /// Drops the partial snapshot if no chunk has arrived for `timeout`.
     pub(crate) fn forget_stale(held: &mut Option<Self>, now: Instant, patience: Duration) {
         let stale = held.take_if(|held| now.since(held.heard) >= patience);
         if let Some(stale) = stale {
@@ -71,7 +71,7 @@ impl Incoming {
         }
     }
 
-    /// Memory grows with what arrives, not with what is announced.
+    /// Starts with an empty buffer, so that the announced length alone allocates nothing.
     fn new(now: Instant, from: RaftId, chunk: &SnapshotChunk) -> Self {
         Self {
             from,
@@ -142,7 +142,7 @@ mod tests {
             Incoming::take(&mut held, Instant::ZERO, one, &chunk(0, 9)),
             Progress::Next(9)
         );
-        // Another leader's snapshot takes its place.
+        // A snapshot from another leader restarts the transfer.
         assert_eq!(
             Incoming::take(&mut held, Instant::ZERO, RaftId(2), &chunk(9, 2)),
             Progress::Next(0)
@@ -172,7 +172,7 @@ mod tests {
         assert!(held.is_some());
         Incoming::forget_stale(&mut held, after(50), patience);
         assert!(held.is_none());
-        // What comes afterwards is asked for from the beginning.
+        // A late chunk restarts the transfer at offset 0.
         let late = Incoming::take(&mut held, after(51), RaftId(1), &chunk(11, 3));
         assert_eq!(late, Progress::Next(0));
     }

@@ -1,41 +1,39 @@
-//! Letting in a node that asks to be registered.
+//! Handles the registration requests that other nodes send through this member.
 
 use catalog::{Claim, Command, Outcome, Refusal, Registration};
 use thiserror::Error;
 
 use crate::{Control, ProposeError};
 
-/// The caller, as its connection has proven it.
+/// The authenticated sender of a join request.
 #[derive(Debug)]
 pub struct Newcomer<'a> {
-    /// What the process says of itself.
     pub claim: &'a Claim,
-    /// Whether its certificate, if it needs one, names the node that it asks to be; any node, when it asks
-    /// for no certain id.
+    /// True if the sender's certificate is valid for the requested node id (for any id, if it requests none), or if no
+    /// certificate is required.
     pub is_named: bool,
 }
 
-/// What the catalog made of the registration, if it came to that.
+/// The catalog's verdict on a registration, or the reason why there is none.
 pub type Joined = Result<Result<Outcome, Refusal>, NotJoined>;
 
-/// The catalog was not asked, or did not answer.
+/// The reason why a registration got no verdict from the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NotJoined {
-    /// It may be asked again, here or elsewhere.
+    /// A transient failure. Retry on this or another node.
     #[error("{0}")]
     NotNow(String),
-    /// It would be the same again.
+    /// A permanent failure.
     #[error("{0}")]
     Never(String),
 }
 
 impl Control {
-    /// Registers a process that is not a member yet, or an earlier start of a member, with the cluster.
-    /// It can register only itself, and as no node that its certificate does not name.
+    /// Proposes the registration of a new node, or of a new boot of a member. A process may register only itself, and
+    /// only under an id that its certificate allows.
     ///
     /// # Errors
-    /// When the cluster was not asked, or nobody could say within the deadline. It may have been registered
-    /// nonetheless, and may ask again.
+    /// After [`NotJoined::NotNow`] the registration may still take effect. Retrying is safe.
     pub async fn handle_join(&self, who: &Newcomer<'_>, registration: Registration) -> Joined {
         check(who, &registration).map_err(NotJoined::Never)?;
         if !self.is_registered() {
@@ -49,8 +47,8 @@ impl Control {
         }
     }
 
-    /// Whether the catalog that is here holds this node. Before that it may be a founder, and any node that it
-    /// let in could be given its id.
+    /// Returns whether the local catalog contains this node. Until it does, this node may be a founder, and a joining
+    /// node could be assigned its id.
     fn is_registered(&self) -> bool {
         let identity = self.identity();
         let catalog = self.view();

@@ -1,14 +1,14 @@
-//! Agreement on the catalog: every node holds the same one, changed by the same commands in the same
-//! order. The only crate that knows which consensus engine does it.
+//! Replicates the catalog to every node with Raft (Ongaro and Ousterhout, 2014). This is the only crate that depends on
+//! openraft.
 //!
-//! A node that stands alone is a cluster of one and takes the same path as any other.
+//! A standalone node is a cluster of one and runs the same code.
 //!
-//! Where to start: [`Control`] is what a node holds; [`seams`] is what it takes from the world;
-//! `controller` is the loop that, on the controller, keeps voters, fences and leadership in order, after
-//! the pure rules in `decide`.
+//! Start with [`Control`], the node's handle. [`traits`] defines its dependencies. The Raft leader is also the
+//! cluster's *controller*: `controller` manages voters, fences and leadership according to the pure rules in
+//! [`decide`].
 //!
-//! **Invariant**: nothing here knows a socket, a wall clock or a random source but through [`seams`].
-//! With the store of [`testing`] there is no thread either, so that a simulator can run it from a seed.
+//! **Invariant**: sockets, the wall clock and randomness are reached only through [`traits`]. With the in-memory store
+//! of [`testing`] there are no threads either, so a simulator can replay a run from a seed.
 
 mod codec;
 mod control;

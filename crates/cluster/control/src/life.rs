@@ -1,4 +1,4 @@
-//! How a node enters a cluster: founding, joining, registering again.
+//! Founds a cluster, joins one, or registers a new boot of an existing member.
 
 use std::collections::BTreeSet;
 
@@ -8,21 +8,20 @@ use model::{ClusterId, NodeId, Site};
 use crate::identity::{Identity, Member};
 use crate::{Change, Control, ControlError, Key, StoreError};
 
-/// What a node tells of itself when it registers.
+/// The details that a node provides when it registers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Introduction {
-    /// The id it wants. One that has joined has its id, and wants another only by mistake.
+    /// The requested node id. A member keeps its id, so requesting another is an error.
     pub id: Option<NodeId>,
-    /// Where it may get an id when it wants none.
+    /// The site whose id range is used if `id` is `None`.
     pub site: Site,
-    /// Where it is.
     pub addresses: Addresses,
-    /// What breaks together.
+    /// The node's failure domain.
     pub rack: Option<String>,
 }
 
 impl Control {
-    /// Begins a cluster with this node as its first. The data directory must be new.
+    /// Creates a cluster with this node as its only member. The data directory must be new.
     pub async fn found(&self, introduction: &Introduction) -> Result<Outcome, ControlError> {
         let _life = self.inner.life.lock().await;
         let mut identity = self.identity();
@@ -41,16 +40,15 @@ impl Control {
         self.finish_founding(member, introduction).await
     }
 
-    /// Writes down that this start is about to be registered, and gives what it says of itself. What else
-    /// keeps the chain of starts may note it from here on: the next start knows of it.
+    /// Persists this boot as tried, and returns the claim. Other files may record the boot id only after this, so that
+    /// the next boot recognizes it.
     pub async fn begin(&self) -> Result<Claim, ControlError> {
         let _life = self.inner.life.lock().await;
         self.begin_boot().await?;
         Ok(self.claim())
     }
 
-    /// What this start must be registered with, for a node that asks another one to do it. It is written
-    /// down that the cluster was asked.
+    /// Persists this boot as tried, and returns the registration to send to a member.
     pub async fn registration(
         &self,
         introduction: &Introduction,
@@ -59,14 +57,13 @@ impl Control {
         self.prepare_registration(introduction).await
     }
 
-    /// The cluster has registered this start: `outcome` is what it answered. A new node becomes a member
-    /// and takes part from here on.
+    /// Persists the `outcome` of a successful registration. A new node becomes a member and starts Raft.
     pub async fn joined(&self, outcome: &Outcome) -> Result<(), ControlError> {
         let _life = self.inner.life.lock().await;
         self.confirm(outcome).await
     }
 
-    /// Registers this start of a member with its cluster. Goes on with a founding that was broken off.
+    /// Registers this boot of an existing member. Resumes an interrupted founding.
     pub async fn register(&self, introduction: &Introduction) -> Result<Outcome, ControlError> {
         let _life = self.inner.life.lock().await;
         let identity = self.identity();
@@ -77,7 +74,7 @@ impl Control {
         self.register_here(introduction).await
     }
 
-    /// Every step may have been taken before a crash.
+    /// Completes the founding. Each step is idempotent, because a crash may have interrupted an earlier attempt.
     async fn finish_founding(
         &self,
         member: Member,
@@ -138,8 +135,8 @@ impl Control {
         Ok(identity)
     }
 
-    /// Done before anybody is told that the node has started, so nothing is acknowledged by a start that
-    /// the directory does not know to be its last.
+    /// Persists the registered boot. This precedes serving, so the node never acknowledges anything under a boot that
+    /// its directory does not record.
     async fn confirm(&self, outcome: &Outcome) -> Result<(), ControlError> {
         let Outcome::Registered {
             cluster,

@@ -1,7 +1,6 @@
-//! The engine's log: all of it in memory, every change of it on disk before it counts.
+//! The Raft log and vote: cached in memory, and durable before they are acknowledged.
 //!
-//! The log is short, for a snapshot takes its place every few thousand commands, so reading never
-//! touches the disk.
+//! Snapshots keep the log at a few thousand entries, so reads never touch the disk.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -20,27 +19,27 @@ use crate::engine::{Engine, Entry, Position, Vote};
 use crate::writer::Writer;
 use crate::{Change, Key, Saved, StoreError};
 
-/// The engine's log and vote. Clones share everything.
+/// openraft's log storage. Clones share the state.
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
     held: Arc<Mutex<Held>>,
     writer: Writer,
 }
 
-/// What the store holds, or will when the writer is done.
+/// The in-memory state, which may be ahead of the disk.
 #[derive(Debug, Default)]
 struct Held {
     vote: Option<Vote>,
     committed: Option<Position>,
-    /// `committed` has changed since it was last handed to the writer. It goes with the next write, or a
-    /// moment later: a crash that loses it costs a look at the leader's, if there is one.
+    /// True if `committed` has not been submitted to the writer yet. It is written lazily, because after a crash the
+    /// leader supplies it again.
     committed_waits: bool,
     purged: Option<Position>,
     entries: BTreeMap<u64, Entry>,
 }
 
 impl LogStore {
-    /// The log as saved.
+    /// Restores the log from the store's contents.
     pub(crate) fn new(saved: &Saved, writer: Writer) -> Result<Self, StoreError> {
         let held = Held {
             vote: read(saved, Key::Vote)?,
@@ -56,7 +55,7 @@ impl LogStore {
         })
     }
 
-    /// Writes down what was left for later.
+    /// Persists the commit index if it is dirty.
     pub(crate) async fn flush(&self) -> Result<(), StoreError> {
         let changes = Vec::from_iter(self.held.lock().committed_change());
         if changes.is_empty() {
@@ -65,16 +64,16 @@ impl LogStore {
         self.writer.write(changes).await
     }
 
-    /// Writes down what was left for later, if there is anything, and does not wait for it.
+    /// Submits the commit index if it is dirty, without waiting for the write.
     pub(crate) fn flush_soon(&self) {
-        // Submitted under the lock, so that no newer position passes it on the way.
+        // Submit under the lock, so that an older index cannot overwrite a newer one.
         let mut held = self.held.lock();
         if let Some(change) = held.committed_change() {
             self.writer.submit(vec![change], Box::new(|_| {}));
         }
     }
 
-    /// Writes these changes, and what was left for later, and waits for the disk.
+    /// Persists `change`, together with a dirty commit index.
     async fn write(&self, change: Change) -> io::Result<()> {
         let mut changes = Vec::from_iter(self.held.lock().committed_change());
         changes.push(change);
@@ -93,7 +92,7 @@ impl Held {
             .then(|| Change::Put(Key::Committed, sealed(&self.committed)))
     }
 
-    /// A log without holes that begins right after what was purged.
+    /// Checks that the log has no gaps and starts right after the purged prefix.
     fn check(&self) -> Result<(), StoreError> {
         let first = self.entries.first_key_value().map(|(index, _)| *index);
         let last = self.entries.last_key_value().map(|(index, _)| *index);
@@ -163,7 +162,7 @@ impl RaftLogStorage<Engine> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        // Submitted under the lock, so that two appends cannot pass each other on the way.
+        // Submit under the lock, so that appends reach the writer in order.
         let mut held = self.held.lock();
         let mut changes = Vec::from_iter(held.committed_change());
         for entry in entries {
@@ -197,7 +196,7 @@ impl RaftLogStorage<Engine> for LogStore {
     }
 }
 
-/// The range, unless it is empty, which a map would panic at.
+/// Converts to inclusive bounds. Returns `None` for an empty range, on which `BTreeMap::range` may panic.
 fn proper(range: &impl RangeBounds<u64>) -> Option<(Bound<u64>, Bound<u64>)> {
     let first = match range.start_bound() {
         Bound::Included(first) => *first,

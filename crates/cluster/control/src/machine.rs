@@ -1,7 +1,6 @@
-//! The replicated state: the catalog, and the answers to the last commands.
+//! The Raft state machine: the catalog, and the results of recent proposals.
 //!
-//! It lives in memory. What survives a crash is the last snapshot and the log behind it; a start applies
-//! again what is known to be agreed on.
+//! The state lives in memory. A restart loads the last snapshot and replays the committed log entries after it.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +21,6 @@ use crate::runtime::{self, compute};
 use crate::writer::Writer;
 use crate::{Change, Key, Saved, StoreError, snapshot};
 
-/// The replicated state, as the engine drives it.
 #[derive(Debug)]
 pub(crate) struct Machine {
     catalog: Catalog,
@@ -34,7 +32,7 @@ pub(crate) struct Machine {
     writer: Writer,
 }
 
-/// Refuses a catalog that uses what this release does not know.
+/// Rejects a catalog version that this release does not support.
 fn check_version(version: u8) -> Result<(), StoreError> {
     match version <= NEWEST_VERSION {
         true => Ok(()),
@@ -42,16 +40,14 @@ fn check_version(version: u8) -> Result<(), StoreError> {
     }
 }
 
-/// The newest snapshot.
+/// The latest snapshot, shared with the snapshot builders.
 type Current = Arc<Mutex<Option<Snapshot>>>;
 
-/// Where the machine shows what it has applied. Both always hold the newest.
+/// The watch channels on which the state machine publishes its progress.
 #[derive(Debug, Clone)]
 pub(crate) struct Views {
-    /// The catalog, at each change of it.
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
-    /// The last position applied, and how the catalog stood at it; told after the catalog. Many wait for it,
-    /// and are woken in their order.
+    /// The last applied index, published after the catalog. Its many waiters are woken in a deterministic order.
     pub(crate) applied: runtime::watch::Sender<Option<u64>>,
 }
 
@@ -65,7 +61,7 @@ impl Default for Views {
 }
 
 impl Machine {
-    /// The state of the last snapshot.
+    /// Restores the state from the stored snapshot, if there is one.
     pub(crate) fn new(saved: &Saved, views: Views, writer: Writer) -> Result<Self, StoreError> {
         let mut machine = Self {
             catalog: Catalog::default(),
@@ -108,8 +104,8 @@ impl Machine {
         Ok(answer)
     }
 
-    /// A later release may write commands that this one cannot read, or that mean something else to it. Going on would make
-    /// this node's catalog another one.
+    /// Applies a command once. Fails on a command from a later release, because skipping it would make this replica
+    /// diverge.
     fn apply_proposal(&mut self, proposal: &Proposal) -> io::Result<Result<Outcome, Refusal>> {
         if let Some(answer) = self.recent.answer(&proposal.id, &self.catalog) {
             return Ok(answer);
@@ -151,7 +147,7 @@ impl RaftStateMachine<Engine> for Machine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    /// A caller gets its answer when the catalog that holds it can be seen.
+    /// Publishes the new catalog before responding, so that a proposer can read its own write.
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Engine>>> + Unpin + OptionalSend,
@@ -187,7 +183,7 @@ impl RaftStateMachine<Engine> for Machine {
             meta: meta.clone(),
             snapshot: contents,
         };
-        // Queued before it is shown as applied; `Inner::wait_durable` relies on that order.
+        // Queue the write before publishing the applied index; `Inner::wait_durable` relies on that order.
         let written = save(snapshot, &self.current, &self.writer);
         self.restore(meta, catalog, recent);
         written.await
@@ -198,7 +194,7 @@ impl RaftStateMachine<Engine> for Machine {
     }
 }
 
-/// A copy of the state at one position, on its way to disk.
+/// A copy of the state from which a snapshot is built.
 #[derive(Debug)]
 pub(crate) struct Builder {
     catalog: Catalog,
@@ -228,7 +224,7 @@ fn save(
     writer: &Writer,
 ) -> impl Future<Output = io::Result<()>> + use<> {
     let bytes = compute(|| snapshot::encode(&snapshot));
-    // Compared and queued under one lock: an older snapshot that overtook a newer one would end before the log begins.
+    // Compare and queue under one lock. An older snapshot that overwrote a newer one would leave a gap before the log.
     let mut current = current.lock();
     let is_newer = |held: &Snapshot| held.meta.last_log_id > snapshot.meta.last_log_id;
     let written = (!current.as_ref().is_some_and(is_newer)).then(|| {

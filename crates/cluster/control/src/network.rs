@@ -1,7 +1,7 @@
-//! The engine's way to other nodes, over the seam [`Network`].
+//! The client side of the Raft RPCs, on top of the [`Network`] trait.
 //!
-//! All that a leader sends passes a gate. A leader that hears no quorum closes it for a while: its signs
-//! of life would otherwise keep the others from electing, although it can lead nobody.
+//! Replication passes through a gate that a leader without a quorum closes periodically. Otherwise a leader that can
+//! send but not receive would suppress elections with its heartbeats.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,12 +30,12 @@ use crate::rpc::{Request, Response, SnapshotChunk};
 use crate::runtime::Scope;
 use crate::{Network, NetworkError, Timings};
 
-/// Whether the leader of this node may speak.
+/// A switch that stops this node from sending heartbeats, entries and snapshots.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Gate(Arc<AtomicBool>);
 
 impl Gate {
-    /// Lets nothing more out, or everything again; says how it was before.
+    /// Closes or opens the gate, and returns whether it was closed before.
     pub(crate) fn close(&self, closed: bool) -> bool {
         self.0.swap(closed, Ordering::Relaxed)
     }
@@ -45,29 +45,29 @@ impl Gate {
     }
 }
 
-/// How many times the wait for any other answer the largest snapshot may take to be installed.
+/// The timeout for installing the largest snapshot, as a multiple of the call timeout.
 pub(crate) const INSTALL_PATIENCE: u32 = 15;
 
-/// Makes the engine's way to each node.
+/// Creates openraft's client for each node.
 #[derive(Debug, Clone)]
 pub(crate) struct Ways {
     pub(crate) me: RaftId,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) gate: Gate,
-    /// Among nodes in one place.
+    /// The timings before scaling.
     pub(crate) timings: Timings,
-    /// Has the pace of this node.
+    /// Provides the current time scale.
     pub(crate) scope: Scope,
     pub(crate) roster: Roster,
 }
 
 impl Ways {
-    /// The longest wait for an answer to entries or to a part of a snapshot.
+    /// Returns the timeout for sending entries or a snapshot chunk.
     fn patience(&self) -> Duration {
         self.timings.at(self.scope.pace()).call
     }
 
-    /// How long the engine waits for an answer, and a little less.
+    /// Returns a timeout slightly below openraft's own timeout for the RPC.
     fn wait(&self, option: &RPCOption) -> Duration {
         self.scope.pace().patience(option.soft_ttl())
     }
@@ -92,17 +92,17 @@ impl RaftNetworkFactory<Engine> for Ways {
     }
 }
 
-/// The engine's way to one node.
+/// The Raft RPC client for one node.
 #[derive(Debug)]
 pub(crate) struct Way {
     to: RaftId,
     ways: Ways,
-    /// When it is for signs of life only.
+    /// `Some` if this client sends only heartbeats.
     signs: Option<Signs>,
 }
 
 impl Way {
-    /// Asks, and sorts what went wrong into the engine's kinds.
+    /// Sends a request, and maps failures to openraft's errors.
     async fn ask(
         &self,
         request: &Request,
@@ -138,8 +138,8 @@ impl Way {
         Ok(())
     }
 
-    /// Keeps back a sign of life that a learner does not need. It counts as one that did not arrive: only
-    /// an answer of the other counts as one.
+    /// Skips a redundant heartbeat to a learner. It is reported as undelivered, because only a real response may count
+    /// as an acknowledgement.
     fn spare(&self, request: &AppendEntriesRequest<Engine>) -> Result<(), RPCError<Engine>> {
         let ways = &self.ways;
         let rest = ways.timings.at(ways.scope.pace()).rest();
@@ -151,7 +151,7 @@ impl Way {
         Ok(())
     }
 
-    /// Sends the contents in parts, from where the other node wants them, until it has installed them.
+    /// Sends a snapshot in chunks, at the offsets that the receiver requests, until it is installed.
     async fn send_snapshot(
         &self,
         vote: Vote,
@@ -159,7 +159,7 @@ impl Way {
     ) -> Result<SnapshotResponse<Engine>, RPCError<Engine>> {
         let checksum = crc32c::crc32c(&snapshot.snapshot);
         let mut offset = 0;
-        // Every part twice and a few more: the other node may have to begin again, but not forever.
+        // Bound the attempts, with room for the receiver to start over once.
         let parts = snapshot.snapshot.len() / limits::SNAPSHOT_CHUNK_BYTES;
         for _ in 0..2 * parts + 8 {
             self.pass_gate()?;
@@ -190,15 +190,16 @@ impl Way {
     }
 }
 
-/// How many times the wait for any other answer this many bytes may take: the last part is answered when all of
-/// it is read and on the disk. Not more, for nothing else is sent there while an answer that is lost is waited for.
+/// Returns the timeout for the last chunk, as a multiple of the call timeout. Its response waits for the whole snapshot
+/// to be decoded and synced. The timeout grows with the size and no further, because a lost response stalls replication
+/// to that node.
 fn install_patience(length: usize) -> u32 {
     let share = limits::SNAPSHOT_BYTES_MAX / INSTALL_PATIENCE as usize;
     let more = u32::try_from(length / share).unwrap_or(u32::MAX);
     more.saturating_add(1).min(INSTALL_PATIENCE)
 }
 
-/// Up to a chunk's bytes from `offset` on.
+/// Returns the chunk that starts at `offset`.
 fn chunk(contents: &Bytes, offset: u64) -> Bytes {
     let start = usize::try_from(offset).map_or(contents.len(), |at| at.min(contents.len()));
     let end = start.saturating_add(limits::SNAPSHOT_CHUNK_BYTES);
@@ -216,7 +217,7 @@ impl RaftNetworkV2<Engine> for Way {
         self.pass_gate()?;
         self.spare(&request)?;
         let begin = Instant::now();
-        // A sign of life is worth nothing when it is late; entries need the time to reach the disk.
+        // A late heartbeat is useless, whereas entries need time to reach the disk.
         let deadline = if request.entries.is_empty() {
             self.ways.wait(&option)
         } else {

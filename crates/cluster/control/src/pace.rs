@@ -1,39 +1,38 @@
-//! How slowly a node of the agreement goes, by how far it is from the others.
+//! Scales Raft's timeouts to the measured round-trip times.
 //!
-//! The timings of the product are for nodes that are close to each other: a leader whose sign of life is not answered
-//! at once is soon taken for dead. Where a message takes longer, everything must. The engine keeps its settings for as
-//! long as it runs, so its clock goes slower instead: to it, nodes that are far apart are as close as any.
+//! The default timings assume a LAN, and would cause constant elections between distant nodes. openraft's configuration
+//! is fixed once it starts, so this crate slows down the clock that openraft sees instead.
 
 use std::time::Duration;
 
 use crate::Timings;
 
-/// Parts that a pace is counted in.
+/// A factor of 1. Factors are fixed-point numbers in sixteenths.
 const WHOLE: u32 = 16;
-/// The slowest pace: round trips of several seconds are no distance, but a fault.
+/// The maximum factor. A round trip of several seconds indicates a fault, not distance.
 const SLOWEST: u32 = 16 * WHOLE;
 
-/// How slowly a node goes.
+/// The factors by which Raft's timings are stretched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Pace {
-    /// How many sixteenths of its time everything takes.
+    /// The factor for election timeouts and intervals, in sixteenths.
     clock: u32,
-    /// The same for how long an answer is waited for.
+    /// The factor for RPC timeouts, in sixteenths.
     answers: u32,
 }
 
 impl Pace {
-    /// That of nodes in one place.
+    /// No scaling.
     pub(crate) const NEAR: Self = Self {
         clock: WHOLE,
         answers: WHOLE,
     };
 
-    /// The pace for these longest round trips, to those that vote and to all others.
+    /// Computes the factors from the longest round trips to the voters and to all other nodes.
     ///
-    /// An election takes two round trips, and nobody else may ask for votes meanwhile: the least wait for a leader is
-    /// two and a half. (Raft asks for a "broadcast time" that is much less than the election timeout: Ongaro and
-    /// Ousterhout, 2014, section 5.6.) The answer to a sign of life has the time of two round trips on top.
+    /// An election takes two round trips (pre-vote and vote) and must finish before another starts, so the minimum
+    /// election timeout is 2.5 round trips. (Raft requires the broadcast time to be well below the election timeout:
+    /// Ongaro and Ousterhout, 2014, section 5.6.) A heartbeat's timeout gets two extra round trips.
     pub(crate) fn of(timings: &Timings, voters: Duration, all: Duration) -> Self {
         let clock = parts(voters * 5 / 2, timings.election_min);
         let answers = parts(timings.heartbeat + all.max(voters) * 2, timings.heartbeat);
@@ -43,22 +42,22 @@ impl Pace {
         }
     }
 
-    /// How long something takes that takes `duration` among nodes in one place.
+    /// Converts a duration from Raft's clock to real time.
     pub(crate) fn stretch(self, duration: Duration) -> Duration {
         scale(duration, self.clock, WHOLE)
     }
 
-    /// The reverse of [`Self::stretch`].
+    /// Converts a duration from real time to Raft's clock.
     pub(crate) fn shrink(self, duration: Duration) -> Duration {
         scale(duration, WHOLE, self.clock)
     }
 
-    /// How long an answer is waited for that would have `duration` to come from a node in the same place.
+    /// Scales an RPC timeout.
     pub(crate) fn patience(self, duration: Duration) -> Duration {
         scale(duration, self.answers, WHOLE)
     }
 
-    /// As one number, to be shared between threads.
+    /// Packs both factors for storage in an atomic.
     pub(crate) const fn to_bits(self) -> u64 {
         (self.clock as u64) << 32 | self.answers as u64
     }
@@ -71,7 +70,7 @@ impl Pace {
     }
 }
 
-/// How many parts of `of` a duration has; at least all of them.
+/// Returns `duration / of` in sixteenths, clamped to the allowed range of factors.
 fn parts(duration: Duration, of: Duration) -> u32 {
     let parts = (duration * WHOLE).as_nanos() / of.as_nanos().max(1);
     u32::try_from(parts)
@@ -94,7 +93,7 @@ mod tests {
     fn nodes_that_are_far_apart_take_their_time() {
         let timings = Timings::product();
         let millis = Duration::from_millis;
-        // Round trip to the voters, to all; least wait for a leader, between signs of life, wait for an answer.
+        // In ms: round trip to voters, round trip to all; expected election timeout, heartbeat interval, RPC timeout.
         let cases = [
             (0, 0, 500, 150, 150),
             (4, 4, 500, 150, 150),

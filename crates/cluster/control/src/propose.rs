@@ -1,4 +1,4 @@
-//! Getting commands agreed on, and views that are fresh, from any node.
+//! Proposals and linearizable reads, which any node forwards to the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use crate::rpc::{Request, Response};
 use crate::{Control, ProposeError, Status};
 
 impl Control {
-    /// Gets a command agreed on by the current leader, and returns when the catalog of this node holds it.
+    /// Commits a command through the leader, and returns once this node has applied it.
     ///
-    /// The command takes effect once, however often it had to be sent. After
-    /// [`ProposeError::Unavailable`] it may still take effect.
+    /// Internal retries are deduplicated, so the command takes effect at most once. It may still take effect after
+    /// [`ProposeError::Unavailable`].
     pub async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
         let encoded = command.encode();
         if encoded.len() > limits::COMMAND_BYTES_MAX {
@@ -37,8 +37,8 @@ impl Control {
         });
         match self.inner.ask_leader(request).await? {
             Response::Proposed(index, result) => {
-                // A refusal has changed nothing that would have to arrive here; nor may it ever, for a
-                // node that is refused because it is not the one that the others talk to.
+                // Do not wait for a refusal to be applied. It changed nothing, and a node that was refused as a
+                // duplicate may never receive the entry.
                 let outcome = result?;
                 self.inner.catch_up(index).await?;
                 Ok(outcome)
@@ -47,8 +47,8 @@ impl Control {
         }
     }
 
-    /// A catalog that holds everything that was agreed on before this call. The leader makes sure, by
-    /// asking a quorum, that it still leads; no clock is trusted.
+    /// Returns a catalog with every command committed before this call. Uses `ReadIndex`, so it does not depend on
+    /// clocks.
     pub async fn fresh(&self) -> Result<Arc<Catalog>, ProposeError> {
         let index = self.inner.read_index().await?;
         tokio::select! {
@@ -59,7 +59,7 @@ impl Control {
         Ok(self.view())
     }
 
-    /// What another node knows of the agreement.
+    /// Fetches another node's Raft status.
     pub async fn status_of(&self, node: RaftId) -> Result<Status, ProposeError> {
         let patience = self.inner.timings().call;
         let answer = self.inner.ask(node, &Request::Status, patience).await;
@@ -93,7 +93,7 @@ impl Inner {
         }
     }
 
-    /// Asks the leader, until one answers or the time is over.
+    /// Sends a request to the leader, following redirects and retrying until the proposal timeout.
     async fn ask_leader(self: &Arc<Self>, request: Request) -> Result<Response, ProposeError> {
         let Some(running) = self.engine.get() else {
             let why = "this node has not joined a cluster yet".to_owned();
@@ -131,7 +131,7 @@ impl Inner {
         }
     }
 
-    /// Asks this node itself, or another one.
+    /// Sends a request to `node`, or handles it locally if that is this node.
     async fn ask_either(
         self: &Arc<Self>,
         running: &Running,
@@ -148,12 +148,12 @@ impl Inner {
         tokio::select! {
             biased;
             answer = self.ask(node, request, patience) => answer,
-            // A paused or isolated leader closes no connection.
+            // A paused or isolated leader does not close its connections, so stop waiting once it is replaced.
             () = until_replaced(running, node) => Err("another node leads now".to_owned()),
         }
     }
 
-    /// Asks another node.
+    /// Sends one request to another node.
     pub(crate) async fn ask(
         &self,
         node: RaftId,
@@ -169,7 +169,7 @@ impl Inner {
         Response::decode(bytes).map_err(|error| error.to_string())
     }
 
-    /// Waits for a better time to ask again: until something has changed here, but not for long.
+    /// Waits before a retry, until Raft's state changes or half a heartbeat interval has passed.
     async fn pause(&self, changes: &mut ServerMetrics, left: Duration) -> Result<(), ProposeError> {
         let moment = left.min(self.timings().heartbeat / 2);
         let changed = tokio::time::timeout(moment, changes.changed()).await;

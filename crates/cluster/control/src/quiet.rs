@@ -1,8 +1,8 @@
-//! Fewer signs of life for those who do not vote.
+//! Throttles heartbeats to learners.
 //!
-//! The engine sends one to everybody all the time, and one more for each read. A voter needs them: without
-//! them it elects. A learner only needs to hear what is new, which comes as entries do; to it the same sign
-//! is sent again only now and then, so that both sides see that the other is there.
+//! openraft sends heartbeats to every node, periodically and for each linearizable read. Voters need them to suppress
+//! elections. Learners do not, so an unchanged heartbeat is repeated only often enough for both sides to detect a
+//! failure.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -17,10 +17,10 @@ use tokio::time::Instant;
 
 use crate::engine::{Engine, Position, Vote};
 
-/// What the engine shows of itself: who leads, who votes.
+/// A watch on openraft's current leader and membership.
 pub(crate) type ServerMetrics = WatchReceiverOf<Engine, RaftServerMetrics<Engine>>;
 
-/// Who votes, once the engine runs.
+/// A view of the current Raft membership. Empty until Raft has started.
 #[derive(Clone, Default)]
 pub(crate) struct Roster(Arc<OnceLock<ServerMetrics>>);
 
@@ -29,7 +29,6 @@ impl Roster {
         let _ = self.0.set(metrics);
     }
 
-    /// Whether a node follows without a vote.
     fn is_learner(&self, node: RaftId) -> bool {
         self.0.get().is_some_and(|metrics| {
             let metrics = metrics.borrow_watched();
@@ -45,18 +44,18 @@ impl fmt::Debug for Roster {
     }
 }
 
-/// The signs of life to one node.
+/// The throttling state for the heartbeats to one node.
 #[derive(Debug, Default)]
 pub(crate) struct Signs {
-    /// What the last one said that was answered, and when it was sent.
+    /// The last acknowledged heartbeat, and the time at which it was sent.
     answered: Option<(Sign, Instant)>,
 }
 
-/// All that is in a sign of life: the vote of the leader, what the other is known to have, what is agreed on.
+/// The contents of a heartbeat: the leader's vote, the previous log id, and the committed log id.
 type Sign = (Vote, Option<Position>, Option<Position>);
 
 impl Signs {
-    /// Whether this says nothing that a learner has not confirmed just now: less than `rest` ago.
+    /// Returns whether `to` is a learner that acknowledged an identical heartbeat less than `rest` ago.
     pub(crate) fn is_spare(
         &self,
         roster: &Roster,
@@ -70,7 +69,7 @@ impl Signs {
         self.answered.as_ref().is_some_and(is_fresh) && roster.is_learner(to)
     }
 
-    /// A sign that was sent at `at` was answered: the other has what it should.
+    /// Records that the heartbeat sent at `at` was acknowledged.
     pub(crate) fn note(&mut self, request: &AppendEntriesRequest<Engine>, at: Instant) {
         self.answered = Some((sign_of(request), at));
     }

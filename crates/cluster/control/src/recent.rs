@@ -1,7 +1,6 @@
-//! The answers to the last commands, so that a command that is proposed again, because the first answer
-//! was lost, is answered again and does not happen twice.
+//! Deduplicates proposals: a retry after a lost response gets the original result and is not applied again.
 //!
-//! Part of the replicated state: every node remembers, and forgets, the same.
+//! The cache is part of the replicated state, so all nodes evict the same entries.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +13,7 @@ use crate::codec::{Consensus, Reader, Writer};
 
 type ProposalId = [u8; 16];
 
-/// The answers to the last commands.
+/// The results of the most recent proposals, by proposal id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Recent {
     order: VecDeque<ProposalId>,
@@ -22,17 +21,17 @@ pub(crate) struct Recent {
     bytes: usize,
 }
 
-/// An answer, without what the catalog itself remembers.
+/// A cached result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Remembered {
-    /// The topic of this identity.
+    /// An outcome with a topic. Only the id is stored, because the catalog has the rest.
     Topic(TopicId),
-    /// What [`catalog::encode_result`] gave.
+    /// The output of [`catalog::encode_result`].
     Other(Bytes),
 }
 
 impl Recent {
-    /// The answer that this proposal had, if it had one lately.
+    /// Returns the cached result of a proposal.
     pub(crate) fn answer(
         &self,
         id: &ProposalId,
@@ -47,7 +46,7 @@ impl Recent {
         }
     }
 
-    /// Remembers an answer, and forgets the oldest when there are too many.
+    /// Caches a result, and evicts the oldest ones beyond the count and size limits.
     pub(crate) fn remember(&mut self, id: ProposalId, answer: &Result<Outcome, Refusal>) {
         let remembered = match answer {
             Ok(Outcome::Topic(topic)) => Remembered::Topic(topic.id),
@@ -78,7 +77,7 @@ impl Recent {
     }
 }
 
-/// A list of proposal ids with their answers, the oldest first.
+/// Encoded as a list of proposal ids and results, oldest first.
 impl Coded<Consensus> for Recent {
     fn write(&self, to: &mut Writer) {
         let answers = || {

@@ -1,14 +1,13 @@
-//! Restarts the agreement from one survivor when a majority of the voters is lost permanently.
+//! Disaster recovery: restarts the cluster from one survivor after a majority of the voters is permanently lost.
 //!
-//! Works on the store of a node that does not run. The survivor goes on with everything that its log
-//! holds, agreed on or not: what it has acknowledged may be known as agreed on only to those that are
-//! lost. From then on it votes alone, in a cluster of another [identity](model::Lineage).
+//! Recovery works on the store of a stopped node. The survivor keeps its whole log, including entries that it does not
+//! know to be committed, because the lost nodes may have committed them. It becomes the only voter of a cluster with a
+//! new [id](model::Lineage).
 //!
-//! **Why no old entry can come in.** The log of another survivor may hold entries that this one lacks, and
-//! a lost node may turn up again; a consensus that met either would lose what it has agreed on. Nodes of
-//! different clusters do not talk to each other, so neither can vote here, nor be sent entries, before it
-//! has [rejoined](Survivor::rejoin), which drops its copy of the agreement. It may then return under the
-//! name that it had: no vote was ever given under that name in the recovered cluster.
+//! **Safety.** Another survivor, or a lost node that reappears, may hold entries that conflict with the recovered log.
+//! Nodes with different cluster ids refuse each other's connections, so such a node can neither vote nor replicate
+//! until it has [rejoined](Survivor::rejoin), which erases its Raft state. It may then keep its Raft id, because that
+//! id has never voted in the recovered cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +29,7 @@ use crate::runtime::Scope;
 use crate::writer::Writer;
 use crate::{Change, Key, Saved, Store, StoreError, snapshot};
 
-/// The agreement as one node that does not run knows it.
+/// The Raft state of a stopped node.
 #[derive(Debug)]
 pub struct Survivor {
     store: Arc<dyn Store>,
@@ -40,57 +39,47 @@ pub struct Survivor {
     committed: Option<u64>,
     voters: BTreeSet<RaftId>,
     catalog: Arc<Catalog>,
-    /// Starts of this node that the log holds, the oldest first.
+    /// The boots of this node that appear in its snapshot and log, oldest first.
     starts: Vec<BootId>,
 }
 
-/// The last entry of a log. Of two survivors, the one whose last entry is greater has everything that was
-/// agreed on and that the other has.
+/// The id of a log's last entry. Of two survivors, the one with the greater id has every committed entry that the other
+/// has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastEntry {
-    /// In which term it was written.
     pub term: u64,
-    /// By which leader.
+    /// The leader that created the entry.
     pub leader: RaftId,
-    /// Its position.
+    /// The log index.
     pub position: u64,
 }
 
-/// Why a node cannot be recovered, or cannot rejoin.
+/// The reason why a node cannot be recovered or cannot rejoin.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RecoverError {
-    /// The database cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// It belongs to no cluster.
     #[error("this data directory has never joined a cluster: there is nothing to recover")]
     NeverJoined,
-    /// Its catalog does not have it.
     #[error("this node is missing from its own copy of the catalog; recover from another survivor")]
     NotInCatalog,
-    /// It needs nobody.
     #[error(
         "this node is the only voter of its cluster, which needs no recovery: start the node with `hark serve`"
     )]
     VotesAlone,
-    /// It has rejoined already.
     #[error("this node belongs to cluster {0} already: start it with `hark serve`")]
     Rejoined(ClusterId),
-    /// The cluster to rejoin is not what became of its own.
     #[error("cluster {wanted} was not recovered from {mine}, to which this node belongs")]
     OtherCluster {
-        /// The one that was named.
+        /// The cluster that the operator named.
         wanted: ClusterId,
-        /// That of the node.
+        /// The node's current cluster.
         mine: ClusterId,
     },
 }
 
 impl Survivor {
-    /// Reads what the store of a member holds, and changes nothing.
-    ///
-    /// # Errors
-    /// When it belongs to no cluster, or is damaged.
+    /// Reads a member's store without modifying it.
     pub async fn read(store: Arc<dyn Store>) -> Result<Self, RecoverError> {
         let scope = Scope::new(0);
         let read = Self::read_in(&scope, store).await;
@@ -128,13 +117,12 @@ impl Survivor {
         })
     }
 
-    /// Its place in its cluster.
     #[must_use]
     pub const fn member(&self) -> Member {
         self.member
     }
 
-    /// The end of its log; none of a node that has not heard anything of its cluster yet.
+    /// Returns the id of the last log entry, or `None` if the node has never received one.
     #[must_use]
     pub fn last_entry(&self) -> Option<LastEntry> {
         self.last.map(|last| LastEntry {
@@ -144,28 +132,25 @@ impl Survivor {
         })
     }
 
-    /// Up to which position this node knows its log to be agreed on. More may be.
+    /// Returns the highest index that this node knows to be committed. Later entries may be committed too.
     #[must_use]
     pub const fn agreed(&self) -> Option<u64> {
         self.committed
     }
 
-    /// Who votes, by the end of its log; in a change of voters, both the old and the new ones.
+    /// Returns the voters at the end of the log. In a joint configuration, that is the union of both sets.
     #[must_use]
     pub const fn voters(&self) -> &BTreeSet<RaftId> {
         &self.voters
     }
 
-    /// The catalog with which it would go on.
+    /// Returns the catalog with the whole log applied, which a recovery would start from.
     #[must_use]
     pub const fn catalog(&self) -> &Arc<Catalog> {
         &self.catalog
     }
 
-    /// Whether a cluster can go on from this node, and needs to.
-    ///
-    /// # Errors
-    /// The reason why not.
+    /// Checks that a recovery from this node is both possible and necessary.
     pub fn check(&self) -> Result<(), RecoverError> {
         let me = self.member.raft_id;
         let node = self.catalog.node(me.node());
@@ -179,18 +164,15 @@ impl Survivor {
         Ok(())
     }
 
-    /// Makes this node the only voter of its cluster, which has another identity from then on. All or
-    /// nothing is on the disk, whenever the power fails.
-    ///
-    /// # Errors
-    /// When [`Self::check`] fails, or the store does.
+    /// Makes this node the only voter of a cluster with a new id, in one atomic write. Runs [`Self::check`] first.
     pub async fn recover(self, random: [u8; 4]) -> Result<ClusterId, RecoverError> {
         self.check()?;
         let last = self.last.ok_or(RecoverError::NotInCatalog)?;
         let Member { cluster, raft_id } = self.member;
         let cluster = cluster.recovered(random);
         let catalog = Catalog::clone(&self.catalog).recovered(raft_id.node(), cluster);
-        // Its last registration may be among what was lost, and must not make it an old copy of itself.
+        // The node's last registration may have been lost. Keep the boot that the catalog knows, or the node would be
+        // rejected as a stale copy.
         let start = catalog.node(raft_id.node()).map(|node| node.boot);
         let identity = self.identity.moved_to(cluster, start);
         let snapshot = Snapshot {
@@ -198,7 +180,7 @@ impl Survivor {
                 last_log_id: Some(last),
                 last_membership: alone(raft_id, last)?,
             },
-            // Clients that waited for the answer to a command belong to the cluster as it was.
+            // No proposal from the old cluster can be retried, so the deduplication cache starts empty.
             snapshot: snapshot::encode_contents(&catalog, &Recent::default()),
         };
         let changes = vec![
@@ -212,11 +194,8 @@ impl Survivor {
         Ok(cluster)
     }
 
-    /// Lets this node go on in the cluster that was recovered from another survivor. Its copy of the
-    /// agreement is dropped; who it is stays.
-    ///
-    /// # Errors
-    /// When that cluster is not what became of its own, or the store fails.
+    /// Moves this node to a cluster that was recovered from another survivor. Erases its Raft state, and keeps its
+    /// identity. Runs [`Self::check_rejoin`] first.
     pub async fn rejoin(self, cluster: ClusterId) -> Result<(), RecoverError> {
         self.check_rejoin(cluster)?;
         let identity = self.identity.moved_to(cluster, self.starts);
@@ -232,10 +211,7 @@ impl Survivor {
         Ok(())
     }
 
-    /// Whether this node may rejoin that cluster.
-    ///
-    /// # Errors
-    /// The reason why not.
+    /// Checks that `wanted` is a recovery of this node's cluster, or of a common ancestor.
     pub fn check_rejoin(&self, wanted: ClusterId) -> Result<(), RecoverError> {
         let mine = self.member.cluster;
         match mine.lineage(wanted) {
@@ -248,7 +224,7 @@ impl Survivor {
     }
 }
 
-/// The voters from now on.
+/// Returns a Raft membership with `me` as the only voter.
 fn alone(me: RaftId, since: Position) -> Result<StoredMembership, StoreError> {
     let me = BTreeSet::from([me.0]);
     let membership = Membership::new(vec![me.clone()], me);
@@ -263,8 +239,8 @@ fn read_identity(saved: &Saved) -> Result<Identity, RecoverError> {
     Ok(Identity::decode(bytes.clone()).map_err(damaged)?)
 }
 
-/// The starts of this node that were registered, as far back as its copy of the agreement goes. The
-/// catalog of another survivor may end at any of them.
+/// Returns this node's boots in the snapshot and the log. Another survivor's catalog may have any of them as the
+/// latest.
 fn starts(identity: &Identity, snapshot: &Catalog, entries: &[Entry]) -> Vec<BootId> {
     let first = snapshot.node_of_storage(identity.storage);
     let later = entries.iter().filter_map(|entry| match &entry.payload {

@@ -1,4 +1,4 @@
-//! What the controller proposes to nobody: to give up a voter without which nothing more is agreed on.
+//! Refuses to remove a voter, or to forget its disk, if the cluster would lose its quorum.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::control::{Inner, Running};
 use crate::status::answering;
 
 impl Inner {
-    /// Why a command must not be proposed by this controller, whatever the catalog would say to it.
+    /// Returns the reason why the leader must not propose `command`, if there is one.
     pub(crate) fn objection(&self, running: &Running, command: &Command) -> Option<Refusal> {
         let (Command::RemoveNode { id, .. } | Command::ForgetDisk { id, .. }) = command.unguarded()
         else {
@@ -24,11 +24,11 @@ impl Inner {
         })
     }
 
-    /// Whether the other voters have no live majority. Nobody talks to a node that is removed, or to a
-    /// disk that was given up, so its vote could not even be given to another one.
+    /// Returns whether the other voters lack a responsive majority. A removed node or forgotten disk is cut off
+    /// immediately, so it could not vote for its own replacement.
     ///
-    /// It does not matter whether the node itself answers: a command that is proposed without a majority
-    /// stays in the log, and would be agreed on with the vote of this node once it is back.
+    /// It does not matter whether the node itself is up. A command proposed without a quorum stays in the log, and
+    /// would commit with this node's vote when it returns.
     fn is_needed(&self, running: &Running, id: NodeId) -> bool {
         let catalog = self.views.catalog.borrow().clone();
         let is_last = catalog.nodes().count() <= 1;
@@ -38,7 +38,7 @@ impl Inner {
         let given_up = node.raft_id();
         let metrics = running.raft.metrics().borrow_watched().clone();
         let answering = answering(&metrics, self.timings().election_max);
-        // One that was given up before may still answer, and still be among the voters.
+        // A voter that was removed earlier may still respond and still be in the configuration.
         let is_current = |voter: RaftId| {
             let node = catalog.node(voter.node());
             node.is_some_and(|node| node.raft_id() == voter)

@@ -1,30 +1,30 @@
-//! What the controls of two nodes say to each other: one request, one answer.
+//! The requests and responses of the control service: Raft RPCs, and requests forwarded to the leader.
 //!
-//! The first byte is the kind; then, with the encodings of `codec`:
+//! The first byte is the kind. The fields that follow use the encodings in `codec`.
 //!
 //! | kind | request | |
 //! |---|---|---|
-//! | 1 | append | vote, previous position (optional), agreed position (optional), count `u32`, entries |
-//! | 2, 3 | vote, pre-vote | vote, last position (optional), by transfer `u8` |
+//! | 1 | append | vote, previous position (optional), committed position (optional), count `u32`, entries |
+//! | 2, 3 | vote, pre-vote | vote, last position (optional), is leadership transfer `u8` |
 //! | 4 | snapshot | vote, position (optional) and membership, CRC-32C of all contents `u32`, their length `u64`, offset `u64`, `bytes` |
 //! | 5 | transfer | vote, to node `u64`, last position (optional) |
 //! | 6 | propose | proposal id 16 bytes, command `bytes` |
-//! | 7 | read | |
-//! | 8 | who | |
+//! | 7 | read index | |
+//! | 8 | boot id | |
 //! | 9 | status | |
 //! | 10 | users | |
 //!
-//! | kind | answer | |
+//! | kind | response | |
 //! |---|---|---|
 //! | 0 | failed | reason `bytes` |
-//! | 1 | appended | 0 all; 1 part: position (optional); 2 conflict; 3 higher vote: vote |
+//! | 1 | appended | 0 success; 1 partial: position (optional); 2 conflict; 3 higher vote: vote |
 //! | 2 | voted | vote, granted `u8`, last position (optional) |
-//! | 3 | snapshot goes on | next offset `u64` |
+//! | 3 | next snapshot chunk | offset `u64` |
 //! | 4 | snapshot installed | vote |
-//! | 5 | taken note | |
+//! | 5 | transfer accepted | |
 //! | 6 | proposed | index `u64`, result `bytes` |
-//! | 7 | read from | index `u64` |
-//! | 8 | it is I | boot id 16 bytes |
+//! | 7 | read index | index `u64` |
+//! | 8 | boot id | 16 bytes |
 //! | 9 | status | see `status` |
 //! | 10 | not the leader | leader `u64` (optional) |
 //! | 11 | users | revision of the catalog `u64`, whether it has users `u8` |
@@ -41,7 +41,6 @@ use crate::Status;
 use crate::codec::{Consensus, Reader, Writer};
 use crate::engine::{Engine, Proposal, SnapshotMeta, Vote};
 
-/// What one node asks of another.
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
     Append(AppendEntriesRequest<Engine>),
@@ -49,18 +48,17 @@ pub(crate) enum Request {
     PreVote(VoteRequest<Engine>),
     Snapshot(SnapshotChunk),
     Transfer(TransferLeaderRequest<Engine>),
-    /// Get a command into the log.
+    /// A proposal forwarded to the leader.
     Propose(Proposal),
-    /// From which position on a read sees everything that was acknowledged before it.
+    /// Requests the index that a linearizable read must wait for (`ReadIndex`).
     Read,
-    /// Which start of the node is it that answers.
+    /// Requests the receiver's boot id.
     Who,
     Status,
-    /// Whether the catalog of the receiver has users. Releases before version 10 answer with a failure.
+    /// Asks whether the receiver's catalog has users. Releases before version 10 respond with a failure.
     Users,
 }
 
-/// A part of a snapshot on its way.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SnapshotChunk {
     pub(crate) vote: Vote,
@@ -69,12 +67,11 @@ pub(crate) struct SnapshotChunk {
     pub(crate) checksum: u32,
     /// Length of the whole contents.
     pub(crate) length: u64,
-    /// Where these bytes belong.
+    /// The offset of `bytes` in the contents.
     pub(crate) offset: u64,
     pub(crate) bytes: Bytes,
 }
 
-/// What is answered.
 #[derive(Debug, Clone)]
 pub(crate) enum Response {
     Failed(String),
@@ -93,7 +90,7 @@ pub(crate) enum Response {
 }
 
 impl Request {
-    /// The vote under which it is made, when it is one of the engine's.
+    /// Returns the sender's vote if this is a Raft RPC.
     pub(crate) fn vote(&self) -> Option<&Vote> {
         match self {
             Self::Append(request) => Some(&request.vote),
@@ -174,7 +171,7 @@ impl Coded<Consensus> for TransferLeaderRequest<Engine> {
     }
 }
 
-/// As `bytes` in the catalog's own format.
+/// Encoded as `bytes` in the catalog's format.
 impl Coded<Consensus> for Result<Outcome, Refusal> {
     fn write(&self, to: &mut Writer) {
         to.sized(&catalog::encode_result(self));

@@ -1,8 +1,7 @@
-//! The engine's runtime: tokio's, with random numbers from a seed of ours, a clock that can go slower, and tasks that
-//! can be ended all at once.
+//! openraft's async runtime: tokio with seeded randomness, a scalable clock, and tasks that can be aborted together.
 //!
-//! Everything that the engine of one node starts runs within one [`Scope`]. A scope's numbers follow
-//! from its seed alone, so a simulator can repeat a run; ending it is what a power cut does to a process.
+//! All of a node's Raft tasks run in one [`Scope`]. Its random numbers depend only on its seed, so a simulator can
+//! replay a run, and ending the scope simulates a crash.
 
 mod instant;
 pub(crate) mod watch;
@@ -33,14 +32,14 @@ thread_local! {
     static OUTSIDE: Scope = Scope::new(0x5EED);
 }
 
-/// What the tasks of one node share.
+/// The random source, time scale and task set of one node.
 #[derive(Debug, Clone)]
 pub(crate) struct Scope(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     rng: Mutex<Rng>,
-    /// A [`Pace`].
+    /// The bits of a [`Pace`].
     pace: AtomicU64,
     tasks: Mutex<Tasks>,
     #[cfg(any(test, feature = "testing"))]
@@ -51,12 +50,11 @@ struct Shared {
 struct Tasks {
     ended: bool,
     handles: Vec<AbortHandle>,
-    /// How many handles there may be before those of finished tasks are dropped.
+    /// The length of `handles` at which finished tasks are pruned.
     sweep_at: usize,
 }
 
 impl Scope {
-    /// A scope whose random numbers follow from `seed`.
     pub(crate) fn new(seed: u64) -> Self {
         Self(Arc::new(Shared {
             rng: Mutex::new(Rng::new(seed)),
@@ -67,12 +65,11 @@ impl Scope {
         }))
     }
 
-    /// Runs `future`, and whatever the engine starts within it, in this scope.
+    /// Runs `future` in this scope, so that the tasks that openraft spawns from it belong to the scope too.
     pub(crate) async fn run<F: Future>(&self, future: F) -> F::Output {
         SCOPE.scope(self.clone(), future).await
     }
 
-    /// Starts a task in this scope.
     pub(crate) fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -86,24 +83,23 @@ impl Scope {
         task
     }
 
-    /// Ends every task of the scope, and those that it would still start, wherever they are.
+    /// Aborts all tasks of the scope, including any that are spawned later.
     pub(crate) fn end(&self) {
         let mut tasks = self.0.tasks.lock();
         tasks.ended = true;
         tasks.handles.drain(..).for_each(|task| task.abort());
     }
 
-    /// How slowly the clock of the scope goes.
     pub(crate) fn pace(&self) -> Pace {
         Pace::from_bits(self.0.pace.load(Ordering::Relaxed))
     }
 
-    /// Lets the clock go at another pace; says how it went before.
+    /// Sets the time scale, and returns the previous one.
     pub(crate) fn set_pace(&self, pace: Pace) -> Pace {
         Pace::from_bits(self.0.pace.swap(pace.to_bits(), Ordering::Relaxed))
     }
 
-    /// What stops every task of the scope for a while.
+    /// Returns the switch that freezes all tasks of the scope.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn pause(&self) -> crate::testing::Pause {
         self.0.pause.clone()
@@ -127,8 +123,8 @@ impl Scope {
     }
 }
 
-/// Does what takes long to compute without holding up the other tasks of this thread. Where there is
-/// one thread, as in the simulator, it is done in its turn.
+/// Runs CPU-heavy work without starving other tasks. On a single-threaded runtime, such as the simulator's, it runs
+/// inline.
 pub(crate) fn compute<T>(work: impl FnOnce() -> T) -> T {
     let flavor = Handle::try_current().map(|runtime| runtime.runtime_flavor());
     match flavor {
@@ -137,7 +133,7 @@ pub(crate) fn compute<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// The random numbers of the scope that the caller runs in.
+/// A random generator that draws from the caller's scope.
 #[derive(Debug)]
 pub(crate) struct ScopeRng;
 
@@ -158,19 +154,19 @@ impl TryRng for ScopeRng {
     }
 }
 
-/// Outside of every scope nothing is drawn but by the engine's own tests.
+/// Draws from the caller's scope. Only openraft's test suites run outside a scope.
 fn draw() -> u64 {
     SCOPE
         .try_with(Scope::draw)
         .unwrap_or_else(|_| OUTSIDE.with(Scope::draw))
 }
 
-/// The pace of the scope that the caller runs in. Outside of every scope time is as it is.
+/// Returns the time scale of the caller's scope, or no scaling outside a scope.
 fn pace() -> Pace {
     SCOPE.try_with(Scope::pace).unwrap_or(Pace::NEAR)
 }
 
-/// Tokio with the random numbers, the clock and the tasks of the present [`Scope`].
+/// tokio, with the randomness, clock and task tracking of the current [`Scope`].
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 

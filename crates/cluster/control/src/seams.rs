@@ -1,4 +1,4 @@
-//! What control takes from the world, so that a test or the simulator can give it another.
+//! The dependencies that are injected into this crate, so that tests and the simulator can replace them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,23 +11,19 @@ use thiserror::Error;
 
 pub use futures_util::future::BoxFuture;
 
-/// Everything that control takes from the world.
+/// The network, failure detector, clock and random source of a [`Control`](crate::Control).
 #[derive(Debug, Clone)]
 pub struct Seams {
-    /// The way to other nodes.
     pub network: Arc<dyn Network>,
-    /// Who is believed to be alive.
     pub liveness: Arc<dyn Liveness>,
-    /// The two clocks.
     pub clock: Arc<dyn Clock>,
-    /// Random bytes.
     pub entropy: Arc<dyn Entropy>,
 }
 
-/// The way to the control of other nodes.
+/// The transport for requests to other nodes.
 pub trait Network: fmt::Debug + Send + Sync + 'static {
-    /// Hands `request` to `Control::handle` of that node and brings its answer. Must make sure that
-    /// the one who answers is the one who was asked: a node whose disk was replaced is another one.
+    /// Delivers `request` to `Control::handle` on node `to`, and returns the response. Must verify the receiver's full
+    /// Raft id, which changes when a node's disk is replaced.
     fn call(
         &self,
         to: RaftId,
@@ -35,14 +31,14 @@ pub trait Network: fmt::Debug + Send + Sync + 'static {
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, NetworkError>>;
 
-    /// How long a message to that node and back takes at least, as measured lately.
+    /// Returns the minimum recent round-trip time to a node, if it has been measured.
     fn round_trip(&self, to: RaftId) -> Option<Duration> {
         let _ = to;
         None
     }
 }
 
-/// A call brought no answer.
+/// The reason why a call got no response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NetworkError {
     /// The request did not arrive.
@@ -53,17 +49,17 @@ pub enum NetworkError {
     TimedOut,
 }
 
-/// Who is believed to be alive. Membership says it; only the controller draws conclusions.
+/// The failure detector. It is advisory; only the controller acts on it.
 pub trait Liveness: fmt::Debug + Send + Sync + 'static {
-    /// Every node that membership knows of, with or without this one.
+    /// Returns the liveness of every known node. This node may be omitted.
     fn members(&self) -> Vec<(NodeId, Liveliness)>;
 }
 
-/// What membership believes of a node.
+/// The failure detector's opinion of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Liveliness {
-    /// Whether it is alive; who is only suspected counts as alive.
+    /// True if the node is alive or only suspected.
     pub alive: bool,
-    /// Since when this is believed without interruption.
+    /// The time at which `alive` last changed.
     pub since: Instant,
 }

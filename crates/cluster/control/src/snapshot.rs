@@ -1,8 +1,7 @@
-//! A snapshot: the catalog at one position of the log.
+//! The encoding of Raft snapshots.
 //!
-//! Its contents, as they also travel to other nodes: version `u8` 1, the answers to the last commands
-//! (see `recent`), the catalog as `bytes`. On disk the position (optional) and the membership stand
-//! before them and a checksum behind.
+//! The contents, as sent to other nodes, are: version `u8` (1), the deduplication cache, and the catalog as `bytes`. On
+//! disk they are preceded by the optional log position and the membership, and followed by a checksum.
 
 use bytes::Bytes;
 use catalog::Catalog;
@@ -14,26 +13,23 @@ use crate::recent::Recent;
 
 const VERSION: u8 = 1;
 
-/// The contents of a snapshot.
 pub(crate) fn encode_contents(catalog: &Catalog, recent: &Recent) -> Bytes {
     let mut to = Writer::default();
     to.u8(VERSION).put(recent).sized(&catalog.encode());
     to.finish().into()
 }
 
-/// Reads what [`encode_contents`] wrote.
 pub(crate) fn decode_contents(contents: Bytes) -> Result<(Catalog, Recent), DecodeError> {
     let (recent, catalog): (_, Bytes) = Reader::shared(&contents).version(VERSION)?.last()?;
     Ok((Catalog::decode(&catalog)?, recent))
 }
 
-/// A snapshot as it is stored.
+/// Encodes a snapshot for storage, with its metadata and a checksum.
 pub(crate) fn encode(snapshot: &Snapshot) -> Vec<u8> {
     let mut to = Writer::default();
     seal(to.put(&snapshot.meta).raw(&snapshot.snapshot).finish())
 }
 
-/// Reads what [`encode`] wrote.
 pub(crate) fn decode(bytes: Vec<u8>) -> Result<Snapshot, DecodeError> {
     let bytes = unseal(bytes)?;
     let mut from = Reader::shared(&bytes);

@@ -1,4 +1,4 @@
-//! What a node tells of its part in the agreement.
+//! A node's Raft status, derived from openraft's metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,61 +14,52 @@ use crate::engine::Engine;
 
 pub(crate) type Metrics = RaftMetrics<Engine>;
 
-/// What a node tells of its part in the agreement.
+/// The Raft status of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// How the consensus knows this node; none before it has joined.
+    /// The node's Raft id; `None` before it has joined.
     pub me: Option<RaftId>,
-    /// Its part.
     pub role: Role,
-    /// The present term.
     pub term: u64,
-    /// Who leads, as far as this node knows; none when a leader has not heard a quorum for so long that
-    /// another may lead.
+    /// The known leader. `None` on a leader whose lease has expired without a quorum, because it may have been
+    /// replaced.
     pub controller: Option<RaftId>,
-    /// Who votes.
     pub voters: BTreeSet<RaftId>,
-    /// The nodes that follow without a vote.
     pub learners: BTreeSet<RaftId>,
-    /// The last change of these is agreed on, and none is under way.
+    /// True if the Raft configuration is committed and not joint.
     pub stable: bool,
-    /// Position of the last entry of the log.
+    /// The index of the last log entry.
     pub last: Option<u64>,
-    /// Position of the last entry known to be agreed on.
+    /// The commit index.
     pub committed: Option<u64>,
-    /// Position of the last entry that the catalog holds.
+    /// The index of the last entry applied to the catalog.
     pub applied: Option<u64>,
-    /// Position up to which the snapshot goes.
+    /// The last index in the latest snapshot.
     pub snapshot: Option<u64>,
-    /// Position of the last entry that is gone from the log.
+    /// The index of the last entry purged from the log.
     pub purged: Option<u64>,
-    /// How long ago a quorum was heard; only of the leader.
+    /// The time since a quorum last acknowledged this node. Set only on the leader.
     pub quorum_heard: Option<Duration>,
     /// The catalog's revision.
     pub revision: u64,
-    /// Why the agreement has stopped on this node, if it has.
+    /// The error that stopped Raft on this node, if any.
     pub failure: Option<String>,
 }
 
-/// A node's part in the agreement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Has not joined a cluster.
+    /// The node has not joined a cluster.
     Outside,
-    /// Follows without a vote.
     Learner,
-    /// Votes, and follows the leader.
     Follower,
-    /// Asks to lead.
     Candidate,
-    /// Leads: it is the controller.
+    /// The Raft leader, which is also the controller.
     Leader,
-    /// Has stopped, by request or after a failure.
+    /// Raft was shut down or has failed.
     Stopped,
 }
 
 impl Status {
-    /// What a node knows just now.
     pub(crate) fn of(inner: &Inner) -> Self {
         let catalog = inner.views.catalog.borrow().clone();
         let outside = Self {
@@ -160,7 +151,7 @@ impl Coded<Consensus> for Status {
     }
 }
 
-/// How long ago the leader heard a quorum. One that votes alone always has just heard itself.
+/// Returns the time since a quorum last acknowledged this leader. Always zero for a sole voter.
 pub(crate) fn quorum_heard(me: RaftId, metrics: &Metrics) -> Option<Duration> {
     if !metrics.state.is_leader() {
         return None;
@@ -172,7 +163,7 @@ pub(crate) fn quorum_heard(me: RaftId, metrics: &Metrics) -> Option<Duration> {
     metrics.last_quorum_acked.map(|heard| heard.age())
 }
 
-/// How long ago the leader heard each of the others.
+/// Returns the time since each node last responded to this leader.
 pub(crate) fn heard(metrics: &Metrics) -> BTreeMap<RaftId, Duration> {
     let heard = metrics.heartbeat.iter().flatten();
     heard
@@ -180,19 +171,19 @@ pub(crate) fn heard(metrics: &Metrics) -> BTreeMap<RaftId, Duration> {
         .collect()
 }
 
-/// Which of the others have answered the leader lately.
+/// Returns the nodes that have responded to this leader within `lately`.
 pub(crate) fn answering(metrics: &Metrics, lately: Duration) -> BTreeSet<RaftId> {
     let heard = heard(metrics).into_iter();
     let answering = heard.filter(|(_, ago)| *ago < lately);
     answering.map(|(node, _)| node).collect()
 }
 
-/// Whether no change of the voters is under way.
+/// Returns whether the Raft configuration is committed and not joint.
 pub(crate) fn is_stable(metrics: &Metrics) -> bool {
     !is_joint(metrics) && metrics.membership_config == metrics.committed_membership_config
 }
 
-/// Whether both the old and the new voters count, by agreement.
+/// Returns whether a joint configuration is committed and awaits the final one.
 pub(crate) fn is_half_done(metrics: &Metrics) -> bool {
     is_joint(metrics) && metrics.membership_config == metrics.committed_membership_config
 }
@@ -215,7 +206,7 @@ fn role(metrics: &Metrics) -> Role {
 }
 
 impl Role {
-    /// The word for it in every API.
+    /// Returns the name used in all APIs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

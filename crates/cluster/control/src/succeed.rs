@@ -1,7 +1,8 @@
-//! The next controller, at once after the process of the last one has ended.
+//! Fast failover when the leader's process is known to have exited.
 //!
-//! A voter promises its leader not to elect another one before a lease has run out. A process that has ended
-//! needs no promise: the voters are told what a leader says that wants to be replaced.
+//! Voters normally refuse to elect a new leader until the old leader's lease expires. An exited process cannot use its
+//! lease, so each voter feeds itself a leadership transfer request in the old leader's name, which starts an election
+//! immediately.
 
 use catalog::RaftId;
 use model::NodeId;
@@ -11,8 +12,8 @@ use openraft::raft::TransferLeaderRequest;
 use crate::Control;
 
 impl Control {
-    /// The process of this node has ended, as was seen from here. If it was the controller, the highest id among the
-    /// voters that are alive asks for votes now. Every voter is to be told.
+    /// Reports that the process of `node` has exited. If it was the leader, the live voter with the highest id starts
+    /// an election now. Call this on every voter.
     pub async fn has_ended(&self, node: NodeId) {
         let Some(running) = self.inner.engine.get() else {
             return;

@@ -1,5 +1,4 @@
-//! For tests, the simulator and the fuzzer. A disk in memory keeps what was synced and, when the power
-//! fails, may lose what was not.
+//! Support for tests, the simulator and the fuzzer: an in-memory disk with fault injection, and codec entry points.
 
 mod pause;
 
@@ -17,34 +16,33 @@ use crate::{BoxFuture, Change, Saved, Store, StoreError};
 
 pub use pause::Pause;
 
-/// A disk in memory. Clones are the same disk; it outlives the processes that use it.
+/// An in-memory disk that outlives simulated processes. Clones share the contents.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryDisk(Arc<Mutex<Disk>>);
 
 #[derive(Debug, Default)]
 struct Disk {
     synced: Saved,
-    /// The transaction that is on its way. SQLite's are whole or not there at all, so this is all that
-    /// a loss of power leaves open.
+    /// The transaction being synced. Transactions are atomic, so a power failure keeps all of it or none.
     pending: Option<Vec<Change>>,
-    /// Grows with every opening: the process before that has ended.
+    /// A generation counter that invalidates the stores of earlier processes.
     openings: u64,
     sync_takes: Duration,
     failure: Option<String>,
     is_full: bool,
-    /// How many more commits succeed.
+    /// The number of commits that may still succeed, if limited.
     good_commits: Option<u64>,
     commits: u64,
 }
 
 impl MemoryDisk {
-    /// An empty disk whose syncs take no time.
+    /// Creates an empty disk with instant syncs.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The disk as the store of a process that starts now. A store opened before fails from here on.
+    /// Opens the disk for a new process. Stores opened earlier fail from now on.
     #[must_use]
     pub fn open(&self) -> Arc<dyn Store> {
         let mut disk = self.0.lock();
@@ -56,13 +54,13 @@ impl MemoryDisk {
         })
     }
 
-    /// From now on a sync takes this long, by tokio's clock.
+    /// Sets the duration of a sync, on tokio's clock.
     pub fn set_sync_time(&self, sync_takes: Duration) {
         self.0.lock().sync_takes = sync_takes;
     }
 
-    /// The power fails. The transaction that is on its way is on the disk afterwards, or is not, as
-    /// `keep_pending` says. A process that has the disk open can do nothing more with it.
+    /// Simulates a power failure. The pending transaction survives only if `keep_pending` is set. Open stores fail from
+    /// now on.
     pub fn crash(&self, keep_pending: bool) {
         let mut disk = self.0.lock();
         disk.openings += 1;
@@ -72,41 +70,41 @@ impl MemoryDisk {
         }
     }
 
-    /// Every commit from now on fails with this reason.
+    /// Makes every later commit fail with the reason `why`.
     pub fn fail(&self, why: &str) {
         self.0.lock().failure = Some(why.to_owned());
     }
 
-    /// Every commit after this many more fails.
+    /// Lets `commits` more commits succeed, and fails all later ones.
     pub fn fail_after(&self, commits: u64) {
         self.0.lock().good_commits = Some(commits);
     }
 
-    /// From now on there is no room for any change, or there is again.
+    /// Simulates a full disk, or frees it again.
     pub fn set_full(&self, is_full: bool) {
         self.0.lock().is_full = is_full;
     }
 
-    /// Nothing fails any more.
+    /// Clears the failures injected by [`Self::fail`] and [`Self::fail_after`].
     pub fn heal(&self) {
         let mut disk = self.0.lock();
         disk.failure = None;
         disk.good_commits = None;
     }
 
-    /// What is on the disk.
+    /// Returns the synced contents.
     #[must_use]
     pub fn saved(&self) -> Saved {
         self.0.lock().synced.clone()
     }
 
-    /// How many transactions were synced.
+    /// Returns the number of synced transactions.
     #[must_use]
     pub fn commits(&self) -> u64 {
         self.0.lock().commits
     }
 
-    /// Another disk with the same contents, as a copied data directory is.
+    /// Returns an independent disk with the same contents, like a copied data directory.
     #[must_use]
     pub fn copy(&self) -> Self {
         let copy = Self::new();
@@ -122,7 +120,7 @@ struct MemoryStore {
 }
 
 impl MemoryStore {
-    /// Whether this store may still touch the disk.
+    /// Fails if a fault is injected or this store belongs to an earlier process.
     fn check(&self) -> Result<(), StoreError> {
         let disk = self.disk.0.lock();
         match &disk.failure {
@@ -182,26 +180,26 @@ impl Store for MemoryStore {
     }
 }
 
-/// Reads bytes as a request of another node's control and writes it again; nothing when they are none.
+/// Decodes and re-encodes a request. Returns `None` if the bytes are invalid.
 #[must_use]
 pub fn reread_request(bytes: Bytes) -> Option<Bytes> {
     Some(Request::decode(bytes).ok()?.encode())
 }
 
-/// The same for an answer.
+/// Decodes and re-encodes a response.
 #[must_use]
 pub fn reread_response(bytes: Bytes) -> Option<Bytes> {
     Some(Response::decode(bytes).ok()?.encode())
 }
 
-/// The same for the contents of a snapshot.
+/// Decodes and re-encodes the contents of a snapshot.
 #[must_use]
 pub fn reread_snapshot(contents: Bytes) -> Option<Bytes> {
     let (catalog, recent) = decode_contents(contents).ok()?;
     Some(encode_contents(&catalog, &recent))
 }
 
-/// The same for what a node stores of its own identity, with a right checksum.
+/// Decodes and re-encodes a stored identity, without its checksum.
 #[must_use]
 pub fn reread_identity(bytes: Bytes) -> Option<Bytes> {
     let identity = Identity::decode(seal(bytes.into())).ok()?;

@@ -1,40 +1,40 @@
-//! How long things take.
+//! The timeouts and intervals of Raft and the controller.
 
 use std::time::Duration;
 
 use crate::pace::Pace;
 
-/// How long things take. The defaults are the product's; tests may shorten them together.
+/// Timeouts and intervals. Tests may shorten the defaults proportionally.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timings {
-    /// Between two signs of life of the controller. Less than half of `election_min`.
+    /// The leader's heartbeat interval. Must be less than half of `election_min`.
     pub heartbeat: Duration,
-    /// Shortest time that a voter waits for a controller after the lease of the last one has run out.
+    /// The minimum election timeout, counted from the expiry of the last leader's lease.
     pub election_min: Duration,
-    /// The longest such time, and the length of the lease. After a controller dies, the next one is
-    /// elected within twice this and a round trip.
+    /// The maximum election timeout, and the length of the leader lease. A dead leader is replaced within twice this
+    /// plus a round trip.
     pub election_max: Duration,
-    /// Between two looks of the controller at the state of the cluster.
+    /// The interval at which the controller evaluates the cluster.
     pub look: Duration,
-    /// How long membership must have said that a node is down before it is fenced.
+    /// The time for which gossip must report a node as down before it is fenced.
     pub fence_after: Duration,
-    /// How long a node may be missing from membership altogether before it counts as down.
+    /// The time after which a node that gossip has never seen is fenced.
     pub unknown_after: Duration,
-    /// How long a voter must have been alive and caught up before leadership is handed to it, and how
-    /// long the present controller must have led.
+    /// The time for which a voter must be alive and caught up, and the current leader must have led, before leadership
+    /// moves.
     pub steady: Duration,
-    /// Between two transfers of leadership.
+    /// The minimum interval between leadership transfers.
     pub between_transfers: Duration,
-    /// How long a leader may hear no quorum before it falls silent, so that others can elect.
+    /// The time without a quorum after which a leader stops sending heartbeats, so that followers can elect another.
     pub deaf: Duration,
-    /// How long [`crate::Control::propose`] and [`crate::Control::fresh`] try.
+    /// The timeout of [`crate::Control::propose`] and [`crate::Control::fresh`], including retries.
     pub propose: Duration,
-    /// The longest wait for one answer of another node.
+    /// The timeout of one RPC.
     pub call: Duration,
 }
 
 impl Timings {
-    /// Those of a cluster whose nodes are in one place. Where they are farther apart, a node slows down by itself.
+    /// Returns the production timings for a LAN. Nodes scale them automatically to longer round trips.
     #[must_use]
     pub const fn product() -> Self {
         Self {
@@ -52,7 +52,7 @@ impl Timings {
         }
     }
 
-    /// What they are at this pace.
+    /// Returns the timings with the network-dependent ones scaled.
     pub(crate) fn at(&self, pace: Pace) -> Self {
         Self {
             heartbeat: pace.stretch(self.heartbeat),
@@ -64,8 +64,8 @@ impl Timings {
         }
     }
 
-    /// How long a learner that has answered a sign of life gets none that says the same. So it is heard
-    /// again before `election_max` is over, after which it would count as one that does not answer.
+    /// Returns the minimum interval between identical heartbeats to a learner. It is below `election_max`, after which
+    /// the learner would count as unresponsive.
     pub(crate) fn rest(&self) -> Duration {
         self.election_max.saturating_sub(self.heartbeat * 2)
     }

@@ -1,5 +1,5 @@
-//! One writer in front of the store: changes reach the disk in the order in which they were asked for,
-//! and those that came while the disk was busy go together. On a full disk they wait for room.
+//! The single writer of the store. It preserves the order of changes, batches them (group commit), and retries while
+//! the disk is full.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,21 +11,21 @@ use tokio::sync::{mpsc, oneshot};
 use crate::runtime::Scope;
 use crate::{Change, Store, StoreError};
 
-/// Hands changes to the store.
+/// A handle to the writer task.
 #[derive(Debug, Clone)]
 pub(crate) struct Writer {
     queue: mpsc::UnboundedSender<Job>,
     health: Arc<Health>,
 }
 
-/// How the store is.
+/// The store's failure state, shared with the writer task.
 #[derive(Debug, Default)]
 struct Health {
     failure: Mutex<Option<StoreError>>,
     is_full: AtomicBool,
 }
 
-/// What is told when the changes are on disk, or the store has failed.
+/// The callback that runs once the changes are durable or have failed.
 pub(crate) type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
 struct Job {
@@ -33,22 +33,22 @@ struct Job {
     done: Done,
 }
 
-/// Most changes of one commit.
+/// The number of changes at which a batch stops growing.
 const CHANGES_PER_COMMIT: usize = 4096;
-/// Until a change that found the disk full is tried again.
+/// The retry interval while the disk is full.
 const FULL_RETRY: Duration = Duration::from_millis(250);
 
 impl Writer {
-    /// A writer whose task runs in `scope`.
+    /// Spawns the writer task in `scope`.
     pub(crate) fn start(store: Arc<dyn Store>, scope: &Scope) -> Self {
-        // Unbounded, because the engine bounds what it has in flight.
+        // Unbounded, because openraft limits its own writes in flight.
         let (queue, inbox) = mpsc::unbounded_channel();
         let health = Arc::<Health>::default();
         scope.spawn(write(store, inbox, health.clone()));
         Self { queue, health }
     }
 
-    /// Asks for changes. `done` is called once, after those that were asked for before.
+    /// Queues changes. `done` is called exactly once, in submission order.
     pub(crate) fn submit(&self, changes: Vec<Change>, done: Done) {
         if let Err(refused) = self.queue.send(Job { changes, done }) {
             let why = "its writer has ended".to_owned();
@@ -56,12 +56,13 @@ impl Writer {
         }
     }
 
-    /// Makes changes and waits until they are on disk.
+    /// Queues changes and waits until they are durable.
     pub(crate) async fn write(&self, changes: Vec<Change>) -> Result<(), StoreError> {
         self.begin(changes).await
     }
 
-    /// Asks for changes now; the answer comes when they are on disk, whether it is waited for or not.
+    /// Queues changes immediately, even if the returned future is never polled. The future completes when they are
+    /// durable.
     pub(crate) fn begin(
         &self,
         changes: Vec<Change>,
@@ -75,12 +76,12 @@ impl Writer {
         async move { arrival.await.map_err(|_| ended)? }
     }
 
-    /// The failure after which nothing is written any more.
+    /// Returns the error that stopped all writes, if any.
     pub(crate) fn failure(&self) -> Option<StoreError> {
         self.health.failure.lock().clone()
     }
 
-    /// Whether changes wait for room on the disk.
+    /// Returns whether writes are blocked by a full disk.
     pub(crate) fn is_full(&self) -> bool {
         self.health.is_full.load(Ordering::Relaxed)
     }
@@ -95,7 +96,7 @@ async fn write(
         let jobs = gather(job, &mut inbox);
         let changes = jobs.iter().flat_map(|job| job.changes.clone()).collect();
         match health.commit(&*store, changes).await {
-            // One by one: what fits is not held up by what does not.
+            // Retry the jobs one at a time, because a single job may fit where the batch did not.
             Err(StoreError::Full) => {
                 for job in jobs {
                     (job.done)(health.commit_once_there_is_room(&*store, job.changes).await);
@@ -107,7 +108,7 @@ async fn write(
 }
 
 impl Health {
-    /// After a failure nothing is written any more; a full disk is none.
+    /// Commits the changes. Any error other than a full disk is permanent, and fails all later commits.
     async fn commit(&self, store: &dyn Store, changes: Vec<Change>) -> Result<(), StoreError> {
         let earlier = self.failure.lock().clone();
         if let Some(error) = earlier {
@@ -145,7 +146,7 @@ impl Health {
     }
 }
 
-/// The job and those that are queued behind it.
+/// Batches `first` with the jobs queued behind it.
 fn gather(first: Job, inbox: &mut mpsc::UnboundedReceiver<Job>) -> Vec<Job> {
     let mut count = first.changes.len();
     let mut jobs = vec![first];

@@ -1,4 +1,4 @@
-//! The engine's own values as bytes.
+//! The encoding of openraft's types.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Control between reading its store and taking part in the consensus.
+//! The startup phase between loading the store and starting Raft.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
@@ -15,7 +15,7 @@ use crate::{
     Change, Entropy, Identity, Key, Member, OpenError, Saved, Seams, Store, StoreError, Timings,
 };
 
-/// What the store holds. It calls nobody before [`Self::start`].
+/// The state loaded from the store. It sends no messages before [`Self::start`].
 pub struct Loaded {
     observer: Observer,
     timings: Timings,
@@ -28,7 +28,7 @@ pub struct Loaded {
     writer: Writer,
 }
 
-/// The current identity and catalog of a node. It does not keep control alive.
+/// A read-only handle to a node's identity and catalog. It does not keep [`Control`] alive.
 #[derive(Debug, Clone)]
 pub struct Observer {
     identity: Arc<Mutex<Identity>>,
@@ -37,7 +37,8 @@ pub struct Observer {
 }
 
 impl Control {
-    /// The first half of [`Self::open`], for a network that needs the identity and the catalog before it can call.
+    /// Runs the first half of [`Self::open`]. The network layer needs the identity and the catalog before Raft can use
+    /// it.
     pub async fn load(options: ControlOptions, entropy: &dyn Entropy) -> Result<Loaded, OpenError> {
         let scope = Scope::new(u64::from_be_bytes(draw(entropy)));
         let saved = options.store.load().await?;
@@ -64,13 +65,13 @@ impl Control {
 }
 
 impl Loaded {
-    /// Stays current after the start.
+    /// Returns a handle that stays current after [`Self::start`].
     #[must_use]
     pub fn observer(&self) -> Observer {
         self.observer.clone()
     }
 
-    /// A member takes part in the consensus from here on.
+    /// Creates the [`Control`], and starts Raft if this node is already a member.
     pub async fn start(self, seams: Seams) -> Result<Control, OpenError> {
         let inner = Inner {
             near: self.timings,
@@ -109,7 +110,7 @@ impl fmt::Debug for Loaded {
 }
 
 impl Observer {
-    /// Its cluster and its id there, once it has them.
+    /// Returns the node's cluster and Raft id, once it has joined.
     #[must_use]
     pub fn member(&self) -> Option<Member> {
         self.identity.lock().member

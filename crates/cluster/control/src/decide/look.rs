@@ -1,4 +1,4 @@
-//! What one look at the cluster says.
+//! The leader's rules for fencing, learners and leadership transfer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use model::Instant;
 use super::{Action, Facts, LAG_MAX, Leading, Memory, NodeFacts};
 use crate::Timings;
 
-/// One look at everything, by a leader.
+/// The inputs of one evaluation on the leader.
 pub(super) struct Look<'a> {
     pub(super) memory: &'a Memory,
     pub(super) timings: &'a Timings,
@@ -17,7 +17,7 @@ pub(super) struct Look<'a> {
     pub(super) leading: &'a Leading,
 }
 
-/// What is believed of a node, and for how long.
+/// The leader's judgement of a node's liveness, and how long it has held.
 enum Belief {
     Alive(Duration),
     Down(Duration),
@@ -25,9 +25,9 @@ enum Belief {
 }
 
 impl Look<'_> {
-    /// Whether this leader must let the others elect: it has heard no quorum for too long, or it has
-    /// promised leadership to a node that did not take it and takes no commands any more. From time to
-    /// time it speaks up, for the others may only have been away.
+    /// Returns whether this leader should stop sending so that followers can elect another. That is the case if it has
+    /// had no quorum for too long, or if a leadership transfer is stuck, which blocks proposals. It resumes for a
+    /// quarter of each cycle, in case the followers were only away.
     pub(super) fn must_be_silent(&self) -> bool {
         let led = self.memory.led.map(|(_, since)| self.since(since));
         let unheard = self.leading.quorum_heard.or(led).unwrap_or_default();
@@ -57,8 +57,8 @@ impl Look<'_> {
         })
     }
 
-    /// Whether a node that was down lives for sure: it has answered since. Membership may not have noticed yet that it
-    /// went.
+    /// Returns whether a fenced node has responded since it was fenced. Gossip alone is not enough, because it may not
+    /// have detected the failure yet.
     fn is_surely_back(&self, node: &NodeFacts) -> bool {
         let heard = self.leading.heard.get(&node.raft_id);
         let fenced = self.memory.fenced.get(&node.id);
@@ -68,7 +68,7 @@ impl Look<'_> {
         !node.awaits_disk && (node.raft_id == self.facts.me || has_answered)
     }
 
-    /// The next change of who follows and who votes.
+    /// Returns the next change of learners or voters, if one is due.
     pub(super) fn membership(&self) -> Option<Action> {
         if self.facts.half_done {
             return Some(Action::Finish);
@@ -89,7 +89,8 @@ impl Look<'_> {
         self.next_voters().map(Action::Vote)
     }
 
-    /// To whom leadership goes now. One that votes alone gives its vote away, and leadership goes with it.
+    /// Returns the action that moves leadership, if one is due. A sole voter moves its vote instead, and leadership
+    /// follows.
     pub(super) fn hand_over(&self) -> Option<Action> {
         let (me, voters) = (self.facts.me, &self.facts.voters);
         let votes_alone = voters.iter().eq([&me]);
@@ -121,8 +122,8 @@ impl Look<'_> {
         })
     }
 
-    /// Who leads after a leader that must go: the highest that is ready. A leader without a vote can change
-    /// nothing about the voters, so it takes any of them, even one that must go itself.
+    /// Picks the caught-up, healthy candidate with the highest id to succeed a departing leader. A leader that is no
+    /// longer a voter cannot change the voters, so it accepts even a draining successor.
     fn successor(&self, heirs: &BTreeSet<RaftId>) -> Option<RaftId> {
         let ready = heirs.iter().copied().filter(|it| self.can_take_over(*it));
         let ready: BTreeSet<RaftId> = ready.collect();
@@ -138,12 +139,12 @@ impl Look<'_> {
         others.max_by_key(|node| node.node())
     }
 
-    /// Whether a node answers and lacks nothing.
+    /// Returns whether a node is responsive and has the whole log.
     fn can_take_over(&self, node: RaftId) -> bool {
         node != self.facts.me && self.answers(node) && self.lag(node) == Some(0)
     }
 
-    /// Whether a node has been fit, and this node has led, for long enough.
+    /// Returns whether `node` has been healthy, and this node has led, for at least `Timings::steady`.
     fn is_steady(&self, node: RaftId) -> bool {
         let fit_since = self.memory.steady.get(&node).copied();
         let alive_for = self.node(node).map(|node| match self.belief(node) {
@@ -158,7 +159,7 @@ impl Look<'_> {
             .all(|time| time.is_some_and(|time| time >= self.timings.steady))
     }
 
-    /// The nodes that may vote and lead.
+    /// Returns the nodes that are eligible to vote and lead: active, unfenced, alive and caught up.
     pub(super) fn fit(&self) -> impl Iterator<Item = &NodeFacts> {
         self.facts.nodes.iter().filter(|node| {
             node.state == NodeState::Active
@@ -168,7 +169,7 @@ impl Look<'_> {
         })
     }
 
-    /// Whether a node is to stop voting once another does, whatever its health.
+    /// Returns whether a voter is draining or no longer registered.
     pub(super) fn leaves(&self, voter: RaftId) -> bool {
         let node = self.node(voter);
         node.is_none_or(|node| node.state == NodeState::Draining)
@@ -192,10 +193,9 @@ impl Look<'_> {
             return Belief::Alive(seen_for);
         }
         match self.facts.members.get(&node.id) {
-            // What was believed of an earlier start says nothing of this one.
+            // Liveness of an earlier incarnation does not count for this one.
             Some(is) if is.alive => Belief::Alive(self.since(is.since).min(seen_for)),
-            // Membership is mistaken about a node that answers, and about all when only its own
-            // messages are lost.
+            // A Raft response overrides gossip, which is wrong about every node if only its datagrams are lost.
             _ if self.answers(node.raft_id) => Belief::Alive(Duration::ZERO),
             Some(is) => Belief::Down(self.since(is.since).min(seen_for)),
             None => match seen_for.checked_sub(self.timings.unknown_after) {
@@ -205,14 +205,14 @@ impl Look<'_> {
         }
     }
 
-    /// Whether a node answers this leader now, whatever membership says. A change that needs the vote of one
-    /// that does not would hold up everything.
+    /// Returns whether a node has recently responded to Raft messages. A membership change that needs an unresponsive
+    /// node would block the log.
     pub(super) fn answers(&self, node: RaftId) -> bool {
         let heard = self.leading.heard.get(&node);
         node == self.facts.me || heard.is_some_and(|ago| *ago < self.timings.election_max)
     }
 
-    /// How many entries a node is known to lack.
+    /// Returns the number of entries that a node lacks, if its match index is known.
     fn lag(&self, node: RaftId) -> Option<u64> {
         if node == self.facts.me {
             return Some(0);

@@ -5,10 +5,10 @@ use super::*;
 mod reach;
 mod voters;
 
-/// Long enough for a node to count as one that does not answer.
+/// Long enough without a response for a node to count as unresponsive.
 const SILENT: Duration = Duration::from_secs(2);
 
-/// A cluster as its leader sees it, and what it remembers.
+/// A test fixture with the inputs of [`decide`].
 struct Scene {
     facts: Facts,
     memory: Memory,
@@ -16,7 +16,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// Nodes 1 to `count`, all well for long; the first `voters` vote and node `leader` leads.
+    /// Creates healthy nodes `1..=count`. The first `voters` of them vote, and node `leader` leads.
     fn new(count: u16, voters: u16, leader: u16) -> Self {
         let now = Instant::ZERO.after(Duration::from_secs(1000));
         let ids = || (1..=count).map(NodeId);
@@ -64,7 +64,7 @@ impl Scene {
         nodes.find(|node| node.id.0 == id).unwrap()
     }
 
-    /// What membership says from now on, and the leader hears the same.
+    /// Sets a node's liveness in gossip, and its Raft responsiveness to match.
     fn believe(&mut self, id: u16, alive: bool) {
         let since = self.facts.now;
         let belief = Liveliness { alive, since };
@@ -72,7 +72,7 @@ impl Scene {
         self.hear(id, if alive { Duration::ZERO } else { SILENT });
     }
 
-    /// How long ago the leader heard a node.
+    /// Sets the time since a node last responded to the leader.
     fn hear(&mut self, id: u16, ago: Duration) {
         let raft_id = self.node(id).raft_id;
         self.leading().heard.insert(raft_id, ago);
@@ -82,7 +82,7 @@ impl Scene {
         decide(&mut self.memory, &self.timings, &self.facts, false)
     }
 
-    /// Looks every quarter of a second and notes what is done and when, but does nothing about it.
+    /// Ticks every 250 ms, and returns a trace of the changes in the actions, without applying them.
     fn watch(&mut self, seconds: u64) -> String {
         let begin = self.facts.now;
         let mut trace = String::new();
@@ -129,7 +129,7 @@ fn shown(actions: &[Action]) -> String {
     words.collect::<Vec<_>>().join(", ")
 }
 
-/// The node, and its disk when it is not the first.
+/// Formats node ids, with `'N` appended for a node's Nth replacement disk.
 fn named(nodes: &BTreeSet<RaftId>) -> String {
     let names = nodes.iter().map(|node| match node.0 >> 16 {
         0 => node.node().to_string(),
@@ -138,7 +138,7 @@ fn named(nodes: &BTreeSet<RaftId>) -> String {
     names.collect::<Vec<_>>().join("+")
 }
 
-/// What the first look at a scene leads to.
+/// Asserts the actions of the first tick.
 fn check(mut scene: Scene, expected: Expect) {
     expected.assert_eq(&shown(&scene.look()));
 }
@@ -148,17 +148,17 @@ fn who_is_down_is_fenced_and_who_is_back_is_freed() {
     let mut scene = Scene::new(5, 5, 5);
     scene.node(1).fenced = true;
     check(scene, expect!["-, free 1"]);
-    // One that has not answered since may be dead, and membership has not noticed yet.
+    // A node that has not responded since it was fenced stays fenced, because gossip may be late.
     let mut unheard = Scene::new(5, 5, 5);
     unheard.node(1).fenced = true;
     unheard.hear(1, Duration::from_millis(100));
     check(unheard, expect!["-"]);
-    // One whose disk is given up is not freed by its old process.
+    // The old process of a node whose disk was declared lost does not lift the fence.
     let mut awaited = Scene::new(5, 5, 5);
     awaited.node(1).fenced = true;
     awaited.node(1).awaits_disk = true;
     check(awaited, expect!["-"]);
-    // What was believed of the start before says nothing of this one.
+    // A new incarnation restarts the fencing delay.
     let mut restarted = Scene::new(5, 5, 5);
     let since = Instant::ZERO;
     let down = Liveliness {
@@ -178,7 +178,7 @@ fn who_is_down_is_fenced_and_who_is_back_is_freed() {
         2.5s: -, fence 1
     "#]]
     .assert_eq(&restarted.watch(3));
-    // One that membership has never heard of.
+    // A node that gossip has never seen is fenced after `unknown_after`.
     let mut unknown = Scene::new(5, 5, 5);
     unknown.facts.members.remove(&NodeId(1));
     unknown.leading().heard.clear();
@@ -187,7 +187,7 @@ fn who_is_down_is_fenced_and_who_is_back_is_freed() {
         10s: -, fence 1
     "#]]
     .assert_eq(&unknown.watch(12));
-    // One that answers the leader is not down, whatever membership says.
+    // A node that responds to the leader is not fenced, whatever gossip says.
     let mut answers = Scene::new(5, 5, 5);
     answers.facts.members.clear();
     answers.believe(1, false);
@@ -196,7 +196,7 @@ fn who_is_down_is_fenced_and_who_is_back_is_freed() {
         0ns: -
     "#]]
     .assert_eq(&answers.watch(30));
-    // Nobody is fenced by a leader that hears no quorum, nor by one that is busy.
+    // A leader that has no quorum, or is busy, changes no fences.
     let mut deaf = Scene::new(5, 5, 5);
     deaf.node(1).fenced = true;
     deaf.leading().quorum_heard = Some(Duration::from_millis(1500));
@@ -219,12 +219,12 @@ fn leadership_goes_to_the_highest_after_it_was_steady() {
         40s: -
     "#]]
     .assert_eq(&Scene::new(5, 5, 1).watch(40));
-    // Nobody is higher.
+    // The leader already has the highest id.
     expect![[r#"
         0ns: -
     "#]]
     .assert_eq(&Scene::new(5, 5, 5).watch(100));
-    // A minute after the last transfer that this node has heard of.
+    // The next transfer comes a minute after the last known one.
     let mut early = Scene::new(3, 3, 1);
     early.facts.transfer_seen = Some(early.facts.now);
     expect![[r#"
@@ -233,7 +233,7 @@ fn leadership_goes_to_the_highest_after_it_was_steady() {
         60.25s: -
     "#]]
     .assert_eq(&early.watch(61));
-    // The highest is back since now: it is waited for, and the one below gets nothing meanwhile.
+    // The highest node has just returned. The leader waits for it, and does not pick the second highest.
     let mut back = Scene::new(3, 3, 1);
     back.watch(10);
     back.believe(3, true);
@@ -243,7 +243,7 @@ fn leadership_goes_to_the_highest_after_it_was_steady() {
         30s: -, transfer 3
     "#]]
     .assert_eq(&back.watch(30));
-    // The highest was restarted before membership has noticed: the same.
+    // The same holds if the highest node restarts before gossip notices.
     let mut again = Scene::new(3, 3, 1);
     again.watch(10);
     again.node(3).incarnation = Incarnation(2);
@@ -252,7 +252,7 @@ fn leadership_goes_to_the_highest_after_it_was_steady() {
         30s: -, transfer 3
     "#]]
     .assert_eq(&again.watch(30));
-    // One that lacks the last entry is not asked.
+    // A node that lacks the last entry does not get leadership.
     let mut behind = Scene::new(3, 3, 1);
     behind.leading().matched.insert(RaftId(3), 99);
     expect![[r#"

@@ -1,8 +1,7 @@
-//! Who votes next: an odd number, changed by two at most.
+//! Chooses the next voter set: an odd number of nodes, differing from the current set by at most two.
 //!
-//! The second of two voters, or the fourth of four, bears no loss that could not be borne without it, and
-//! is one more whose loss counts. So voters grow by pairs, one takes the place of another, and without
-//! another they leave by pairs: 1, 3 or 5.
+//! An even number of voters tolerates no more failures than one fewer, and has one more node that can fail. So voters
+//! are added in pairs, swapped one for one, or removed in pairs, which gives 1, 3 or 5.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -12,29 +11,29 @@ use model::limits;
 
 use super::look::Look;
 
-/// What is lost with a voter; those that come first go first.
+/// The condition of a voter, ordered by which to demote first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Worth {
-    /// Removed, or its disk was given up: it never answers again.
+    /// Removed, or its disk was declared lost. It will never respond again.
     Gone,
-    /// Concluded to be down.
+    /// Fenced and down.
     Down,
-    /// Drained. It votes as well as any other for as long as it lives.
+    /// Draining, but still able to vote.
     Leaving,
-    /// Not known to live.
+    /// Not known to be alive.
     Unseen,
-    /// Lives, and is not ready to lead.
+    /// Alive, but not eligible to lead.
     Behind,
-    /// Lives, and is caught up.
+    /// Alive and caught up.
     Fit,
 }
 
 impl Look<'_> {
-    /// The voters after one change, if one is due. The change needs a majority of the present ones and of the
-    /// next ones, and cannot be taken back.
+    /// Returns the next voter set, if a change is due and safe. Joint consensus needs a majority of both sets, and
+    /// cannot be rolled back.
     pub(super) fn next_voters(&self) -> Option<BTreeSet<RaftId>> {
         let voters = &self.facts.voters;
-        // A leader without a vote is on its way out.
+        // A leader that is not a voter is about to step down.
         if !voters.contains(&self.facts.me) {
             return None;
         }
@@ -47,7 +46,7 @@ impl Look<'_> {
         (self.has_majority(voters) && self.can_lose_one(&next)).then_some(next)
     }
 
-    /// Another one in the place of one that is gone, down or drained.
+    /// Replaces a voter that is removed, down or draining with a spare learner.
     fn swapped(&self) -> Option<BTreeSet<RaftId>> {
         let out = self.others().into_iter().next();
         let out = out.filter(|voter| self.is_to_go(*voter))?;
@@ -57,7 +56,7 @@ impl Look<'_> {
         Some(next)
     }
 
-    /// Two more, where as many are fit.
+    /// Adds two voters if enough nodes are eligible.
     fn grown(&self) -> Option<BTreeSet<RaftId>> {
         let mut next = self.facts.voters.clone();
         if limits::voters_among(self.fit().count()) < next.len() + 2 {
@@ -69,8 +68,8 @@ impl Look<'_> {
         Some(next)
     }
 
-    /// Two less, when one of them is gone and nobody is there to take its place. The other could still be
-    /// lost then, and either of two not; one that is only down comes back with its vote.
+    /// Drops two voters if one is permanently gone and there is no spare, or if there are too many. A voter that is
+    /// only down keeps its vote, because it may return.
     fn shrunk(&self) -> Option<BTreeSet<RaftId>> {
         let voters = &self.facts.voters;
         let others = self.others();
@@ -79,12 +78,12 @@ impl Look<'_> {
         is_due.then(|| without(voters, &[*first, *second]))
     }
 
-    /// One more or one less, of an even number.
+    /// Adds or drops one voter to make the count odd.
     fn evened(&self) -> Option<BTreeSet<RaftId>> {
         let voters = &self.facts.voters;
         let worst = self.others().into_iter().next()?;
         let is_to_go = self.is_to_go(worst);
-        // It hands over first, and leaves then.
+        // A draining leader must transfer leadership first; the next leader then demotes it.
         if !is_to_go && self.leaves(self.facts.me) {
             return None;
         }
@@ -94,8 +93,7 @@ impl Look<'_> {
         }
     }
 
-    /// The voters but this one, those first that can be done without: of those in the most crowded rack,
-    /// the lowest.
+    /// Returns the other voters in the order of demotion: worst condition, then most crowded rack, then lowest id.
     fn others(&self) -> Vec<RaftId> {
         let voters = &self.facts.voters;
         let mut others = without(voters, &[self.facts.me])
@@ -108,7 +106,7 @@ impl Look<'_> {
         others
     }
 
-    /// The follower that should vote next: in a rack with the fewest voters, then the highest.
+    /// Returns the best learner to promote: from the rack with the fewest voters, then with the highest id.
     fn best_spare(&self, voters: &BTreeSet<RaftId>) -> Option<RaftId> {
         if voters.len() >= limits::VOTERS_MAX {
             return None;
@@ -120,7 +118,7 @@ impl Look<'_> {
         spares.max_by_key(|node| (Reverse(self.in_rack_of(*node, voters)), node.node()))
     }
 
-    /// How many of the voters stand in the same rack as this node; none when it is in none.
+    /// Counts the voters in the rack of `node`. Returns 0 if the node has no rack.
     fn in_rack_of(&self, node: RaftId, voters: &BTreeSet<RaftId>) -> usize {
         let rack = |node: RaftId| self.node(node).and_then(|node| node.rack.as_deref());
         let Some(mine) = rack(node) else {
@@ -154,15 +152,15 @@ impl Look<'_> {
         self.answering(voters) * 2 > voters.len()
     }
 
-    /// Whether there is a majority even without one of those that answer: it may have died since. A single
-    /// voter has no other to lose.
+    /// Returns whether `voters` keeps its majority if one more responsive node fails, since one may have just died. A
+    /// sole voter only needs to respond.
     fn can_lose_one(&self, voters: &BTreeSet<RaftId>) -> bool {
         let spare = usize::from(voters.len() > 1);
         self.answering(voters).saturating_sub(spare) * 2 > voters.len()
     }
 
-    /// How many are registered and answer. That membership believes in a node is not enough: it takes seconds
-    /// to notice a death, and it may see one that this leader does not reach.
+    /// Counts the voters that are alive and respond to Raft. Gossip alone is not enough: it takes seconds to detect a
+    /// failure, and may see a node that this leader cannot reach.
     fn answering(&self, voters: &BTreeSet<RaftId>) -> usize {
         let answers = |voter: &&RaftId| self.lives(**voter) && self.answers(**voter);
         voters.iter().filter(answers).count()

@@ -1,4 +1,4 @@
-//! The engine's own tests of a log and a machine, on both stores.
+//! openraft's storage conformance suite on both stores, and durability tests.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ fn snapshot_at(index: u64) -> Snapshot {
     }
 }
 
-/// One that was built here may be done while a leader's is on its way to the disk.
+/// A local snapshot may finish building while a newer one from the leader is being written.
 #[tokio::test(start_paused = true)]
 async fn an_older_snapshot_never_takes_the_place_of_a_newer_one() {
     let disk = MemoryDisk::new();
@@ -40,7 +40,7 @@ async fn an_older_snapshot_never_takes_the_place_of_a_newer_one() {
     assert_eq!(shown, Some(kept.meta));
 }
 
-/// It would go on with a catalog of its own.
+/// Otherwise this node's catalog would diverge.
 #[tokio::test]
 async fn a_catalog_that_uses_later_features_is_refused() {
     let disk = MemoryDisk::new();

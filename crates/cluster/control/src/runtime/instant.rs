@@ -1,7 +1,7 @@
-//! The engine's time. Its clock goes as slowly as the [`Pace`](crate::pace::Pace) of the node says.
+//! openraft's clock, slowed down by the node's [`Pace`](crate::pace::Pace).
 //!
-//! A moment is a moment of tokio's clock. What the engine adds to it, or finds between two of them, is counted in the
-//! time of the engine: so a change of the pace also counts for what is under way.
+//! An instant is a plain tokio instant. Only durations are scaled, when they are added or computed, so a new scale also
+//! applies to timeouts that are already running.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::Duration;
@@ -10,12 +10,11 @@ use openraft::async_runtime;
 
 use super::pace;
 
-/// A moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Instant(pub(super) tokio::time::Instant);
 
 impl Instant {
-    /// How long ago it was, by everybody's clock.
+    /// Returns the elapsed real (unscaled) time.
     pub(crate) fn age(&self) -> Duration {
         self.0.elapsed()
     }

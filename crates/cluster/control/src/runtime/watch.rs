@@ -1,6 +1,6 @@
-//! The engine's watch channel: one value, many readers, woken in the order in which they were made.
+//! A watch channel that wakes receivers in creation order.
 //!
-//! tokio's wakes them in an order that it draws at random, which no seed of ours reaches.
+//! tokio's channel wakes them in a random order that cannot be seeded, which would make simulations nondeterministic.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -12,15 +12,12 @@ use openraft::async_runtime::{self, WatchReceiver, WatchSender};
 use openraft::{OptionalSend, OptionalSync};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-/// The channel's kind.
 #[derive(Debug)]
 pub(crate) struct Watch;
 
-/// Writes the value. Clones write the same.
 #[derive(Debug)]
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
 
-/// Reads the value, and knows which version of it was seen.
 #[derive(Debug)]
 pub(crate) struct Receiver<T> {
     shared: Arc<Shared<T>>,
@@ -40,12 +37,12 @@ struct State {
     senders: usize,
     receivers: usize,
     next_id: u64,
-    /// Who waits for the next version, by the receiver's id.
+    /// The wakers of the waiting receivers, by receiver id.
     waiting: BTreeMap<u64, Waker>,
 }
 
 impl<T> Sender<T> {
-    /// A channel of its own, which may be without a reader.
+    /// Creates a channel without receivers.
     pub(crate) fn new(value: T) -> Self {
         let state = State {
             version: 0,
@@ -60,18 +57,16 @@ impl<T> Sender<T> {
         }))
     }
 
-    /// The value.
     pub(crate) fn borrow(&self) -> RwLockReadGuard<'_, T> {
         self.0.value.read_recursive()
     }
 
-    /// Another value, whether anybody reads it or not.
+    /// Replaces the value, even if there are no receivers.
     pub(crate) fn send_replace(&self, value: T) {
         *self.0.value.write() = value;
         self.0.notify();
     }
 
-    /// One more reader.
     pub(crate) fn subscribe(&self) -> Receiver<T> {
         Receiver::new(self.0.clone())
     }
@@ -128,14 +123,14 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<Watch, T> for Receiver<T> {
     }
 
     fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
-        // The version first: a value that comes between the two is seen twice, never missed.
+        // Read the version first, so that a concurrent update is seen twice instead of being missed.
         self.seen = self.shared.state.lock().version;
         self.shared.value.read_recursive()
     }
 }
 
 impl<T> Shared<T> {
-    /// The value is another one.
+    /// Increments the version and wakes all waiting receivers.
     fn notify(&self) {
         let waiting = {
             let mut state = self.state.lock();
@@ -156,7 +151,7 @@ impl<T> Receiver<T> {
         Self { shared, id, seen }
     }
 
-    /// Waits for such a value.
+    /// Waits until the value satisfies the predicate.
     pub(crate) async fn wait_for(&mut self, is_it: impl Fn(&T) -> bool) -> Result<(), RecvError> {
         loop {
             self.seen = self.shared.state.lock().version;

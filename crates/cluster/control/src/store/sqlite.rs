@@ -1,14 +1,14 @@
-//! `control.db`: the store in SQLite, on a thread of its own.
+//! `control.db`: the SQLite implementation of the store, on a dedicated thread.
 //!
-//! [`StateDb`] opens it: a commit is one sync, and room is kept for a full disk. Two tables:
+//! [`StateDb`] provides one sync per commit, and reserves space for a full disk. There are two tables:
 //!
 //! ```text
 //! value(key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID
 //! log(position INTEGER PRIMARY KEY, entry BLOB NOT NULL)
 //! ```
 //!
-//! `user_version` is the format, 1. Who else may open the file is decided by the lock of the data
-//! directory, not here.
+//! `user_version` holds the format version, 1. The lock on the data directory, not this module, keeps other processes
+//! out.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ use crate::BoxFuture;
 /// The format that this release writes.
 const FORMAT: i64 = 1;
 
-/// The store in an SQLite database. The thread that holds the database ends with this value.
+/// A handle to the database thread, which exits when the handle is dropped.
 #[derive(Debug)]
 pub struct SqliteStore {
     jobs: mpsc::Sender<Job>,
@@ -38,7 +38,7 @@ enum Job {
 }
 
 impl SqliteStore {
-    /// Opens the database, or makes it.
+    /// Opens the database, creating it if necessary.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         let database = connect(path)?;
         sync_directory(path)?;
@@ -50,7 +50,7 @@ impl SqliteStore {
         Ok(Self { jobs })
     }
 
-    /// The usual place of the database in a data directory.
+    /// Returns the path of the database in a data directory.
     #[must_use]
     pub fn path_in(directory: &Path) -> PathBuf {
         directory.join("control.db")
@@ -91,9 +91,9 @@ fn ended() -> StoreError {
     StoreError::Failed("its thread has ended".to_owned())
 }
 
-/// Does the jobs in their order until nobody can send one. After a failed commit no other is tried: the
-/// database's pages may not be what SQLite believes them to be. A full disk is no failure: SQLite has
-/// rolled the change back.
+/// Runs jobs in order until the store is closed or dropped. After a failed commit, all later commits fail too, because
+/// the pages on disk may differ from SQLite's cache. A full disk is the exception, because SQLite rolls the transaction
+/// back.
 fn serve(mut database: StateDb, inbox: &mpsc::Receiver<Job>) {
     let mut failure = None;
     while let Ok(job) = inbox.recv() {
@@ -136,7 +136,7 @@ fn connect(path: &Path) -> Result<StateDb, StoreError> {
     Ok(database)
 }
 
-/// The names of new files must survive as well as what is in them.
+/// Syncs the parent directory, so that newly created files survive a power failure.
 fn sync_directory(path: &Path) -> Result<(), StoreError> {
     let directory = path
         .parent()
@@ -213,7 +213,7 @@ fn make_change(transaction: &Transaction<'_>, change: &Change) -> rusqlite::Resu
     .map(drop)
 }
 
-/// SQLite's integers have a sign; no log grows to 2^63 entries.
+/// SQLite's integers are signed. No log reaches 2^63 entries.
 const fn to_sql(position: u64) -> i64 {
     position.cast_signed()
 }

@@ -1,4 +1,4 @@
-//! Processes that get no time for a while.
+//! Simulates a paused process.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -7,25 +7,25 @@ use std::task::{Context, Poll, Waker, ready};
 
 use parking_lot::Mutex;
 
-/// Stops what it holds between two polls, and lets it go on, as `SIGSTOP` and `SIGCONT` do with a process:
-/// clocks go on, timers run out, and all of that is seen afterwards. Clones stop together.
+/// Freezes and resumes futures, like `SIGSTOP` and `SIGCONT`. Time keeps passing, so timers fire late. Clones share the
+/// switch.
 #[derive(Debug, Clone, Default)]
 pub struct Pause(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
     is_on: bool,
-    /// What was to be polled meanwhile, in that order.
+    /// The tasks that were woken during the pause, in order.
     waiting: Vec<Waker>,
 }
 
 impl Pause {
-    /// Nothing is polled any more.
+    /// Stops polling the held futures.
     pub fn begin(&self) {
         self.0.lock().is_on = true;
     }
 
-    /// Everything goes on.
+    /// Resumes the held futures.
     pub fn end(&self) {
         let waiting = {
             let mut state = self.0.lock();
@@ -35,18 +35,17 @@ impl Pause {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Whether there is a pause.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.0.lock().is_on
     }
 
-    /// Waits until there is none.
+    /// Waits until no pause is active.
     pub async fn over(&self) {
         poll_fn(|context| self.poll_over(context)).await;
     }
 
-    /// Runs `future` while there is none.
+    /// Runs `future`, polling it only while no pause is active.
     pub async fn hold<F: Future>(self, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|context| {
@@ -83,7 +82,7 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(1)).await;
             begun.elapsed().as_secs()
         }));
-        // It has begun to wait by then.
+        // Let the task start its sleep.
         tokio::task::yield_now().await;
         pause.begin();
         tokio::time::sleep(Duration::from_secs(9)).await;

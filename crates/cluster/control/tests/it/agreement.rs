@@ -1,4 +1,4 @@
-//! One catalog on all nodes.
+//! Replication of the catalog: proposals, reads, restarts and snapshots.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ async fn a_command_whose_answer_is_lost_happens_once() {
     let asks = if leader == 1 { 2 } else { 1 };
     let take = Command::TakeProducerIds { count: 10 };
     let before = first_of(&world.control(asks).propose(take.clone()).await.unwrap());
-    // The leader hears, but its answers to this node are lost for a while.
+    // The leader receives this node's requests, but its responses are lost for a while.
     world.cut(leader, asks, true);
     let control = world.control(asks).clone();
     let taking = tokio::spawn({
@@ -102,7 +102,7 @@ async fn after_a_loss_of_power_everywhere_all_that_was_agreed_on_is_there() {
     for id in 1..=3 {
         world.kill(id);
     }
-    // Two are opened at once, for neither can register before the other is there.
+    // Open two nodes before registering either, because registering needs a quorum.
     let disks = [1, 2].map(|id| world.nodes[&id].disk.open());
     let mut opened = Vec::new();
     for (id, disk) in [1, 2].into_iter().zip(disks) {
@@ -161,7 +161,7 @@ async fn a_node_that_was_away_for_long_catches_up_by_a_snapshot() {
     world.start(3).await.unwrap();
     world.until_equal().await;
     assert_eq!(world.control(3).view().topics().count(), 300);
-    // And from its own snapshot after the next loss of power.
+    // After another crash, the node restarts from its own snapshot.
     world.kill(3);
     world.start(3).await.unwrap();
     world.until_equal().await;
@@ -199,7 +199,7 @@ async fn a_snapshot_that_is_lost_on_the_way_holds_up_its_node_for_a_moment_only(
     for n in 0..300 {
         world.control(1).propose(topic(n)).await.unwrap();
     }
-    // By now it is told the snapshot, and hears nothing of it.
+    // By now the leader is sending the snapshot over the cut link.
     tokio::time::sleep(Duration::from_secs(1)).await;
     for (from, to) in [(1, 3), (3, 1)] {
         world.cut(from, to, false);

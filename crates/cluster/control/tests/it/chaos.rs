@@ -1,5 +1,4 @@
-//! Nodes that die, links that break, disks that are slow: what was acknowledged stays, and nothing
-//! happens twice.
+//! Random crashes, cut links and slow disks. Acknowledged commands must survive, and none may apply twice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use crate::world::{World, first_of, topic};
 
 const NODES: u16 = 6;
 
-/// A sequence of numbers that follows from its seed.
+/// A seeded random generator.
 struct Dice(Rng);
 
 impl Dice {
@@ -25,7 +24,7 @@ impl Dice {
     }
 }
 
-/// What clients were told.
+/// The results that were acknowledged to clients.
 #[derive(Default)]
 struct Told {
     topics: BTreeSet<u32>,
@@ -112,7 +111,7 @@ async fn ask(world: &World, dice: &mut Dice, n: u32, told: &mut Told) {
     }
 }
 
-/// Of one term there is one leader at most: with our ids, of one term and node.
+/// Asserts at most one leader per leader id, which in openraft is the pair of term and node.
 fn check_leaders(world: &World) {
     let mut seen = BTreeSet::new();
     for control in world.running() {
@@ -130,7 +129,7 @@ async fn heal(world: &mut World) {
     for id in 1..=NODES {
         (1..=NODES).for_each(|other| world.cut(id, other, false));
     }
-    // All at once: those that are down may be the majority of the voters.
+    // Open all stopped nodes before registering any, because they may be a majority of the voters.
     let down = |id: &u16| world.nodes[id].control.is_none();
     let down: Vec<u16> = (1..=NODES).filter(down).collect();
     for id in &down {

@@ -1,4 +1,4 @@
-//! How a node ends.
+//! Graceful shutdown.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn a_disk_that_hangs_does_not_keep_a_node_from_ending() {
     assert!(took <= Duration::from_secs(6), "{took:?}");
     let outcome = hanging.await.unwrap();
     assert!(outcome.is_err(), "{outcome:?}");
-    // What was acknowledged is there.
+    // The acknowledged command survives.
     world.nodes[&1].disk.set_sync_time(Duration::ZERO);
     world.kill(1);
     world.start(1).await.unwrap();

@@ -1,4 +1,4 @@
-//! A copy of a live voter's directory must not vote or lead beside it, and a restarted voter must.
+//! A process on a copy of a live voter's directory must not vote or lead, but a restarted voter must.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ fn raft(id: u16) -> RaftId {
     RaftId::new(NodeId(id), 0)
 }
 
-/// A request for a vote of the kind 2, without a log.
+/// Encodes a vote request from a candidate with an empty log.
 fn vote(term: u64, node: u16) -> Bytes {
     let mut bytes = vec![2];
     bytes.extend(term.to_be_bytes());
@@ -22,7 +22,7 @@ fn vote(term: u64, node: u16) -> Bytes {
     bytes.into()
 }
 
-/// Whether the request was looked at, and not refused.
+/// Returns whether `judge` passed the vote request on to Raft instead of rejecting it.
 async fn takes(judge: &Control, from: u16, boot: BootId, request: Bytes) -> bool {
     let answer = judge.handle(raft(from), boot, request).await;
     answer.first() == Some(&2)
@@ -40,10 +40,10 @@ async fn a_copy_of_a_live_voter_is_not_heard_and_hears_nobody() {
     assert!(!takes(&judge, 3, duplicate.boot(), vote(term, 3)).await);
     assert!(began.elapsed() < Duration::from_millis(400));
     assert!(takes(&judge, 3, original, vote(term, 3)).await);
-    // Nor does the copy give anybody its vote.
+    // The duplicate does not grant votes either.
     let other = world.control(1).boot();
     assert!(!takes(&duplicate, 1, other, vote(term + 1, 1)).await);
-    // It may be the node itself that was started again. That nobody answers any more is seen soon.
+    // Once the original is dead, the copy is indistinguishable from a restart and is accepted.
     world.kill(3);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(takes(&judge, 3, duplicate.boot(), vote(term, 3)).await);
@@ -82,7 +82,7 @@ async fn all_that_start_at_once_let_each_other_in() {
         let store = world.nodes[&id].disk.open();
         world.open_member(id, store).await;
     }
-    // Nobody is registered, and somebody leads.
+    // A leader is elected although no current boot is registered.
     world.until_leader(5).await;
     for id in 1..=5 {
         let introduction = world.introduction(id);

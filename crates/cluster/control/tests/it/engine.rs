@@ -42,7 +42,7 @@ async fn a_snapshot_is_not_acknowledged_before_it_is_on_disk() {
         commit().await;
     }
     let snapshot = leader.status().snapshot.unwrap();
-    // The other one needs that snapshot.
+    // The lagging follower needs that snapshot.
     let is_purged = || leader.status().purged > previous;
     world.until("the log is purged", 20, is_purged).await;
     world.cut(leader_id, lagging, false);
@@ -70,7 +70,7 @@ async fn a_read_does_not_wait_for_an_entry_that_a_new_leader_has_dropped() {
     let leader = world.leader().unwrap();
     let follower = if leader == 2 { 3 } else { 2 };
     world.control(leader).propose(topic(1)).await.unwrap();
-    // The answer of a deposed leader whose log was longer.
+    // Inject the response of a deposed leader whose log was longer.
     let dropped = world.control(leader).status().last.unwrap() + 5;
     world.answer_once(vec![READ], [&[READ][..], &dropped.to_be_bytes()].concat());
     let started = Instant::now();

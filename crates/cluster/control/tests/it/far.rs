@@ -1,13 +1,13 @@
-//! Nodes that are far apart.
+//! Clusters with long round-trip times.
 
 use std::time::Duration;
 
 use crate::world::{World, topic};
 
-/// Europe and eastern Asia, and more than any two places on Earth have between them.
+/// Roughly Europe to East Asia, and more than any real distance on Earth.
 const ROUND_TRIPS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(400)];
 
-/// A cluster whose nodes are that far apart, from the beginning.
+/// Starts a three-node cluster with the given round-trip time.
 async fn spread(round_trip: Duration) -> World {
     let mut world = World::new();
     world.set_round_trip(round_trip);
@@ -35,7 +35,7 @@ async fn a_controller_stays_and_takes_commands() {
             tokio::time::sleep(Duration::from_millis(500)).await;
             n += 1;
         }
-        // It hands over to the highest node once.
+        // Only the transfer to the highest node may start a new term.
         let terms = world.control(1).status().term - before;
         assert!(terms <= 1, "{terms} other controllers at {round_trip:?}");
         assert_eq!(world.leader(), Some(3));

@@ -1,4 +1,4 @@
-//! Requests that no honest node sends.
+//! Malformed and forged requests.
 
 use bytes::Bytes;
 use catalog::RaftId;
@@ -7,12 +7,13 @@ use control::{Introduction, Newcomer, NotJoined};
 
 use crate::world::{World, topic};
 
-/// A request for a vote, or what a leader of this term says.
+/// Encodes an empty append (kind 1), a vote request (2) or a pre-vote request (3).
 fn speak(kind: u8, term: u64, node: u64) -> Bytes {
     let mut bytes = vec![kind];
     bytes.extend(term.to_be_bytes());
     bytes.extend(node.to_be_bytes());
-    // An append: committed vote, no position before, none agreed on, no entries. A vote: nothing else.
+    // An append has a committed vote, no previous entry, no commit index and no entries. A vote request has an empty
+    // log.
     bytes.extend(if kind == 1 {
         &[1, 0, 0, 0, 0, 0, 0][..]
     } else {
@@ -77,7 +78,7 @@ async fn a_process_registers_itself_alone_and_as_whom_its_certificate_names() {
             other => panic!("{other:?}"),
         }
     }
-    // One that is no member itself lets nobody in.
+    // A node that is not a member cannot admit others.
     let registration = strange.registration(&wanted).await.unwrap();
     let claim = &strange.claim();
     let is_named = true;

@@ -1,4 +1,4 @@
-//! Who may be whom.
+//! Node identity: copied directories, taken ids, and crashes during registration.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn refusal(error: ControlError) -> Refusal {
 async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
     let mut world = World::of(3).await;
     let copy = world.nodes[&3].disk.copy();
-    // Beside its original: the copy asks like a node that has just been started again.
+    // While the original runs, the copy registers as if it were a restart.
     let duplicate = world.open_beside(3, copy.open()).await;
     let error = world.register_from(&duplicate, 1, 3).await.unwrap_err();
     assert!(matches!(
@@ -28,7 +28,7 @@ async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
         Refusal::AlreadyRunning(NodeId(3), _)
     ));
     duplicate.crash();
-    // After the original has run again: the copy's past ends before that.
+    // After the original has restarted, the copy's history lacks the latest boot.
     let old = world.nodes[&3].disk.copy();
     world.kill(3);
     world.start(3).await.unwrap();
@@ -47,7 +47,7 @@ async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
     world.until_equal().await;
 }
 
-/// A caller that is told that a node has started can rely on its directory knowing that.
+/// The boot must be durable by the time its registration returns.
 #[tokio::test(start_paused = true)]
 async fn a_start_is_on_the_disk_before_it_is_over() {
     let mut world = World::of(3).await;
@@ -71,7 +71,7 @@ async fn a_start_is_on_the_disk_before_it_is_over() {
     }
 }
 
-/// What else keeps the chain of starts may hold a start that was never registered.
+/// Other files may record a boot that was never registered, so the next boot must recognize it.
 #[tokio::test(start_paused = true)]
 async fn a_start_that_was_begun_is_known_to_the_next() {
     let mut world = World::of(1).await;
@@ -116,7 +116,7 @@ async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
     let mut world = World::of(3).await;
     let stranger = world.open_beside(2, MemoryDisk::new().open()).await;
     world.kill(2);
-    // Membership has not noticed.
+    // Gossip has not detected the crash yet.
     world.note(2, true);
     let registration = stranger.registration(&world.introduction(2)).await;
     let command = Command::Register(registration.unwrap());
@@ -137,7 +137,7 @@ async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
     stranger.crash();
 }
 
-/// Its datagrams are lost, or somebody has told a lie.
+/// Gossip can be wrong if datagrams are lost or forged.
 #[tokio::test(start_paused = true)]
 async fn a_holder_that_answers_is_not_replaced_whatever_membership_says() {
     let world = World::of(3).await;
@@ -163,7 +163,7 @@ async fn a_holder_that_membership_has_not_met_is_asked_all_the_same() {
         refusal(error),
         Refusal::AlreadyRunning(NodeId(2), _)
     ));
-    // One that has ended, and was never met, is known to have ended when the controller fences it.
+    // A holder that gossip has never seen counts as dead only once the controller has fenced it.
     world.kill(2);
     world.forget(2);
     let early = world.register_from(&duplicate, 1, 2);

@@ -1,4 +1,4 @@
-//! Who leads, and how leadership moves.
+//! Elections and leadership transfers.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ async fn the_highest_live_voter_leads_once_it_is_steady() {
         .until("3 leads", 10, || world.leader() == Some(3))
         .await;
     let transferred = tokio::time::Instant::now();
-    // Two more come, and vote: the higher waits until a minute has gone by since the last transfer.
+    // Two more voters join. Node 5 gets leadership only a minute after the last transfer.
     world.start(4).await.unwrap();
     world.start(5).await.unwrap();
     world.converge(5).await;
@@ -47,7 +47,7 @@ async fn the_highest_live_voter_leads_once_it_is_steady() {
     world
         .until("5 leads", 10, || world.leader() == Some(5))
         .await;
-    // It dies, and leads again after it came back: the quickest node is elected in between.
+    // Node 5 crashes, any other voter takes over, and node 5 regains leadership once it is steady.
     world.kill(5);
     world.until_leader(3).await;
     world.start(5).await.unwrap();
@@ -110,7 +110,7 @@ async fn a_leader_whose_successor_never_takes_over_does_not_block_the_cluster() 
     let world = World::of(3).await;
     assert_eq!(world.leader(), Some(1));
     seconds(27).await;
-    // Membership still believes that 3 lives, and it is caught up: it is asked to lead, in vain.
+    // Gossip still sees node 3 and it is caught up, so the leader starts a transfer that cannot complete.
     for other in [1, 2] {
         world.cut(3, other, true);
         world.cut(other, 3, true);
@@ -143,7 +143,7 @@ async fn a_controller_that_leaves_in_good_order_is_replaced_at_once() {
         "{:?}",
         begin.elapsed()
     );
-    // A node that does not lead has nothing to hand over.
+    // On a follower, the call returns immediately.
     let follower = (1..=3).find(|id| *id != leader && *id != next).unwrap();
     let begin = tokio::time::Instant::now();
     let patience = Duration::from_secs(5);
@@ -206,7 +206,7 @@ async fn a_controller_that_leaves_hands_over_to_who_answers_and_has_the_most() {
     for with_commands in [false, true] {
         let world = World::of(3).await;
         assert_eq!(world.leader(), Some(1));
-        // Membership sees the one that cannot be reached, and not the one that can.
+        // Gossip sees the unreachable node 3. In the case with commands, it also misses the reachable node 2.
         for (from, to) in [(1, 3), (3, 1)] {
             world.cut(from, to, true);
         }

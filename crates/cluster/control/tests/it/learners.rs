@@ -1,4 +1,4 @@
-//! Those who follow without a vote: told what is new at once, and else left alone for most of the time.
+//! Learners get new entries immediately, but fewer heartbeats than voters.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn learners_hear_less_often_and_as_soon() {
         assert!(rate(learner) < 1.7, "{learner:?}: {}", rate(learner));
         assert!(rate(learner) > 1.0, "{learner:?}: {}", rate(learner));
     }
-    // Reads ask a quorum, which a learner is no part of.
+    // Reads need only a quorum of voters, so they send nothing extra to learners.
     let before = world.arrived();
     for _ in 0..200 {
         world.control(leader).fresh().await.unwrap();
@@ -34,7 +34,7 @@ async fn learners_hear_less_often_and_as_soon() {
     for learner in status.learners.iter().map(|id| id.node().0) {
         assert!(after[&learner] - before[&learner] < 10);
     }
-    // What is agreed on is there as soon as a message takes.
+    // Commits still reach learners without delay.
     for n in 0..20 {
         world.control(leader).propose(topic(n)).await.unwrap();
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -64,7 +64,7 @@ async fn a_learner_that_membership_is_mistaken_about_is_not_fenced_and_one_that_
     world.kill(dead);
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert!(is_fenced(&world, dead));
-    // What it missed while nobody told it, it hears when it is back.
+    // The learner catches up after its restart.
     world.control(leader).propose(topic(1)).await.unwrap();
     world.start(dead).await.unwrap();
     world.until_equal().await;

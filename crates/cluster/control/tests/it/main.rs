@@ -1,4 +1,4 @@
-//! Whole controls of several nodes in one process, over a network in memory, on paused time.
+//! Multi-node tests in one process, with an in-memory network and paused time.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Two nodes: one of them votes, and leads.
+//! Two-node clusters, in which one node is the sole voter and the leader.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ fn only(id: u16) -> BTreeSet<RaftId> {
 }
 
 impl World {
-    /// Waits until this one leads, alone with a vote.
+    /// Waits until node `id` is the leader and the sole voter.
     async fn until_alone(&self, id: u16, seconds: u64) {
         self.until("it votes alone, and leads", seconds, || {
             let status = self.control(id).status();
@@ -51,7 +51,7 @@ async fn the_higher_gets_the_vote_once_it_is_steady_and_commands_go_on() {
     }
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     world.until_alone(2, 1).await;
-    // It stays there.
+    // The vote does not move back.
     tokio::time::sleep(Duration::from_secs(200)).await;
     world.until_alone(2, 1).await;
     world.until_equal().await;
@@ -99,7 +99,7 @@ async fn the_only_voter_gives_its_vote_away_when_it_stops_in_good_order() {
     assert!(took < Duration::from_secs(1), "{took:?}");
     world.start(1).await.unwrap();
     world.until_equal().await;
-    // One that is drained gets no vote.
+    // A draining node does not get the vote.
     let drain = Command::SetNodeState {
         id: NodeId(1),
         state: NodeState::Draining,
@@ -113,7 +113,7 @@ async fn the_only_voter_gives_its_vote_away_when_it_stops_in_good_order() {
 #[tokio::test(start_paused = true)]
 async fn the_only_voter_keeps_its_vote_while_the_other_does_not_answer() {
     let mut world = World::of(2).await;
-    // Membership sees it all the time.
+    // Cut the link while gossip still sees node 2.
     for (from, to) in [(1, 2), (2, 1)] {
         world.cut(from, to, true);
     }
@@ -125,7 +125,7 @@ async fn the_only_voter_keeps_its_vote_while_the_other_does_not_answer() {
     let begin = tokio::time::Instant::now();
     world.control(1).hand_over(Duration::from_secs(5)).await;
     assert_eq!(begin.elapsed(), Duration::ZERO);
-    // It can be started again without the other one.
+    // The voter can restart without the other node.
     world.kill(1);
     world.start(1).await.unwrap();
     world.control(1).propose(topic(2)).await.unwrap();

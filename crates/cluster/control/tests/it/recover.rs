@@ -1,4 +1,4 @@
-//! Going on from one survivor, when a majority of the voters is lost permanently.
+//! Recovery from one survivor after a majority of the voters is permanently lost.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ async fn read(world: &World, id: u16) -> Survivor {
     Survivor::read(store).await.unwrap()
 }
 
-/// All power fails; then the cluster goes on from this node.
+/// Crashes all nodes, then recovers the cluster from node `id`.
 async fn recover_from(world: &mut World, id: u16) -> ClusterId {
     let all: Vec<u16> = world.nodes.keys().copied().collect();
     all.into_iter().for_each(|id| world.kill(id));
@@ -26,7 +26,7 @@ async fn recover_from(world: &mut World, id: u16) -> ClusterId {
     recovered.unwrap()
 }
 
-/// This node has an empty disk from now on, and the cluster knows.
+/// Tells the cluster that the disk of node `id` is lost, and restarts the node on an empty one.
 async fn replace(world: &mut World, by: u16, id: u16) {
     let view = world.control(by).view();
     let forget = Command::ForgetDisk {
@@ -37,7 +37,7 @@ async fn replace(world: &mut World, by: u16, id: u16) {
     world.control(by).propose(forget).await.unwrap();
     world.nodes.insert(id, Node::on(MemoryDisk::new()));
     world.start(id).await.unwrap();
-    // The next node may ask this one.
+    // Wait, because the next node may join through this one.
     world.until_equal().await;
 }
 
@@ -48,7 +48,7 @@ fn has(catalog: &Catalog, n: u32) -> bool {
 #[tokio::test(start_paused = true)]
 async fn one_of_three_goes_on_with_all_that_it_knows_and_takes_new_nodes() {
     let mut world = World::of(3).await;
-    // The last entries lie behind a snapshot, or all do.
+    // Run once without and once with frequent snapshots.
     for (round, snapshot_after) in [(0, None), (1, Some(40))] {
         world.snapshot_after = snapshot_after;
         let first = round * 100;
@@ -76,8 +76,7 @@ async fn one_of_three_goes_on_with_all_that_it_knows_and_takes_new_nodes() {
     }
 }
 
-/// The survivor was cut off when the others agreed on their last changes: these are lost, and with them it
-/// is forgotten that a node has started again.
+/// The survivor missed the last commits. They are lost, including the registration of another node's restart.
 #[tokio::test(start_paused = true)]
 async fn a_survivor_that_knows_more_rejoins_and_follows() {
     let mut world = World::of(5).await;
@@ -101,7 +100,7 @@ async fn a_survivor_that_knows_more_rejoins_and_follows() {
     assert!(knows(2).await.unwrap().position >= more.unwrap());
     world.control(1).propose(topic(8)).await.unwrap();
 
-    // Those that did not rejoin are a majority of the cluster as it was; they meet nobody of the new one.
+    // The nodes that did not rejoin form a majority of the old cluster, but cannot reach the new one.
     for id in 2..=4 {
         let store = world.nodes[&id].disk.open();
         world.open_member(id, store).await;
@@ -132,7 +131,7 @@ async fn a_survivor_that_knows_more_rejoins_and_follows() {
     assert_eq!(view.nodes().count(), 5);
 }
 
-/// From a copy: a disk that is opened again is lost to the process that has it.
+/// Reads a copy of the disk, because reopening it would invalidate the running node's store.
 async fn read_again(world: &World, id: u16) -> Survivor {
     let copy = world.nodes[&id].disk.copy();
     Survivor::read(copy.open()).await.unwrap()
@@ -163,7 +162,7 @@ async fn what_cannot_or_need_not_be_recovered_is_left_as_it_is() {
     assert_eq!(survivor.check_rejoin(recovered), Ok(()));
     assert_eq!(world.nodes[&1].disk.saved(), before);
 
-    // One that has rejoined, and has heard nothing since, has nothing to go on from.
+    // A node that has rejoined but not yet replicated anything cannot be the survivor.
     read(&world, 2).await.rejoin(recovered).await.unwrap();
     let empty = read(&world, 2).await;
     assert_eq!(empty.check(), Err(RecoverError::NotInCatalog));

@@ -1,4 +1,4 @@
-//! The same seed gives the same run, message for message.
+//! Determinism: the same seed produces the same messages.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ async fn run(seed: u64) -> (u64, u64) {
     world.heard()
 }
 
-/// One run in a runtime of its own, so that nothing is left from the one before.
+/// Runs in a fresh runtime, so that no state leaks between runs.
 fn alone(seed: u64) -> (u64, u64) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()

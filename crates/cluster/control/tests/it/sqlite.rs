@@ -1,4 +1,4 @@
-//! The same on a real disk, in real time.
+//! Restarts on a real SQLite database, in real time.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Who votes, and who is fenced.
+//! Voter changes and fencing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -163,7 +163,7 @@ async fn who_is_removed_takes_another_vote_along_when_nobody_comes_after_it() {
     let other = (1..=3).find(|id| *id != leader && *id != gone).unwrap();
     world.kill(other);
     world.control(leader).propose(topic(1)).await.unwrap();
-    // Two come, and three vote.
+    // With two more live nodes, there are three voters again.
     world.start(other).await.unwrap();
     world.start(4).await.unwrap();
     world
@@ -248,7 +248,7 @@ async fn no_disk_is_given_up_while_the_other_voters_are_no_majority() {
         incarnation,
         lose_partitions: true,
     };
-    // It would be agreed on as soon as that node is back, and nothing after it.
+    // The command would commit when that node returns, and then block all later commits.
     let refusal = world.control(leader).propose(forget).await.unwrap_err();
     assert!(refusal.to_string().contains("no majority"), "{refusal}");
     world.start(others[0]).await.unwrap();
@@ -276,7 +276,7 @@ async fn voters_spread_over_racks() {
     world
         .until("five vote", 20, || world.voters().len() == 5)
         .await;
-    // Three are of rack a, where the cluster began: the other two are of b and c.
+    // The three founding voters are in rack a, so the other two must come from racks b and c.
     let in_a = world.voters().iter().filter(|id| **id <= 3).count();
     let in_b = world
         .voters()
@@ -294,7 +294,7 @@ async fn a_change_that_its_leader_did_not_live_to_finish_is_finished() {
         let voters = world.voters();
         let dead = *voters.iter().find(|id| **id != leader).unwrap();
         world.kill(dead);
-        // Somebody else votes instead: for a moment both the old and the new voters count.
+        // Wait for the joint configuration in which a learner replaces the dead voter.
         let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
         while world.control(leader).status().voters.len() != 6 {
             assert!(tokio::time::Instant::now() < deadline);

@@ -1,5 +1,4 @@
-//! A cluster in one process: controls, a network that can be cut link by link, a membership that knows
-//! at once who runs, disks that survive.
+//! An in-process cluster with cuttable links, a perfect failure detector, and in-memory disks that survive crashes.
 
 mod port;
 
@@ -52,7 +51,6 @@ impl World {
         Self::with_seed(1)
     }
 
-    /// A world whose random numbers follow from `seed`.
     pub(crate) fn with_seed(seed: u64) -> Self {
         Self {
             shared: Arc::new(Shared::new(seed)),
@@ -62,7 +60,7 @@ impl World {
         }
     }
 
-    /// A cluster of the nodes 1 to `count`; node 1 has founded it.
+    /// Starts nodes `1..=count`, with node 1 as the founder, and waits for convergence.
     pub(crate) async fn of(count: u16) -> Self {
         let mut world = Self::new();
         for id in 1..=count {
@@ -72,7 +70,7 @@ impl World {
         world
     }
 
-    /// Waits until a cluster of this size has its number of voters, and all nodes agree on them.
+    /// Waits until every node sees the expected number of voters for a cluster of `nodes`, and the same catalog.
     pub(crate) async fn converge(&self, nodes: usize) {
         let wanted = model::limits::voters_among(nodes);
         self.until("the voters are chosen", 30, || {
@@ -85,7 +83,7 @@ impl World {
         self.until_equal().await;
     }
 
-    /// Starts a node: for the first time, or again on the disk that it had.
+    /// Starts a new node, or restarts a node on its existing disk.
     pub(crate) async fn start(&mut self, id: u16) -> Result<(), ControlError> {
         let fresh = || Node::on(MemoryDisk::new());
         let store = self.nodes.entry(id).or_insert_with(fresh).disk.open();
@@ -102,7 +100,7 @@ impl World {
         Ok(())
     }
 
-    /// Starts a node whose disk may fail on the way.
+    /// Starts and then crashes a node whose disk may fail during startup.
     pub(crate) async fn try_start(&mut self, id: u16) -> Result<(), String> {
         let store = self.nodes[&id].disk.open();
         let control = self.try_open(id, store).await?;
@@ -113,7 +111,7 @@ impl World {
         outcome.map_err(|error| error.to_string())
     }
 
-    /// Another process that says it is this node.
+    /// Opens a second process that claims to be node `id`.
     pub(crate) async fn open_beside(&self, id: u16, store: Arc<dyn Store>) -> Control {
         self.open(id, store).await
     }
@@ -138,7 +136,7 @@ impl World {
         control.joined(&outcome).await
     }
 
-    /// Opens a control that is not yet part of anything.
+    /// Opens a `Control` without making it reachable or registering it.
     pub(crate) async fn open(&self, id: u16, store: Arc<dyn Store>) -> Control {
         self.try_open(id, store).await.unwrap()
     }
@@ -156,7 +154,7 @@ impl World {
         Ok(control)
     }
 
-    /// Opens the control of a member; it takes part before it is registered.
+    /// Opens a member's `Control` and makes it reachable, without registering its boot.
     pub(crate) async fn open_member(&mut self, id: u16, store: Arc<dyn Store>) -> Control {
         let control = self.open(id, store).await;
         self.shared.running.lock().insert(id, control.clone());
@@ -165,7 +163,7 @@ impl World {
         control
     }
 
-    /// Founds, joins or registers, as the node must.
+    /// Founds, joins or registers, depending on the node's state.
     pub(crate) async fn enter(&self, id: u16, control: &Control) -> Result<(), ControlError> {
         let introduction = self.introduction(id);
         if control.identity().member.is_some() {
@@ -193,7 +191,7 @@ impl World {
         }
     }
 
-    /// The power of this node fails.
+    /// Simulates a power failure of the node.
     pub(crate) fn kill(&mut self, id: u16) {
         let node = self.nodes.get_mut(&id).unwrap();
         if let Some(control) = node.control.take() {
@@ -204,7 +202,7 @@ impl World {
         self.note(id, false);
     }
 
-    /// Messages from one node to another are lost from now on, or arrive again.
+    /// Cuts or restores the link from `from` to `to`, in that direction only.
     pub(crate) fn cut(&self, from: u16, to: u16, is_cut: bool) {
         let mut cut = self.shared.cut.lock();
         if is_cut {
@@ -214,19 +212,18 @@ impl World {
         }
     }
 
-    /// How long a message to another node and back takes from now on.
     pub(crate) fn set_round_trip(&self, round_trip: Duration) {
         *self.shared.latency.lock() = round_trip / 2;
     }
 
-    /// Membership believes from now on that a node is up, or down.
+    /// Sets the failure detector's opinion of a node.
     pub(crate) fn note(&self, id: u16, alive: bool) {
         let since = self.shared.now();
         let belief = Liveliness { alive, since };
         self.shared.members.lock().insert(NodeId(id), belief);
     }
 
-    /// Membership knows nothing of a node, as if it had just begun.
+    /// Removes a node from the failure detector, as if it had never been seen.
     pub(crate) fn forget(&self, id: u16) {
         self.shared.members.lock().remove(&NodeId(id));
     }
@@ -249,17 +246,17 @@ impl World {
         *self.shared.canned.lock() = Some((request.into(), answer.into()));
     }
 
-    /// How many messages arrived at each node.
+    /// Returns the number of messages delivered to each node.
     pub(crate) fn arrived(&self) -> BTreeMap<u16, u64> {
         self.shared.arrived.lock().clone()
     }
 
-    /// How many messages arrived, and a hash of all.
+    /// Returns the number of delivered messages, and a hash of all of them.
     pub(crate) fn heard(&self) -> (u64, u64) {
         *self.shared.heard.lock()
     }
 
-    /// Who leads, if exactly one of those that run believes that it does.
+    /// Returns the leader, if exactly one running node believes that it leads.
     pub(crate) fn leader(&self) -> Option<u16> {
         let leads = |node: &&Node| {
             let status = node.control.as_ref().map(Control::status);
@@ -276,7 +273,7 @@ impl World {
         self.leader().unwrap()
     }
 
-    /// Waits until all that run hold the same catalog at the same position.
+    /// Waits until all running nodes have the same catalog at the same index.
     pub(crate) async fn until_equal(&self) {
         self.until("all hold the same", 30, || {
             let mut seen = self
@@ -310,7 +307,7 @@ fn seams(port: &Arc<Port>) -> Seams {
     }
 }
 
-/// A command that makes the topic `t<n>`.
+/// Returns a command that creates the topic `t<n>`.
 pub(crate) fn topic(n: u32) -> Command {
     let mut id = [0; 16];
     id[..4].copy_from_slice(&n.to_be_bytes());
@@ -326,7 +323,7 @@ pub(crate) fn topic(n: u32) -> Command {
     }
 }
 
-/// The first of the producer ids that were taken.
+/// Returns the first allocated producer id.
 pub(crate) fn first_of(outcome: &Outcome) -> u64 {
     match outcome {
         Outcome::ProducerIds { first, .. } => *first,

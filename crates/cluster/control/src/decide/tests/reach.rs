@@ -1,18 +1,18 @@
-//! From whatever voters a cluster comes, it comes to rest, with an odd number of them.
+//! A property test: every initial configuration converges to an odd number of voters.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// A node as it is drawn, and a voter that may be of it.
+/// A randomly generated node.
 #[derive(Debug, Clone)]
 struct Drawn {
     votes: bool,
-    /// Its vote is that of a disk that it no longer has, or it is not registered any more.
+    /// `Some(true)` if the node was removed; `Some(false)` if its disk was replaced.
     gone: Option<bool>,
     drained: bool,
     fenced: bool,
-    /// What membership says; nothing if it has never heard of it.
+    /// The liveness in gossip; `None` if the node was never seen.
     alive: Option<bool>,
     matched: Option<u64>,
     rack: u8,
@@ -45,7 +45,7 @@ fn drawn() -> impl Strategy<Value = Drawn> {
     )
 }
 
-/// A cluster of these, led by the one of this place among the voters.
+/// Builds a cluster from the generated nodes. `leader` selects one of the registered voters.
 fn scene(drawn: &[Drawn], leader: prop::sample::Index) -> Option<Scene> {
     let mut scene = Scene::new(0, 0, 1);
     scene.leading().last = 1000;
@@ -101,7 +101,7 @@ impl Scene {
         live.count() * 2 > voters.len()
     }
 
-    /// What the engine and the catalog would make of it.
+    /// Applies an action as Raft and the catalog would.
     fn perform(&mut self, action: Action) {
         let facts = &mut self.facts;
         match action {
@@ -136,7 +136,7 @@ impl Scene {
 
     fn lead(&mut self, leader: RaftId) {
         let old = std::mem::replace(&mut self.facts.me, leader);
-        // It lived, or it could not have led.
+        // The old leader was evidently alive.
         let since = Instant::ZERO;
         let alive = Liveliness { alive: true, since };
         self.facts.members.insert(old.node(), alive);
@@ -145,7 +145,7 @@ impl Scene {
         self.leading().heard.insert(old, Duration::ZERO);
     }
 
-    /// No change may ever be one.
+    /// Asserts that changing the voters to `next` is safe.
     fn check(&self, next: &BTreeSet<RaftId>) {
         let now = &self.facts.voters;
         assert!(self.has_majority(now), "{now:?} have no majority");
@@ -185,14 +185,14 @@ proptest! {
             let is_quiet = actions.iter().all(|action| matches!(action, Action::Silence(_)));
             quiet = if is_quiet { quiet + 1 } else { 0 };
             actions.into_iter().for_each(|action| scene.perform(action));
-            // Long enough for every patience that there is.
+            // Longer than every delay in `Timings`.
             scene.facts.now = scene.facts.now.after(Duration::from_secs(61));
         }
         prop_assert!(quiet > 10, "it does not come to rest: {:?}", scene.facts);
         let voters = &scene.facts.voters;
         let stuck = !scene.has_majority(voters) || !scene.is_active(scene.facts.me);
         prop_assert!(voters.len() % 2 == 1 || stuck, "{:?}", scene.facts);
-        // Nobody is left out who could make it more, or take the place of one that is gone.
+        // No eligible node is left out if it could grow the voter set or replace a lost voter.
         let fit = scene.facts.nodes.iter().filter(|node| {
             let matched = scene.facts.leading.as_ref().unwrap().matched.get(&node.raft_id);
             let is_caught_up = node.raft_id == scene.facts.me || matched == Some(&1000);
@@ -200,7 +200,7 @@ proptest! {
         });
         let fit: BTreeSet<RaftId> = fit.map(|node| node.raft_id).collect();
         let wanted = model::limits::voters_among(fit.len());
-        // One that only lags catches up.
+        // A lagging voter still counts, because it will catch up.
         let serve = voters.iter().filter(|it| scene.is_live(**it) && scene.is_active(**it));
         prop_assert!(serve.count() >= wanted || stuck, "{:?}", scene.facts);
     }

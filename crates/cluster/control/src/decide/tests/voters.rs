@@ -1,4 +1,4 @@
-//! Who follows and who votes.
+//! Tests of the choice of learners and voters.
 
 use expect_test::expect;
 
@@ -6,17 +6,17 @@ use super::*;
 
 #[test]
 fn who_follows_and_who_votes() {
-    // All is as it should be; 5 of 9 vote and 5, the highest of them, leads.
+    // Steady state: five of nine nodes vote, and the highest voter leads.
     check(Scene::new(9, 5, 5), expect!["-"]);
-    // The voters grow to three and to five, and the highest are taken first.
+    // The voter set grows to three and to five, preferring high ids.
     check(Scene::new(2, 1, 1), expect!["-"]);
     check(Scene::new(3, 1, 1), expect!["-, vote 1+2+3"]);
     check(Scene::new(4, 3, 3), expect!["-"]);
     check(Scene::new(9, 3, 1), expect!["-, vote 1+2+3+8+9"]);
-    // What was left half done comes first.
+    // A joint configuration is completed first.
     let half = |facts: &mut Facts| (facts.stable, facts.half_done) = (false, true);
     check(Scene::new(3, 1, 1).with(half), expect!["-, finish"]);
-    // Not while a change is under way, nor with somebody who is behind, down, fenced or drained.
+    // No growth during another change, or with a node that is lagging, down or draining.
     check(Scene::new(3, 1, 1).with(|f| f.stable = false), expect!["-"]);
     let mut behind = Scene::new(3, 1, 1);
     behind.leading().last = 1_000;
@@ -31,11 +31,11 @@ fn who_follows_and_who_votes() {
     let mut drained = Scene::new(3, 1, 1);
     drained.node(2).state = NodeState::Draining;
     check(drained, expect!["-"]);
-    // Nor with one that answered and does not any more, though membership sees it.
+    // No growth with a node that has stopped responding, even if gossip sees it.
     let mut silent = Scene::new(3, 1, 1);
     silent.hear(2, SILENT);
     check(silent, expect!["-"]);
-    // Nor while a voter is not fit: there are not five to vote.
+    // No growth while a voter lags, because fewer than five nodes are eligible.
     let mut lags = Scene::new(5, 3, 3);
     lags.leading().last = 1_000;
     for id in [2, 3, 4, 5] {
@@ -48,7 +48,7 @@ fn who_follows_and_who_votes() {
 fn an_even_number_becomes_odd() {
     check(Scene::new(3, 2, 2), expect!["-, vote 1+2+3"]);
     check(Scene::new(9, 4, 1), expect!["-, vote 1+2+3+4+9"]);
-    // Nobody to add: the lowest goes, or who is down.
+    // Without a spare, a voter that is down is dropped, or else the lowest one.
     check(Scene::new(2, 2, 2), expect!["-, vote 2"]);
     check(Scene::new(2, 2, 1), expect!["-, vote 1"]);
     check(Scene::new(4, 4, 1), expect!["-, vote 1+3+4"]);
@@ -56,12 +56,12 @@ fn an_even_number_becomes_odd() {
     down.node(3).fenced = true;
     down.believe(3, false);
     check(down, expect!["-, vote 1+2+4"]);
-    // Not while both are needed.
+    // No change while the old set lacks a majority.
     let mut half = Scene::new(2, 2, 2);
     half.node(1).fenced = true;
     half.believe(1, false);
     check(half, expect!["-"]);
-    // A leader that is to go hands over first.
+    // A draining leader transfers leadership first.
     let mut leaves = Scene::new(4, 4, 4);
     leaves.node(4).state = NodeState::Draining;
     check(leaves, expect!["-, transfer 3"]);
@@ -75,7 +75,7 @@ fn the_only_vote_goes_to_the_higher_of_two() {
         30.25s: -
     "#]]
     .assert_eq(&Scene::new(2, 1, 1).watch(40));
-    // To a lower one only when it must.
+    // The vote moves to the lower node only if the higher one drains.
     let mut highest = Scene::new(2, 1, 1).with(|facts| {
         facts.me = RaftId(2);
         std::mem::swap(&mut facts.voters, &mut facts.learners);
@@ -86,10 +86,10 @@ fn the_only_vote_goes_to_the_higher_of_two() {
     .assert_eq(&highest.watch(100));
     highest.node(2).state = NodeState::Draining;
     check(highest, expect!["-, vote 1"]);
-    // The change is agreed on: leadership follows the vote, if the engine has not seen to it.
+    // After the change commits, leadership follows the vote unless openraft has already moved it.
     let gave = Scene::new(2, 1, 1).with(|facts| facts.me = RaftId(2));
     check(gave, expect!["-, transfer 1"]);
-    // One that is behind gets nothing, nor one that does not answer.
+    // A lagging or unresponsive node does not get the vote.
     let mut behind = Scene::new(2, 1, 1);
     behind.leading().matched.insert(RaftId(2), 99);
     let mut silent = Scene::new(2, 1, 1);
@@ -104,12 +104,12 @@ fn the_only_vote_goes_to_the_higher_of_two() {
 
 #[test]
 fn those_who_leave() {
-    // A new node follows first.
+    // A new node first becomes a learner.
     check(
         Scene::new(3, 3, 3).with(|f| f.nodes.push(node(NodeId(8)))),
         expect!["-, follow 8"],
     );
-    // A removed voter: its place is taken if there is somebody, and else another one leaves with it.
+    // A removed voter is replaced if there is a spare. Otherwise a second voter is demoted too.
     let removed = |facts: &mut Facts| facts.nodes.retain(|node| node.id.0 != 2);
     check(Scene::new(5, 5, 5).with(removed), expect!["-, vote 3+4+5"]);
     check(Scene::new(3, 3, 3).with(removed), expect!["-, vote 3"]);
@@ -117,28 +117,28 @@ fn those_who_leave() {
         Scene::new(6, 5, 5).with(removed),
         expect!["-, vote 1+3+4+5+6"],
     );
-    // A removed follower is forgotten.
+    // A removed learner leaves the group.
     let gone = |facts: &mut Facts| facts.nodes.retain(|node| node.id.0 != 6);
     check(Scene::new(6, 5, 5).with(gone), expect!["-, forget 6"]);
-    // Another disk: it follows under its new name before the old one leaves.
+    // A replacement disk joins as a learner under a new Raft id before the old id leaves.
     let mut replaced = Scene::new(3, 3, 3);
     replaced.node(2).raft_id = RaftId::new(NodeId(2), 1);
     check(replaced, expect!["-, follow 2'1"]);
-    // A drained voter leaves for another one; without, its vote is better than none.
+    // A draining voter is replaced if there is a spare, and otherwise keeps its vote.
     let mut drained = Scene::new(3, 3, 3);
     drained.node(1).state = NodeState::Draining;
     check(drained, expect!["-"]);
     let mut followed = Scene::new(4, 3, 3);
     followed.node(1).state = NodeState::Draining;
     check(followed, expect!["-, vote 2+3+4"]);
-    // Who is gone leaves first, and who is down with it.
+    // The removed voter leaves, together with the voter that is down.
     let mut several = Scene::new(5, 5, 5).with(removed);
     several.node(1).state = NodeState::Draining;
     several.node(4).fenced = true;
     several.believe(4, false);
     check(several, expect!["-, vote 1+3+5"]);
-    // Nobody leaves while one of the next voters does not answer, for another may just have died: membership
-    // still sees node 1. It goes first, once it is known to be down.
+    // No change while a voter of the new set is unresponsive: node 1 may have just died, although gossip still sees it.
+    // Once it is known to be down, it is replaced first.
     let mut dying = Scene::new(4, 3, 3);
     dying.node(2).state = NodeState::Draining;
     dying.hear(1, SILENT);
@@ -164,18 +164,18 @@ fn those_who_leave() {
 fn a_leader_that_must_go_hands_over_to_one_that_answers() {
     let leaves = |facts: &mut Facts| facts.nodes[2].state = NodeState::Draining;
     check(Scene::new(3, 3, 3).with(leaves), expect!["-, transfer 2"]);
-    // Membership still sees node 2.
+    // Gossip still sees node 2.
     let mut silent = Scene::new(3, 3, 3).with(leaves);
     silent.hear(2, SILENT);
     check(silent, expect!["-, transfer 1"]);
-    // Nobody is better than it.
+    // All nodes are draining, so there is no better leader.
     let drained = |facts: &mut Facts| {
         for node in &mut facts.nodes {
             node.state = NodeState::Draining;
         }
     };
     check(Scene::new(3, 3, 3).with(drained), expect!["-"]);
-    // Without a vote it can do nothing about that, and the one that votes can.
+    // A leader that is not a voter transfers leadership even to a draining voter.
     let gave = |facts: &mut Facts| facts.me = RaftId(2);
     check(
         Scene::new(2, 1, 1).with(drained).with(gave),

@@ -1,4 +1,4 @@
-//! What each control takes from the simulated world.
+//! The simulated network, failure detector, clock and random source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,24 +11,24 @@ use control::{BoxFuture, Clock, Control, Entropy, Liveliness, Liveness, Network,
 use model::{BootId, Instant, NodeId, Timestamp};
 use parking_lot::Mutex;
 
-/// Time that one message takes, usually.
+/// The default one-way latency.
 const LATENCY: Duration = Duration::from_millis(2);
 
-/// What all controls share.
+/// The simulation state shared by all nodes.
 #[derive(Debug)]
 pub(super) struct Shared {
     origin: tokio::time::Instant,
     pub(super) running: Mutex<BTreeMap<u16, Control>>,
-    /// Messages from the first to the second are lost.
+    /// The cut links, as `(from, to)`.
     pub(super) cut: Mutex<BTreeSet<(u16, u16)>>,
-    /// Time that one message takes.
+    /// The one-way latency.
     pub(super) latency: Mutex<Duration>,
     pub(super) members: Mutex<BTreeMap<NodeId, Liveliness>>,
-    /// What [`Entropy`] draws from.
+    /// The seed for the next [`Entropy`] draw.
     drawn: AtomicU64,
-    /// How many messages arrived at each node.
+    /// The number of messages delivered to each node.
     pub(super) arrived: Mutex<BTreeMap<u16, u64>>,
-    /// How many messages arrived, and a hash of them, their ways and times.
+    /// The number of delivered messages, and a hash of their contents, routes and times.
     pub(super) heard: Mutex<(u64, u64)>,
     /// The last request of each kind that arrived anywhere.
     pub(super) last_requests: Mutex<BTreeMap<u8, Bytes>>,
@@ -86,11 +86,11 @@ impl Shared {
     }
 }
 
-/// A node's way to the world.
+/// One node's connection to the simulation.
 #[derive(Debug)]
 pub(super) struct Port {
     id: u16,
-    /// The process that calls; its calls before this is known are lost.
+    /// The calling process's boot id. Calls fail until it is set.
     boot: OnceLock<BootId>,
     shared: Arc<Shared>,
 }
@@ -130,7 +130,7 @@ impl Network for Port {
             else {
                 return Err(NetworkError::Unreachable("refused".to_owned()));
             };
-            // The handshake lets nobody through who belongs to another cluster.
+            // Like the real handshake, reject nodes of another cluster.
             let theirs = target.identity().member.map(|member| member.cluster);
             if theirs.is_some_and(|theirs| theirs != sender.cluster) {
                 return Err(NetworkError::Unreachable("another cluster".to_owned()));
@@ -141,7 +141,7 @@ impl Network for Port {
             if let Some((_, answer)) = shared.canned.lock().take_if(|it| it.0 == request) {
                 return Ok(answer);
             }
-            // The other side works on it even if nobody waits any more.
+            // Spawned, so that the handler continues if the caller gives up.
             let answer =
                 tokio::spawn(async move { target.handle(sender.raft_id, boot, request).await });
             let answer = answer.await.map_err(|_| NetworkError::TimedOut)?;
