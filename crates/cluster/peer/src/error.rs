@@ -15,23 +15,15 @@ use crate::numbered::numbered;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CallError {
     #[error("cannot reach {address}: {reason}")]
-    Unreachable {
-        address: String,
-        reason: String,
-    },
+    Unreachable { address: String, reason: String },
     /// One of the two nodes rejected the other in the handshake.
     #[error(transparent)]
     Refused(#[from] Rejection),
     #[error("no answer in time")]
-    TimedOut {
-        delivery: Delivery,
-    },
+    TimedOut { delivery: Delivery },
     /// The connection broke before the response arrived.
     #[error("the connection was lost: {reason}")]
-    Lost {
-        reason: String,
-        delivery: Delivery,
-    },
+    Lost { reason: String, delivery: Delivery },
     /// The link failed after the request was sent, and another route works. A retry uses that route.
     #[error("the link was cut before the answer came")]
     Rerouted,
@@ -43,6 +35,9 @@ pub enum CallError {
     /// The peer did not process the request, for example because it is overloaded or shutting down.
     #[error("the other node did not take the request: {0}")]
     NotTaken(String),
+    /// The peer does not offer the service, usually because it runs an earlier release.
+    #[error("the other node did not take the request: this version has no such service")]
+    UnknownService,
     /// The peer processed the request but could not send a response.
     #[error("the other node failed to answer: {0}")]
     Failed(String),
@@ -61,6 +56,7 @@ impl CallError {
             | Self::Refused(_)
             | Self::TooLarge(_)
             | Self::NotTaken(_)
+            | Self::UnknownService
             | Self::Closed => Delivery::NotSent,
         }
     }

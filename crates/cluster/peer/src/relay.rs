@@ -34,7 +34,6 @@ use tokio::time::{Instant, timeout_at};
 pub use self::message::{Passed, Relayed};
 use self::message::{answered, failed, opened};
 use self::path::{InFlight, Path, Route};
-use crate::service::NO_SUCH_SERVICE;
 use crate::{Admission, CallError, Caller, Delivery, Dispatch, Lane, Service, Services};
 
 /// A direct call that fails sooner than this was refused by the target's host, so the process has exited.
@@ -241,9 +240,7 @@ impl Routes {
         let answer = sent.await;
         match &answer {
             Ok(_) => self.path(relay).mark_reachable(),
-            Err(CallError::NotTaken(why)) if why == NO_SUCH_SERVICE => {
-                self.path(relay).mark_unable_to_relay();
-            }
+            Err(CallError::UnknownService) => self.path(relay).mark_unable_to_relay(),
             Err(_) => {}
         }
         opened(relay, call.to, answer?)
@@ -326,7 +323,9 @@ async fn call_directly(
 fn blames_route(error: &CallError, relay: Option<NodeId>) -> bool {
     match error {
         CallError::Unreachable { .. } | CallError::Lost { .. } => true,
-        CallError::Refused(_) | CallError::NotTaken(_) => relay.is_some(),
+        CallError::Refused(_) | CallError::NotTaken(_) | CallError::UnknownService => {
+            relay.is_some()
+        }
         _ => false,
     }
 }

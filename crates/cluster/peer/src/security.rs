@@ -264,17 +264,11 @@ pub enum SecurityError {
         source: std::io::Error,
     },
     #[error("{}: {reason}", path.display())]
-    Content {
-        path: PathBuf,
-        reason: String,
-    },
+    Content { path: PathBuf, reason: String },
     #[error(transparent)]
     Certificates(#[from] TlsError),
     #[error("{}: {source}", path.display())]
-    Key {
-        path: PathBuf,
-        source: KeyError,
-    },
+    Key { path: PathBuf, source: KeyError },
     #[error("{} is there already, and is not written over", .0.display())]
     Exists(PathBuf),
     #[error("{0}")]

@@ -2,9 +2,6 @@
 
 use crate::numbered::numbered;
 
-/// What a node says that does not know a service. Every release says so.
-pub(crate) const NO_SUCH_SERVICE: &str = "this version has no such service";
-
 numbered! {
     /// An RPC service. Its number is sent in every request.
     pub enum Service {

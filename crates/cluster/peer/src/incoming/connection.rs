@@ -18,7 +18,6 @@ use crate::handshake::Met;
 use crate::outbox::{Outbox, Writer};
 use crate::protocol::{Frame, FrameError};
 use crate::reader::{self, Held, Intake, ReadError, Received};
-use crate::service::NO_SUCH_SERVICE;
 use crate::transport::Transport;
 use crate::{Caller, Lane, Service};
 
@@ -135,9 +134,11 @@ impl<'a> Connection<'a> {
                 self.calls.cancel(call);
                 Ok(())
             }
-            Frame::Answer { .. } | Frame::Failure { .. } | Frame::Goodbye { .. } | Frame::Busy => {
-                Err(FrameError::Unexpected.to_string())
-            }
+            Frame::Answer { .. }
+            | Frame::Failure { .. }
+            | Frame::UnknownService { .. }
+            | Frame::Goodbye { .. }
+            | Frame::Busy => Err(FrameError::Unexpected.to_string()),
         }
     }
 
@@ -153,23 +154,16 @@ impl<'a> Connection<'a> {
             self.not_taken(call, &stopping().reason);
             return Ok(());
         }
-        match self.service(service) {
-            Ok(Service::Ping) => put_in_line(&self.outbox, call, body),
-            Ok(service) => return self.begin(call, service, body, held),
-            Err(reason) => self.not_taken(call, reason),
+        let has_joined = self.caller.claim.id.is_some();
+        match Service::from_number(service).filter(|service| service.travels_on(self.lane)) {
+            None => self.outbox.push(Frame::UnknownService { call }),
+            Some(service) if !has_joined && !service.is_open_to_strangers() => {
+                self.not_taken(call, "only a node that has joined may ask this");
+            }
+            Some(Service::Ping) => put_in_line(&self.outbox, call, body),
+            Some(service) => return self.begin(call, service, body, held),
         }
         Ok(())
-    }
-
-    /// Looks up a service, and checks that the caller may use it on this lane.
-    fn service(&self, number: u8) -> Result<Service, &'static str> {
-        let service = Service::from_number(number)
-            .filter(|service| service.travels_on(self.lane))
-            .ok_or(NO_SUCH_SERVICE)?;
-        if self.caller.claim.id.is_none() && !service.is_open_to_strangers() {
-            return Err("only a node that has joined may ask this");
-        }
-        Ok(service)
     }
 
     fn begin(&mut self, call: u64, service: Service, body: Bytes, held: Option<Held>) -> Course {

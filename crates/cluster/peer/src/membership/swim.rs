@@ -55,15 +55,9 @@ pub enum Input {
     /// The nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
     Roster(Vec<Listed>),
     /// An incoming `MemberSync` call. The [`Output::Answer`] carries the same `ticket`.
-    Asked {
-        ticket: u64,
-        body: Bytes,
-    },
+    Asked { ticket: u64, body: Bytes },
     /// The response to an [`Output::Exchange`], or `None` if the call failed.
-    Exchanged {
-        with: NodeId,
-        answer: Option<Bytes>,
-    },
+    Exchanged { with: NodeId, answer: Option<Bytes> },
     /// A connection to the node failed. This is not gossiped, and expires.
     LinkFailed(NodeId),
     /// A connection to the node works.
@@ -83,22 +77,14 @@ pub enum Output {
         message: Bytes,
     },
     /// Call a node's `MemberSync` service, and feed the response back as [`Input::Exchanged`].
-    Exchange {
-        with: NodeId,
-        body: Bytes,
-    },
+    Exchange { with: NodeId, body: Bytes },
     /// Respond to an [`Input::Asked`]. The body is `None` if the request was malformed.
-    Answer {
-        ticket: u64,
-        body: Option<Bytes>,
-    },
+    Answer { ticket: u64, body: Option<Bytes> },
     /// The result of [`Swim::rows`] has changed.
     Changed,
     /// Gossip claims that the process `by` has replaced this one. An [`Output::Exchange`] follows to verify that: if
     /// the claim is true, the peer refuses the call. Emitted at most once per [`Profile::seek_period`].
-    Challenged {
-        by: MemberId,
-    },
+    Challenged { by: MemberId },
 }
 
 /// An entry of the member list, with its address resolved.

@@ -140,6 +140,7 @@ impl Connection {
         let answer = match timeout_at(deadline, waiting.answer()).await {
             Ok(Ok(body)) => Ok(body),
             Ok(Err(Ended::NotTaken(reason))) => Err(CallError::NotTaken(reason)),
+            Ok(Err(Ended::UnknownService)) => Err(CallError::UnknownService),
             Ok(Err(Ended::Failed(reason))) => Err(CallError::Failed(reason)),
             Ok(Err(Ended::Lost(reason))) => Err(CallError::Lost {
                 reason,
@@ -230,6 +231,9 @@ impl Driver {
             } => self.pending.complete(call, Err(Ended::Failed(reason))),
             Frame::Failure { call, reason, .. } => {
                 self.pending.complete(call, Err(Ended::NotTaken(reason)));
+            }
+            Frame::UnknownService { call } => {
+                self.pending.complete(call, Err(Ended::UnknownService))
             }
             Frame::Goodbye { reason, .. } => return self.on_goodbye(&reason),
             Frame::Busy => {}

@@ -20,6 +20,9 @@ const LENGTH_FIELD_BYTES: usize = 4;
 const NOT_TAKEN: u8 = 1;
 const FAILED: u8 = 2;
 
+/// The reason that encodes [`Frame::UnknownService`]. Every release sends and compares exactly these bytes.
+const UNKNOWN_SERVICE: &[u8] = b"this version has no such service";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
     Request {
@@ -39,6 +42,10 @@ pub enum Frame {
         /// True if the request may have had an effect.
         taken: bool,
         reason: String,
+    },
+    /// The request was not processed, because the server has no such service on this lane. Sent as a failure frame.
+    UnknownService {
+        call: u64,
     },
     /// The caller no longer wants the response.
     Cancel {
@@ -63,6 +70,9 @@ impl Frame {
                 body,
             }),
             FrameKind::Answer => Ok(Self::Answer { call, body }),
+            FrameKind::Failure if detail == NOT_TAKEN && body == UNKNOWN_SERVICE => {
+                Ok(Self::UnknownService { call })
+            }
             FrameKind::Failure => Ok(Self::Failure {
                 call,
                 taken: detail != NOT_TAKEN,
@@ -96,6 +106,9 @@ impl Frame {
                 let detail = if taken { FAILED } else { NOT_TAKEN };
                 (call, FrameKind::Failure, detail, shortened(reason))
             }
+            Self::UnknownService { call } => {
+                (call, FrameKind::Failure, NOT_TAKEN, UNKNOWN_SERVICE.into())
+            }
             Self::Cancel { call } => (call, FrameKind::Cancel, 0, Bytes::new()),
             Self::Goodbye { code, reason } => {
                 (0, FrameKind::Goodbye, code as u8, shortened(reason))
@@ -118,6 +131,7 @@ impl Frame {
         let body_bytes = match self {
             Self::Request { body, .. } | Self::Answer { body, .. } => body.len(),
             Self::Failure { reason, .. } | Self::Goodbye { reason, .. } => reason.len(),
+            Self::UnknownService { .. } => UNKNOWN_SERVICE.len(),
             Self::Cancel { .. } | Self::Busy => 0,
         };
         FRAME_HEADER_BYTES + body_bytes

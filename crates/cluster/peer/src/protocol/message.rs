@@ -203,10 +203,7 @@ pub enum MessageError {
     #[error(
         "the other node speaks versions {oldest} to {newest} of the protocol between nodes, and this one version {VERSION}; install releases that are nearer to each other"
     )]
-    Version {
-        newest: u8,
-        oldest: u8,
-    },
+    Version { newest: u8, oldest: u8 },
     #[error("a malformed message")]
     Malformed,
 }

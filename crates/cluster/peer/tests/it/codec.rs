@@ -34,6 +34,26 @@ fn a_request_byte_by_byte() {
 }
 
 #[test]
+fn an_unknown_service_is_reported_with_the_released_bytes() {
+    let released = b"\0\0\0\x2a\0\0\0\0\0\0\0\x07\x03\x01this version has no such service";
+    let frame = Frame::UnknownService { call: 7 };
+    let (header, body) = frame.clone().into_parts();
+    assert_eq!([&header, body.as_ref()].concat(), released);
+
+    let header = FrameHeader::decode(released).unwrap().unwrap();
+    assert_eq!(Frame::from_parts(header, body.clone()), Ok(frame));
+    // A failure of a request that was processed must never look safe to retry.
+    let processed = Frame::from_parts(
+        FrameHeader {
+            detail: 2,
+            ..header
+        },
+        body,
+    );
+    assert!(matches!(processed, Ok(Frame::Failure { taken: true, .. })));
+}
+
+#[test]
 fn a_hello_byte_by_byte() {
     let mut claim = claim(3);
     claim.known_boots = vec![BootId::from_bytes([0xB0; 16])];
@@ -166,6 +186,7 @@ fn frames() -> impl Strategy<Value = Frame> {
         }),
         any::<u64>().prop_map(|call| Frame::Cancel { call }),
         (codes(), ".{0,99}").prop_map(|(code, reason)| Frame::Goodbye { code, reason }),
+        any::<u64>().prop_map(|call| Frame::UnknownService { call }),
         Just(Frame::Busy),
     ]
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::limits::{PEER_FRAME_BYTES_MAX, PEER_HANDSHAKE_BYTES_MAX};
 use peer::protocol::Frame;
-use peer::{CallError, Delivery, PeerTimings, Security, Service};
+use peer::{CallError, Delivery, Dispatch, Lane, PeerTimings, Security, Service};
 use tokio::net::TcpStream;
 
 use crate::node::{Node, PATIENCE, claim, eventually, timings};
@@ -122,10 +122,16 @@ async fn services_that_are_not_known_or_on_the_wrong_lane_are_not_taken() {
         };
         raw::write_frame(&mut stream, request).await;
         let answer = raw::read_frame(&mut stream).await;
-        let Frame::Failure { taken: false, .. } = answer else {
-            panic!("{service}: {answer:?}")
-        };
+        assert_eq!(answer, Frame::UnknownService { call }, "{service}");
     }
+
+    let (one, target, dispatch) = (Node::plain(1).await, two.target(), Dispatch::default());
+    let on = (Lane::Data, Service::Control);
+    let call = one
+        .peers
+        .call_on(&target, on, "x".into(), PATIENCE, &dispatch);
+    assert_eq!(call.await, Err(CallError::UnknownService));
+    assert_eq!(dispatch.delivery(), Delivery::NotSent);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

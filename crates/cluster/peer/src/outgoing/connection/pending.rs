@@ -16,6 +16,7 @@ use crate::protocol::Frame;
 pub(super) enum Ended {
     /// The peer did not process the request.
     NotTaken(String),
+    UnknownService,
     /// The peer processed the request but could not respond.
     Failed(String),
     /// The connection closed.

@@ -12,7 +12,6 @@ use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::service::NO_SUCH_SERVICE;
 use crate::{
     Admission, CallError, Caller, Delivery, Direct, Dispatch, Lane, Routes, Service, Services,
     answer_passed,
@@ -141,7 +140,7 @@ impl Port {
         let answer = match service {
             Service::Ping => body,
             Service::Relay | Service::Passed if is_old => {
-                return Err(CallError::NotTaken(NO_SUCH_SERVICE.to_owned()));
+                return Err(CallError::UnknownService);
             }
             Service::Relay => there.routes().pass_on(&there, by.claim, body).await,
             Service::Passed => answer_passed(&Echo, &Gate, by, body).await,
