@@ -19,22 +19,22 @@ use bytes::Bytes;
 use wire::codec::{Coded, DecodeError, Fault, Format};
 
 #[derive(Debug)]
-pub(crate) struct Consensus;
+pub(crate) struct RaftFormat;
 
-impl Format for Consensus {
+impl Format for RaftFormat {
     const NAME: &str = "the format of the consensus";
 }
 
-pub(crate) type Reader<'a> = wire::codec::Reader<'a, Consensus>;
-pub(crate) type Writer = wire::codec::Writer<Consensus>;
+pub(crate) type Reader<'a> = wire::codec::Reader<'a, RaftFormat>;
+pub(crate) type Writer = wire::codec::Writer<RaftFormat>;
 
 /// Encodes a value for storage, with a checksum.
-pub(crate) fn sealed(value: &impl Coded<Consensus>) -> Vec<u8> {
+pub(crate) fn sealed(value: &impl Coded<RaftFormat>) -> Vec<u8> {
     seal(Writer::encode(value))
 }
 
 /// Verifies and decodes the output of [`sealed`].
-pub(crate) fn unsealed<T: Coded<Consensus>>(bytes: Vec<u8>) -> Result<T, DecodeError> {
+pub(crate) fn unsealed<T: Coded<RaftFormat>>(bytes: Vec<u8>) -> Result<T, DecodeError> {
     Reader::shared(&unseal(bytes)?).last()
 }
 

@@ -13,26 +13,26 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use self::loaded::{Loaded, Observer};
-use crate::duplicate::Duplicates;
-use crate::engine::{self, Raft};
+use crate::duplicate::DuplicateChecks;
+use crate::heartbeat::RaftMembers;
 use crate::identity::{Identity, Member};
-use crate::incoming::Incoming;
+use crate::install_snapshot::SnapshotReceiver;
 use crate::log::LogStore;
-use crate::machine::{Machine, Views};
-use crate::network::{Gate, Ways};
-use crate::pace::Pace;
-use crate::quiet::Roster;
+use crate::raft_types::{self, Raft};
+use crate::rpc_client::{ClientFactory, LeaderGate};
 use crate::runtime::Scope;
+use crate::state_machine::{StateMachine, Views};
+use crate::time_scale::TimeScale;
 use crate::writer::Writer;
-use crate::{Entropy, OpenError, Seams, Store, StoreError, Timings};
+use crate::{ControlDeps, Entropy, OpenError, Store, StoreError, Timings};
 use crate::{Status, controller};
 
 /// The timeout for each phase of a graceful shutdown.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node counts as leaderless after this multiple of `Timings::deaf` without a leader, which is long enough for an
+/// A node counts as leaderless after this multiple of `Timings::quorum_timeout` without a leader, which is long enough for an
 /// election.
-const LEADERLESS: u32 = 3;
+const LEADERLESS_FACTOR: u32 = 3;
 
 /// A handle to this node's member of the Raft group that replicates the catalog. Clones share the state.
 ///
@@ -57,20 +57,20 @@ pub struct ControlOptions {
 
 pub(crate) struct Inner {
     /// The timings before scaling for network distance. See [`Inner::timings`].
-    near: Timings,
-    pub(crate) seams: Seams,
+    base: Timings,
+    pub(crate) deps: ControlDeps,
     pub(crate) scope: Scope,
     /// The id of this process's boot.
     pub(crate) boot: BootId,
     pub(crate) views: Views,
-    pub(crate) gate: Gate,
-    pub(crate) engine: OnceLock<Running>,
-    pub(crate) incoming: Mutex<Option<Incoming>>,
-    pub(crate) duplicates: Duplicates,
+    pub(crate) gate: LeaderGate,
+    pub(crate) engine: OnceLock<RaftNode>,
+    pub(crate) snapshot_receiver: Mutex<Option<SnapshotReceiver>>,
+    pub(crate) duplicates: DuplicateChecks,
     /// The time at which the last leadership transfer request arrived.
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
     /// The last time that this node led a quorum or received a message from the leader.
-    led: Mutex<tokio::time::Instant>,
+    leader_contact: Mutex<tokio::time::Instant>,
     pub(crate) identity: Arc<Mutex<Identity>>,
     snapshot_after: Option<u64>,
     pub(crate) writer: Writer,
@@ -78,23 +78,23 @@ pub(crate) struct Inner {
     /// Used only to close the store. The writer task owns it.
     store: Weak<dyn Store>,
     /// The state machine, until Raft starts and takes it.
-    machine: Mutex<Option<Machine>>,
+    machine: Mutex<Option<StateMachine>>,
     /// Serializes founding, joining and registering.
-    pub(crate) life: tokio::sync::Mutex<()>,
+    pub(crate) registration_lock: tokio::sync::Mutex<()>,
 }
 
 /// The running Raft instance of a cluster member.
 #[derive(Clone)]
-pub(crate) struct Running {
+pub(crate) struct RaftNode {
     pub(crate) raft: Raft,
     pub(crate) me: RaftId,
 }
 
 impl Control {
     /// Loads the store, and starts Raft if this node is already a member.
-    pub async fn open(options: ControlOptions, seams: Seams) -> Result<Self, OpenError> {
-        let loaded = Self::load(options, &*seams.entropy).await?;
-        loaded.start(seams).await
+    pub async fn open(options: ControlOptions, deps: ControlDeps) -> Result<Self, OpenError> {
+        let loaded = Self::load(options, &*deps.entropy).await?;
+        loaded.start(deps).await
     }
 
     #[must_use]
@@ -136,7 +136,8 @@ impl Control {
     /// stale and proposals fail.
     #[must_use]
     pub fn is_led(&self) -> bool {
-        self.inner.led.lock().elapsed() < self.inner.timings().deaf * LEADERLESS
+        self.inner.leader_contact.lock().elapsed()
+            < self.inner.timings().quorum_timeout * LEADERLESS_FACTOR
     }
 
     /// Shuts down Raft, and flushes and closes the store.
@@ -144,16 +145,16 @@ impl Control {
     /// After 5 s it aborts all tasks, which is as safe as a power failure: a pending write was never acknowledged, and
     /// a stale commit index is corrected by the leader's next message.
     pub async fn close(&self) {
-        if tokio::time::timeout(CLOSE_PATIENCE, self.end())
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.end())
             .await
             .is_err()
         {
-            tracing::warn!("control did not end in time and is ended where it stands");
+            tracing::warn!("Raft did not end in time; aborting its tasks");
         }
         let store = self.inner.store.upgrade();
         self.inner.scope.end();
         if let Some(store) = store
-            && tokio::time::timeout(CLOSE_PATIENCE, store.close())
+            && tokio::time::timeout(CLOSE_TIMEOUT, store.close())
                 .await
                 .is_err()
         {
@@ -166,7 +167,7 @@ impl Control {
             let _ = running.raft.shutdown().await;
         }
         if let Err(error) = self.inner.log.flush().await {
-            tracing::warn!(%error, "the last agreed position is not written down");
+            tracing::warn!(%error, "cannot persist the Raft commit index");
         }
     }
 
@@ -190,21 +191,21 @@ impl Control {
             return Ok(());
         };
         let me = member.raft_id;
-        let config = engine::config(&inner.near, inner.snapshot_after)?;
-        let roster = Roster::default();
-        let ways = Ways {
-            roster: roster.clone(),
-            timings: inner.near.clone(),
+        let config = raft_types::config(&inner.base, inner.snapshot_after)?;
+        let members = RaftMembers::default();
+        let factory = ClientFactory {
+            members: members.clone(),
+            timings: inner.base.clone(),
             scope: inner.scope.clone(),
             me,
-            network: inner.seams.network.clone(),
+            network: inner.deps.network.clone(),
             gate: inner.gate.clone(),
         };
-        let raft = Raft::new(me.0, Arc::new(config), ways, inner.log.clone(), machine);
+        let raft = Raft::new(me.0, Arc::new(config), factory, inner.log.clone(), machine);
         let raft = inner.scope.run(raft).await;
         let raft = raft.map_err(|error| OpenError::Engine(error.to_string()))?;
-        roster.set(raft.server_metrics());
-        let _ = inner.engine.set(Running { raft, me });
+        members.set(raft.server_metrics());
+        let _ = inner.engine.set(RaftNode { raft, me });
         inner.scope.spawn(controller::run(Arc::downgrade(inner)));
         Ok(())
     }
@@ -212,32 +213,35 @@ impl Control {
 
 impl Inner {
     /// Records that the cluster has a working leader now.
-    pub(crate) fn note_led(&self) {
-        *self.led.lock() = tokio::time::Instant::now();
+    pub(crate) fn record_leader_contact(&self) {
+        *self.leader_contact.lock() = tokio::time::Instant::now();
     }
 
     /// Returns the timings, scaled for the measured round-trip times.
     pub(crate) fn timings(&self) -> Timings {
-        self.near.at(self.scope.pace())
+        self.base.at(self.scope.time_scale())
     }
 
     /// Returns the timeout for a call to `node`: `near` plus two round trips.
-    pub(crate) fn patience(&self, node: RaftId, near: Duration) -> Duration {
-        let round_trip = self.seams.network.round_trip(node);
-        near + round_trip.unwrap_or_default() * 2
+    pub(crate) fn timeout(&self, node: RaftId, base: Duration) -> Duration {
+        let round_trip = self.deps.network.round_trip(node);
+        base + round_trip.unwrap_or_default() * 2
     }
 
     /// Adapts the time scale to the longest round-trip times to voters and learners.
-    pub(crate) fn keep_pace(&self, voters: &BTreeSet<RaftId>, learners: &BTreeSet<RaftId>) {
+    pub(crate) fn update_time_scale(&self, voters: &BTreeSet<RaftId>, learners: &BTreeSet<RaftId>) {
         let farthest = |nodes: &BTreeSet<RaftId>| {
             let round_trips = nodes.iter();
-            let round_trips = round_trips.filter_map(|node| self.seams.network.round_trip(*node));
+            let round_trips = round_trips.filter_map(|node| self.deps.network.round_trip(*node));
             round_trips.max().unwrap_or_default()
         };
-        let pace = Pace::of(&self.near, farthest(voters), farthest(learners));
-        if self.scope.set_pace(pace) != pace {
-            let heartbeat_ms = pace.stretch(self.near.heartbeat).as_millis();
-            tracing::debug!(heartbeat_ms, "the consensus adapts to the round-trip times");
+        let time_scale = TimeScale::of(&self.base, farthest(voters), farthest(learners));
+        if self.scope.set_time_scale(time_scale) != time_scale {
+            let heartbeat_ms = time_scale.stretch(self.base.heartbeat).as_millis();
+            tracing::debug!(
+                heartbeat_ms,
+                "scaled the Raft timeouts to the round-trip times"
+            );
         }
     }
 
@@ -248,14 +252,14 @@ impl Inner {
 
     /// Returns random bytes from the injected [`Entropy`].
     pub(crate) fn draw<const N: usize>(&self) -> [u8; N] {
-        draw(&*self.seams.entropy)
+        draw(&*self.deps.entropy)
     }
 
     /// Waits until this node has applied the log up to `index`. Returns `false` on timeout.
-    pub(crate) async fn wait_applied(&self, index: u64, patience: Duration) -> bool {
+    pub(crate) async fn wait_applied(&self, index: u64, timeout: Duration) -> bool {
         let mut applied = self.views.applied.subscribe();
         let arrival = applied.wait_for(|applied| applied.is_some_and(|applied| applied >= index));
-        let arrival = tokio::time::timeout(patience, arrival).await;
+        let arrival = tokio::time::timeout(timeout, arrival).await;
         matches!(arrival, Ok(Ok(_)))
     }
 }

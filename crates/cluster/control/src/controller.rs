@@ -10,15 +10,15 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::impls::EmptyNode;
 use tokio::task::JoinHandle;
 
-use crate::control::{Inner, Running};
+use crate::control::{Inner, RaftNode};
 use crate::decide::{Action, Facts, Leading, Memory, NodeFacts, decide};
-use crate::incoming::Incoming;
-use crate::network::INSTALL_PATIENCE;
+use crate::install_snapshot::SnapshotReceiver;
+use crate::rpc_client::INSTALL_TIMEOUT_FACTOR;
 use crate::status::{heard, is_half_done, is_stable, quorum_heard};
 use crate::{Control, ProposeError};
 
 enum Event {
-    Look,
+    Tick,
     /// The running actions have all succeeded.
     Done,
     /// An action failed, and the remaining ones were skipped.
@@ -26,7 +26,7 @@ enum Event {
 }
 
 /// The timeout for one action, such as a membership change.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
+const ACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs until the [`Control`] is dropped or Raft stops.
 pub(crate) async fn run(inner: Weak<Inner>) {
@@ -37,7 +37,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             return;
         };
         match next(&mut work, look).await {
-            Event::Look => {}
+            Event::Tick => {}
             Event::Done => work = None,
             Event::Failed => {
                 work = None;
@@ -54,10 +54,10 @@ pub(crate) async fn run(inner: Weak<Inner>) {
         let Some(facts) = inner.facts() else {
             return;
         };
-        inner.keep_pace(&facts.voters, &facts.learners);
+        inner.update_time_scale(&facts.voters, &facts.learners);
         let heard = facts.leading.as_ref().and_then(|it| it.quorum_heard);
         if heard.is_some_and(|heard| heard < inner.timings().election_max) {
-            inner.note_led();
+            inner.record_leader_contact();
         }
         let actions = decide(&mut memory, &inner.timings(), &facts, work.is_some());
         let actions = inner.silence(actions);
@@ -70,12 +70,12 @@ pub(crate) async fn run(inner: Weak<Inner>) {
 async fn next(work: &mut Option<JoinHandle<bool>>, look: Duration) -> Event {
     let Some(work) = work else {
         tokio::time::sleep(look).await;
-        return Event::Look;
+        return Event::Tick;
     };
     tokio::select! {
         biased;
         done = work => if done.unwrap_or(false) { Event::Done } else { Event::Failed },
-        () = tokio::time::sleep(look) => Event::Look,
+        () = tokio::time::sleep(look) => Event::Tick,
     }
 }
 
@@ -94,11 +94,11 @@ impl Inner {
             heard: heard(&metrics),
         });
         Some(Facts {
-            now: self.seams.clock.now(),
+            now: self.deps.clock.now(),
             me: running.me,
             leading,
             nodes: self.node_facts(),
-            members: self.seams.liveness.members().into_iter().collect(),
+            members: self.deps.liveness.members().into_iter().collect(),
             voters: membership.voter_ids().map(RaftId).collect(),
             learners: membership.learner_ids().map(RaftId).collect(),
             stable: is_stable(&metrics),
@@ -123,8 +123,12 @@ impl Inner {
 
     /// Drops a partly received snapshot whose sender has stopped sending.
     fn forget_stale_snapshot(&self) {
-        let patience = self.timings().call.saturating_mul(INSTALL_PATIENCE);
-        Incoming::forget_stale(&mut self.incoming.lock(), self.seams.clock.now(), patience);
+        let timeout = self.timings().call.saturating_mul(INSTALL_TIMEOUT_FACTOR);
+        SnapshotReceiver::forget_stale(
+            &mut self.snapshot_receiver.lock(),
+            self.deps.clock.now(),
+            timeout,
+        );
     }
 
     /// Applies `Silence` actions immediately, and returns the remaining, asynchronous ones.
@@ -134,8 +138,10 @@ impl Inner {
                 let before = self.gate.close(*silent);
                 match (before, *silent) {
                     // Debug level, because this repeats for as long as there is no quorum.
-                    (false, true) => tracing::debug!("this leader cannot lead and falls silent"),
-                    (true, false) => tracing::debug!("this node's leader speaks again"),
+                    (false, true) => tracing::debug!(
+                        "the Raft leader pauses its heartbeats to allow an election"
+                    ),
+                    (true, false) => tracing::debug!("the Raft leader resumes its heartbeats"),
                     _ => {}
                 }
                 false
@@ -147,7 +153,7 @@ impl Inner {
 }
 
 fn matched(
-    replication: Option<&BTreeMap<u64, Option<crate::engine::Position>>>,
+    replication: Option<&BTreeMap<u64, Option<crate::raft_types::Position>>>,
 ) -> BTreeMap<RaftId, u64> {
     let known = replication.into_iter().flatten();
     known
@@ -166,7 +172,7 @@ async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
             return false;
         };
         tracing::info!("the controller {action}");
-        let done = tokio::time::timeout(CHANGE_PATIENCE, perform(inner, &running, action)).await;
+        let done = tokio::time::timeout(ACTION_TIMEOUT, perform(inner, &running, action)).await;
         match done {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
@@ -174,7 +180,7 @@ async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
                 return false;
             }
             Err(_) => {
-                tracing::warn!("the controller's action takes too long");
+                tracing::warn!("the controller's action timed out");
                 return false;
             }
         }
@@ -182,7 +188,7 @@ async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
     true
 }
 
-async fn perform(inner: Arc<Inner>, running: &Running, action: Action) -> Result<(), String> {
+async fn perform(inner: Arc<Inner>, running: &RaftNode, action: Action) -> Result<(), String> {
     let changes = match action {
         Action::Silence(_) => return Ok(()),
         Action::Fence {

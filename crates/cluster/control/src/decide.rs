@@ -11,7 +11,7 @@
 //! Voters change through joint consensus, one change at a time. A change requires a responsive majority of the old set,
 //! and of the new set even after one more failure. A joint configuration left by an earlier leader is completed first.
 
-mod look;
+mod evaluate;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ use std::time::Duration;
 use catalog::{NodeState, RaftId};
 use model::{Incarnation, Instant, NodeId};
 
-use crate::decide::look::Look;
+use crate::decide::evaluate::Evaluation;
 use crate::{Liveliness, Timings};
 
 /// The number of entries by which a node may lag and still count as caught up.
@@ -110,7 +110,7 @@ pub struct Memory {
     /// The term in which this node leads, and the time at which it became leader.
     led: Option<(u64, Instant)>,
     /// The time at which a leadership transfer was started in this term.
-    handing_over: Option<Instant>,
+    transfer_started: Option<Instant>,
     /// The time of the last known leadership transfer by any node.
     last_transfer: Option<Instant>,
     /// Each node's incarnation, and the time at which this leader first saw it.
@@ -127,27 +127,27 @@ pub fn decide(memory: &mut Memory, timings: &Timings, facts: &Facts, busy: bool)
     let Some(leading) = &facts.leading else {
         return vec![Action::Silence(false)];
     };
-    let look = Look {
+    let evaluation = Evaluation {
         memory,
         timings,
         facts,
         leading,
     };
-    let silent = look.must_be_silent();
+    let silent = evaluation.must_be_silent();
     let heard = leading
         .quorum_heard
         .is_some_and(|ago| ago < timings.election_max);
     let mut actions = vec![Action::Silence(silent)];
-    if silent || busy || !heard || memory.handing_over.is_some() {
+    if silent || busy || !heard || memory.transfer_started.is_some() {
         return actions;
     }
-    actions.extend(look.fences());
-    if let Some(change) = look.membership() {
+    actions.extend(evaluation.fences());
+    if let Some(change) = evaluation.membership() {
         actions.push(change);
-    } else if let Some(step) = look.hand_over() {
+    } else if let Some(step) = evaluation.hand_over() {
         memory.last_transfer = Some(facts.now);
         // openraft rejects proposals once a transfer has started. Moving the single vote does not block them.
-        memory.handing_over = matches!(step, Action::Transfer(_)).then_some(facts.now);
+        memory.transfer_started = matches!(step, Action::Transfer(_)).then_some(facts.now);
         actions.push(step);
     }
     actions
@@ -182,7 +182,7 @@ impl Memory {
         let term = facts.leading.as_ref().map(|leading| leading.term);
         if self.led.map(|(term, _)| term) != term {
             self.led = term.map(|term| (term, facts.now));
-            self.handing_over = None;
+            self.transfer_started = None;
             self.seen.clear();
             self.fenced.clear();
             self.steady.clear();
@@ -190,21 +190,21 @@ impl Memory {
         let Some(leading) = &facts.leading else {
             return;
         };
-        self.note_starts(facts);
-        let look = Look {
+        self.record_incarnations(facts);
+        let evaluation = Evaluation {
             memory: self,
             timings,
             facts,
             leading,
         };
-        let fit: BTreeSet<RaftId> = look.fit().map(|node| node.raft_id).collect();
+        let fit: BTreeSet<RaftId> = evaluation.fit().map(|node| node.raft_id).collect();
         self.steady.retain(|voter, _| fit.contains(voter));
         for voter in fit {
             self.steady.entry(voter).or_insert(facts.now);
         }
     }
 
-    fn note_starts(&mut self, facts: &Facts) {
+    fn record_incarnations(&mut self, facts: &Facts) {
         let known: BTreeSet<NodeId> = facts.nodes.iter().map(|node| node.id).collect();
         self.seen.retain(|id, _| known.contains(id));
         let is_fenced = |id: &NodeId| facts.nodes.iter().any(|node| node.id == *id && node.fenced);

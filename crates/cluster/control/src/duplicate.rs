@@ -20,18 +20,18 @@ use crate::control::Inner;
 use crate::rpc::{Request, Response};
 
 /// The base timeout for the registered boot to respond. Shorter than a candidate's vote timeout.
-const WHO_PATIENCE: Duration = Duration::from_millis(300);
+const BOOT_CHECK_TIMEOUT: Duration = Duration::from_millis(300);
 /// The time for which a check's result is cached. Longer than an election, so that an accepted candidate can win.
-const OUTCOME_LASTS: Duration = Duration::from_secs(2);
+const RESULT_TTL: Duration = Duration::from_secs(2);
 
 /// The latest check for each node. Bounded, because only nodes in the catalog are checked.
 #[derive(Debug, Default)]
-pub(crate) struct Duplicates(Mutex<BTreeMap<RaftId, Inquiry>>);
+pub(crate) struct DuplicateChecks(Mutex<BTreeMap<RaftId, BootCheck>>);
 
 /// A pending or cached check of whether the `registered` boot is still running.
 #[derive(Debug)]
-struct Inquiry {
-    speaker: BootId,
+struct BootCheck {
+    sender_boot: BootId,
     registered: BootId,
     begun: Instant,
     outcome: Shared<BoxFuture<'static, bool>>,
@@ -39,8 +39,8 @@ struct Inquiry {
 
 impl Inner {
     /// Returns whether `speaker` is an unregistered boot of `node` while the registered boot still runs. Returns
-    /// immediately for the registered boot, and otherwise within [`WHO_PATIENCE`] plus two round trips.
-    pub(crate) async fn is_duplicate(self: &Arc<Self>, node: RaftId, speaker: BootId) -> bool {
+    /// immediately for the registered boot, and otherwise within [`BOOT_CHECK_TIMEOUT`] plus two round trips.
+    pub(crate) async fn is_duplicate(self: &Arc<Self>, node: RaftId, sender_boot: BootId) -> bool {
         let registered = {
             let catalog = self.views.catalog.borrow();
             let known = catalog.node(node.node());
@@ -48,37 +48,37 @@ impl Inner {
             known.map(|known| known.boot)
         };
         match registered {
-            Some(registered) if registered != speaker => {
-                self.inquire(node, speaker, registered).await
+            Some(registered) if registered != sender_boot => {
+                self.check_boot(node, sender_boot, registered).await
             }
             _ => false,
         }
     }
 
     /// Returns the pending or cached check, or starts one.
-    fn inquire(
+    fn check_boot(
         self: &Arc<Self>,
         node: RaftId,
-        speaker: BootId,
+        sender_boot: BootId,
         registered: BootId,
     ) -> Shared<BoxFuture<'static, bool>> {
-        let now = self.seams.clock.now();
-        let mut inquiries = self.duplicates.0.lock();
-        let known = inquiries.get(&node).filter(|known| {
-            (known.speaker, known.registered) == (speaker, registered)
-                && now.since(known.begun) < OUTCOME_LASTS
+        let now = self.deps.clock.now();
+        let mut checks = self.duplicates.0.lock();
+        let known = checks.get(&node).filter(|known| {
+            (known.sender_boot, known.registered) == (sender_boot, registered)
+                && now.since(known.begun) < RESULT_TTL
         });
         if let Some(known) = known {
             return known.outcome.clone();
         }
         let outcome = self.runs(node, registered);
-        let inquiry = Inquiry {
-            speaker,
+        let check = BootCheck {
+            sender_boot,
             registered,
             begun: now,
             outcome: outcome.clone(),
         };
-        inquiries.insert(node, inquiry);
+        checks.insert(node, check);
         outcome
     }
 
@@ -91,9 +91,9 @@ impl Inner {
     ) -> Shared<BoxFuture<'static, bool>> {
         let inner = Arc::clone(self);
         let asking = self.scope.spawn(async move {
-            let patience = inner.patience(node, WHO_PATIENCE);
-            let answer = inner.ask(node, &Request::Who, patience).await;
-            matches!(answer, Ok(Response::ItIs(boot)) if boot == registered)
+            let timeout = inner.timeout(node, BOOT_CHECK_TIMEOUT);
+            let answer = inner.send_request(node, &Request::GetBootId, timeout).await;
+            matches!(answer, Ok(Response::BootId(boot)) if boot == registered)
         });
         // The task is cancelled only when this node shuts down, and rejecting is then safe.
         let outcome = async move { asking.await.unwrap_or(true) };

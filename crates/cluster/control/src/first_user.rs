@@ -28,7 +28,10 @@ impl Control {
         let requests: Vec<_> = peers
             .into_iter()
             .filter(|id| Some(*id) != me)
-            .map(|id| self.inner.ask(raft_id(id), &Request::Users, timeout))
+            .map(|id| {
+                self.inner
+                    .send_request(raft_id(id), &Request::Users, timeout)
+            })
             .collect();
         join_all(requests).await.iter().any(|answer| {
             matches!(answer, Ok(Response::Users(revision, true)) if *revision > catalog.revision())

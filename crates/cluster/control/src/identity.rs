@@ -4,7 +4,7 @@ use catalog::{Claim, RaftId};
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId, limits};
 use wire::codec::DecodeError;
 
-use crate::codec::{Consensus, Reader, Writer, seal, unseal};
+use crate::codec::{RaftFormat, Reader, Writer, seal, unseal};
 
 /// A node's identity. Changes are persisted before they are visible to other nodes.
 ///
@@ -103,14 +103,14 @@ impl Identity {
     pub(crate) fn moved_to(
         mut self,
         cluster: ClusterId,
-        starts: impl IntoIterator<Item = BootId>,
+        boots: impl IntoIterator<Item = BootId>,
     ) -> Self {
         if let Some(member) = &mut self.member {
             member.cluster = cluster;
         }
         let confirmed = self.confirmed.map(|confirmed| confirmed.boot);
         let is_known = |start: &BootId| confirmed == Some(*start) || self.tried.contains(start);
-        let mut earlier: Vec<BootId> = starts.into_iter().collect();
+        let mut earlier: Vec<BootId> = boots.into_iter().collect();
         earlier.retain(|start| !is_known(start));
         let room = TRIED_MAX.saturating_sub(self.tried.len()).max(1);
         let last = earlier.split_off(earlier.len().saturating_sub(room));
@@ -155,7 +155,7 @@ const VERSION: u8 = 1;
 /// A registration may list `KNOWN_BOOTS_MAX` boots, and one of them is the confirmed boot.
 const TRIED_MAX: usize = limits::KNOWN_BOOTS_MAX - 1;
 
-wire::coded! { Consensus:
+wire::coded! { RaftFormat:
     struct Member { cluster, raft_id }
     struct Confirmed { boot, incarnation }
 }
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_back_what_it_writes() {
+    fn encoding_round_trips() {
         let mut identity = Identity::new(StorageId::from_bytes([7; 16]));
         assert_eq!(Identity::decode(identity.encode()), Ok(identity.clone()));
         identity.member = Some(Member {
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_was_registered_without_our_hearing_of_it_stays_known() {
+    fn a_boot_with_an_unknown_outcome_stays_in_the_history() {
         let mut identity = Identity::new(StorageId::from_bytes([7; 16]));
         identity.confirm(boot(1), Incarnation(4));
         identity.try_boot(boot(2));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn starts_without_an_answer_are_bounded_and_the_first_is_kept() {
+    fn unconfirmed_boots_are_bounded_and_the_first_is_kept() {
         let mut identity = Identity::new(StorageId::from_bytes([7; 16]));
         for n in 0..200 {
             identity.try_boot(boot(n));

@@ -14,26 +14,26 @@ use openraft::{LogState, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 use wire::codec::Coded;
 
-use crate::codec::{Consensus, sealed, unsealed};
-use crate::engine::{Engine, Entry, Position, Vote};
+use crate::codec::{RaftFormat, sealed, unsealed};
+use crate::raft_types::{Entry, Position, TypeConfig, Vote};
 use crate::writer::Writer;
 use crate::{Change, Key, Saved, StoreError};
 
 /// openraft's log storage. Clones share the state.
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
-    held: Arc<Mutex<Held>>,
+    cache: Arc<Mutex<LogCache>>,
     writer: Writer,
 }
 
 /// The in-memory state, which may be ahead of the disk.
 #[derive(Debug, Default)]
-struct Held {
+struct LogCache {
     vote: Option<Vote>,
     committed: Option<Position>,
     /// True if `committed` has not been submitted to the writer yet. It is written lazily, because after a crash the
     /// leader supplies it again.
-    committed_waits: bool,
+    committed_dirty: bool,
     purged: Option<Position>,
     entries: BTreeMap<u64, Entry>,
 }
@@ -41,23 +41,23 @@ struct Held {
 impl LogStore {
     /// Restores the log from the store's contents.
     pub(crate) fn new(saved: &Saved, writer: Writer) -> Result<Self, StoreError> {
-        let held = Held {
+        let cache = LogCache {
             vote: read(saved, Key::Vote)?,
             committed: read(saved, Key::Committed)?.flatten(),
-            committed_waits: false,
+            committed_dirty: false,
             purged: read(saved, Key::Purged)?,
             entries: read_entries(saved)?,
         };
-        held.check()?;
+        cache.check()?;
         Ok(Self {
-            held: Arc::new(Mutex::new(held)),
+            cache: Arc::new(Mutex::new(cache)),
             writer,
         })
     }
 
     /// Persists the commit index if it is dirty.
     pub(crate) async fn flush(&self) -> Result<(), StoreError> {
-        let changes = Vec::from_iter(self.held.lock().committed_change());
+        let changes = Vec::from_iter(self.cache.lock().committed_change());
         if changes.is_empty() {
             return Ok(());
         }
@@ -67,28 +67,28 @@ impl LogStore {
     /// Submits the commit index if it is dirty, without waiting for the write.
     pub(crate) fn flush_soon(&self) {
         // Submit under the lock, so that an older index cannot overwrite a newer one.
-        let mut held = self.held.lock();
-        if let Some(change) = held.committed_change() {
+        let mut cache = self.cache.lock();
+        if let Some(change) = cache.committed_change() {
             self.writer.submit(vec![change], Box::new(|_| {}));
         }
     }
 
     /// Persists `change`, together with a dirty commit index.
     async fn write(&self, change: Change) -> io::Result<()> {
-        let mut changes = Vec::from_iter(self.held.lock().committed_change());
+        let mut changes = Vec::from_iter(self.cache.lock().committed_change());
         changes.push(change);
         self.writer.write(changes).await.map_err(io::Error::other)
     }
 }
 
-impl Held {
+impl LogCache {
     fn last(&self) -> Option<Position> {
         let entry = self.entries.last_key_value().map(|(_, entry)| entry.log_id);
         entry.or(self.purged)
     }
 
     fn committed_change(&mut self) -> Option<Change> {
-        std::mem::take(&mut self.committed_waits)
+        std::mem::take(&mut self.committed_dirty)
             .then(|| Change::Put(Key::Committed, sealed(&self.committed)))
     }
 
@@ -109,31 +109,31 @@ impl Held {
     }
 }
 
-impl RaftLogReader<Engine> for LogStore {
+impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<Entry>>
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let Some(range) = proper(&range) else {
+        let Some(range) = inclusive_bounds(&range) else {
             return Ok(Vec::new());
         };
-        let held = self.held.lock();
-        Ok(held.entries.range(range).map(|(_, e)| e.clone()).collect())
+        let cache = self.cache.lock();
+        Ok(cache.entries.range(range).map(|(_, e)| e.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.held.lock().vote)
+        Ok(self.cache.lock().vote)
     }
 }
 
-impl RaftLogStorage<Engine> for LogStore {
+impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> io::Result<LogState<Engine>> {
-        let held = self.held.lock();
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        let cache = self.cache.lock();
         Ok(LogState {
-            last_purged_log_id: held.purged,
-            last_log_id: held.last(),
+            last_purged_log_id: cache.purged,
+            last_log_id: cache.last(),
         })
     }
 
@@ -142,32 +142,32 @@ impl RaftLogStorage<Engine> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.held.lock().vote = Some(*vote);
+        self.cache.lock().vote = Some(*vote);
         self.write(Change::Put(Key::Vote, sealed(vote))).await
     }
 
     async fn save_committed(&mut self, committed: Option<Position>) -> io::Result<()> {
-        let mut held = self.held.lock();
-        held.committed_waits |= held.committed != committed;
-        held.committed = committed;
+        let mut cache = self.cache.lock();
+        cache.committed_dirty |= cache.committed != committed;
+        cache.committed = committed;
         Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<Position>> {
-        Ok(self.held.lock().committed)
+        Ok(self.cache.lock().committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Engine>) -> io::Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         // Submit under the lock, so that appends reach the writer in order.
-        let mut held = self.held.lock();
-        let mut changes = Vec::from_iter(held.committed_change());
+        let mut cache = self.cache.lock();
+        let mut changes = Vec::from_iter(cache.committed_change());
         for entry in entries {
             changes.push(Change::Append(entry.index(), sealed(&entry)));
-            held.entries.insert(entry.index(), entry);
+            cache.entries.insert(entry.index(), entry);
         }
         let done = move |outcome: Result<(), StoreError>| {
             callback.io_completed(outcome.map_err(io::Error::other));
@@ -178,16 +178,16 @@ impl RaftLogStorage<Engine> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<Position>) -> io::Result<()> {
         let from = last.map_or(0, |last| last.index + 1);
-        self.held.lock().entries.split_off(&from);
+        self.cache.lock().entries.split_off(&from);
         self.write(Change::TruncateFrom(from)).await
     }
 
     async fn purge(&mut self, upto: Position) -> io::Result<()> {
         let changes = {
-            let mut held = self.held.lock();
-            held.purged = Some(upto);
-            held.entries = held.entries.split_off(&(upto.index + 1));
-            let mut changes = Vec::from_iter(held.committed_change());
+            let mut cache = self.cache.lock();
+            cache.purged = Some(upto);
+            cache.entries = cache.entries.split_off(&(upto.index + 1));
+            let mut changes = Vec::from_iter(cache.committed_change());
             changes.push(Change::Put(Key::Purged, sealed(&upto)));
             changes.push(Change::PurgeTo(upto.index));
             changes
@@ -197,7 +197,7 @@ impl RaftLogStorage<Engine> for LogStore {
 }
 
 /// Converts to inclusive bounds. Returns `None` for an empty range, on which `BTreeMap::range` may panic.
-fn proper(range: &impl RangeBounds<u64>) -> Option<(Bound<u64>, Bound<u64>)> {
+fn inclusive_bounds(range: &impl RangeBounds<u64>) -> Option<(Bound<u64>, Bound<u64>)> {
     let first = match range.start_bound() {
         Bound::Included(first) => *first,
         Bound::Excluded(before) => before.checked_add(1)?,
@@ -223,7 +223,7 @@ fn read_entries(saved: &Saved) -> Result<BTreeMap<u64, Entry>, StoreError> {
     entries.collect()
 }
 
-fn read<T: Coded<Consensus>>(saved: &Saved, key: Key) -> Result<Option<T>, StoreError> {
+fn read<T: Coded<RaftFormat>>(saved: &Saved, key: Key) -> Result<Option<T>, StoreError> {
     let value = saved.values.get(&key).cloned();
     let damaged = |_| StoreError::Damaged(format!("value '{}'", key.as_str()));
     value.map(unsealed).transpose().map_err(damaged)

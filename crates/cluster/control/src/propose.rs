@@ -9,11 +9,11 @@ use model::limits;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
-use crate::control::{Inner, Running};
-use crate::engine::Proposal;
-use crate::handle::leader_of;
-use crate::quiet::ServerMetrics;
+use crate::control::{Inner, RaftNode};
+use crate::heartbeat::ServerMetrics;
+use crate::raft_types::Proposal;
 use crate::rpc::{Request, Response};
+use crate::rpc_server::leader_of;
 use crate::{Control, ProposeError, Status};
 
 impl Control {
@@ -35,7 +35,7 @@ impl Control {
             id: self.inner.draw(),
             command: encoded.into(),
         });
-        match self.inner.ask_leader(request).await? {
+        match self.inner.send_to_leader(request).await? {
             Response::Proposed(index, result) => {
                 // Do not wait for a refusal to be applied. It changed nothing, and a node that was refused as a
                 // duplicate may never receive the entry.
@@ -61,8 +61,11 @@ impl Control {
 
     /// Fetches another node's Raft status.
     pub async fn status_of(&self, node: RaftId) -> Result<Status, ProposeError> {
-        let patience = self.inner.timings().call;
-        let answer = self.inner.ask(node, &Request::Status, patience).await;
+        let timeout = self.inner.timings().call;
+        let answer = self
+            .inner
+            .send_request(node, &Request::Status, timeout)
+            .await;
         match answer.map_err(ProposeError::Unavailable)? {
             Response::Status(status) => Ok(*status),
             other => Err(ProposeError::Unavailable(unexpected(&other))),
@@ -73,8 +76,8 @@ impl Control {
 impl Inner {
     /// Returns the index that a fresh read must have applied (`ReadIndex`).
     async fn read_index(self: &Arc<Self>) -> Result<u64, ProposeError> {
-        match self.ask_leader(Request::Read).await? {
-            Response::ReadFrom(index) => Ok(index),
+        match self.send_to_leader(Request::Read).await? {
+            Response::ReadIndex(index) => Ok(index),
             other => Err(ProposeError::Unavailable(unexpected(&other))),
         }
     }
@@ -94,7 +97,7 @@ impl Inner {
     }
 
     /// Sends a request to the leader, following redirects and retrying until the proposal timeout.
-    async fn ask_leader(self: &Arc<Self>, request: Request) -> Result<Response, ProposeError> {
+    async fn send_to_leader(self: &Arc<Self>, request: Request) -> Result<Response, ProposeError> {
         let Some(running) = self.engine.get() else {
             let why = "this node has not joined a cluster yet".to_owned();
             return Err(ProposeError::Unavailable(why));
@@ -106,21 +109,24 @@ impl Inner {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                let patience = self.timings().propose;
-                let why = format!("no controller took it within {patience:?}: {why}");
+                let timeout = self.timings().propose;
+                let why = format!("no controller took it within {timeout:?}: {why}");
                 return Err(ProposeError::Unavailable(why));
             }
             let hinted = hint.take();
             let was_hinted = hinted.is_some();
             if let Some(leader) = hinted.or_else(|| leader_of(running)) {
-                let patience = left.min(self.timings().call);
-                match self.ask_either(running, leader, &request, patience).await {
+                let timeout = left.min(self.timings().call);
+                match self
+                    .send_or_handle(running, leader, &request, timeout)
+                    .await
+                {
                     Ok(Response::NotLeader(other)) => {
                         why = format!("node {} does not lead", leader.node());
                         hint = other.filter(|other| *other != leader && !was_hinted);
                     }
-                    Ok(Response::Failed(told)) | Err(told) => {
-                        why = format!("node {}: {told}", leader.node());
+                    Ok(Response::Failed(reason)) | Err(reason) => {
+                        why = format!("node {}: {reason}", leader.node());
                     }
                     Ok(answer) => return Ok(answer),
                 }
@@ -132,36 +138,36 @@ impl Inner {
     }
 
     /// Sends a request to `node`, or handles it locally if that is this node.
-    async fn ask_either(
+    async fn send_or_handle(
         self: &Arc<Self>,
-        running: &Running,
+        running: &RaftNode,
         node: RaftId,
         request: &Request,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Response, String> {
         if node == running.me {
             let answer = self.answer(node, self.boot, request.clone());
-            return tokio::time::timeout(patience, answer)
+            return tokio::time::timeout(timeout, answer)
                 .await
                 .map_err(|_| "no quorum in time".to_owned());
         }
         tokio::select! {
             biased;
-            answer = self.ask(node, request, patience) => answer,
+            answer = self.send_request(node, request, timeout) => answer,
             // A paused or isolated leader does not close its connections, so stop waiting once it is replaced.
             () = until_replaced(running, node) => Err("another node leads now".to_owned()),
         }
     }
 
     /// Sends one request to another node.
-    pub(crate) async fn ask(
+    pub(crate) async fn send_request(
         &self,
         node: RaftId,
         request: &Request,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Response, String> {
-        let call = self.seams.network.call(node, request.encode(), patience);
-        let answer = tokio::time::timeout(patience, call).await;
+        let call = self.deps.network.call(node, request.encode(), timeout);
+        let answer = tokio::time::timeout(timeout, call).await;
         let bytes: Bytes = match answer {
             Ok(answer) => answer.map_err(|error| error.to_string())?,
             Err(_) => return Err("no answer in time".to_owned()),
@@ -174,7 +180,7 @@ impl Inner {
         let moment = left.min(self.timings().heartbeat / 2);
         let changed = tokio::time::timeout(moment, changes.changed()).await;
         if matches!(changed, Ok(Err(_))) {
-            let why = "the agreement has stopped on this node".to_owned();
+            let why = "Raft has stopped on this node".to_owned();
             return Err(ProposeError::Unavailable(why));
         }
         Ok(())
@@ -184,13 +190,13 @@ impl Inner {
         if self.wait_applied(index, self.timings().propose).await {
             return Ok(());
         }
-        let why = format!("it is agreed on, but this node has not heard of entry {index} yet");
+        let why = format!("Raft entry {index} is committed, but this node has not applied it yet");
         Err(ProposeError::Unavailable(why))
     }
 }
 
 /// Returns when this node learns of a new leader other than `leader`.
-async fn until_replaced(running: &Running, leader: RaftId) {
+async fn until_replaced(running: &RaftNode, leader: RaftId) {
     let mut changes = running.raft.server_metrics();
     // If `leader` comes from a hint, this node still knows its predecessor.
     let known = leader_of(running);
@@ -202,5 +208,5 @@ async fn until_replaced(running: &Running, leader: RaftId) {
 }
 
 fn unexpected(response: &Response) -> String {
-    format!("an answer to another question: {response:?}")
+    format!("unexpected response: {response:?}")
 }

@@ -20,12 +20,12 @@ use openraft::{EntryPayload, RaftLogReader};
 use thiserror::Error;
 
 use crate::codec::sealed;
-use crate::engine::{Entry, Membership, Position, Snapshot, SnapshotMeta, StoredMembership};
+use crate::dedup::DedupCache;
 use crate::identity::{Identity, Member};
 use crate::log::LogStore;
-use crate::machine::{Machine, Views};
-use crate::recent::Recent;
+use crate::raft_types::{Entry, Membership, Position, Snapshot, SnapshotMeta, StoredMembership};
 use crate::runtime::Scope;
+use crate::state_machine::{StateMachine, Views};
 use crate::writer::Writer;
 use crate::{Change, Key, Saved, Store, StoreError, snapshot};
 
@@ -40,7 +40,7 @@ pub struct Survivor {
     voters: BTreeSet<RaftId>,
     catalog: Arc<Catalog>,
     /// The boots of this node that appear in its snapshot and log, oldest first.
-    starts: Vec<BootId>,
+    boots: Vec<BootId>,
 }
 
 /// The id of a log's last entry. Of two survivors, the one with the greater id has every committed entry that the other
@@ -94,12 +94,12 @@ impl Survivor {
         let member = member.ok_or(RecoverError::NeverJoined)?;
         let (writer, views) = (Writer::start(Arc::clone(&store), scope), Views::default());
         let mut log = LogStore::new(&saved, writer.clone())?;
-        let mut machine = Machine::new(&saved, views.clone(), writer)?;
+        let mut machine = StateMachine::new(&saved, views.clone(), writer)?;
         let snapshot = views.catalog.borrow().clone();
         let (applied, _) = machine.applied_state().await.map_err(unusable)?;
         let begin = applied.map_or(0, |applied| applied.index + 1);
         let entries = log.try_get_log_entries(begin..).await.map_err(unusable)?;
-        let starts = starts(&identity, &snapshot, &entries);
+        let boots = boots(&identity, &snapshot, &entries);
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
         let applying = machine.apply(futures_util::stream::iter(entries));
         applying.await.map_err(unusable)?;
@@ -113,7 +113,7 @@ impl Survivor {
             committed: committed.max(applied).map(|position| position.index),
             voters: membership.membership().voter_ids().map(RaftId).collect(),
             catalog: views.catalog.borrow().clone(),
-            starts,
+            boots,
         })
     }
 
@@ -181,7 +181,7 @@ impl Survivor {
                 last_membership: alone(raft_id, last)?,
             },
             // No proposal from the old cluster can be retried, so the deduplication cache starts empty.
-            snapshot: snapshot::encode_contents(&catalog, &Recent::default()),
+            snapshot: snapshot::encode_contents(&catalog, &DedupCache::default()),
         };
         let changes = vec![
             Change::Put(Key::Identity, identity.encode()),
@@ -198,7 +198,7 @@ impl Survivor {
     /// identity. Runs [`Self::check_rejoin`] first.
     pub async fn rejoin(self, cluster: ClusterId) -> Result<(), RecoverError> {
         self.check_rejoin(cluster)?;
-        let identity = self.identity.moved_to(cluster, self.starts);
+        let identity = self.identity.moved_to(cluster, self.boots);
         let changes = vec![
             Change::Put(Key::Identity, identity.encode()),
             Change::Remove(Key::Vote),
@@ -241,10 +241,10 @@ fn read_identity(saved: &Saved) -> Result<Identity, RecoverError> {
 
 /// Returns this node's boots in the snapshot and the log. Another survivor's catalog may have any of them as the
 /// latest.
-fn starts(identity: &Identity, snapshot: &Catalog, entries: &[Entry]) -> Vec<BootId> {
+fn boots(identity: &Identity, snapshot: &Catalog, entries: &[Entry]) -> Vec<BootId> {
     let first = snapshot.node_of_storage(identity.storage);
     let later = entries.iter().filter_map(|entry| match &entry.payload {
-        EntryPayload::Normal(proposal) => start_in(&proposal.command, identity),
+        EntryPayload::Normal(proposal) => boot_in(&proposal.command, identity),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     });
     first
@@ -254,7 +254,7 @@ fn starts(identity: &Identity, snapshot: &Catalog, entries: &[Entry]) -> Vec<Boo
         .collect()
 }
 
-fn start_in(command: &Bytes, identity: &Identity) -> Option<BootId> {
+fn boot_in(command: &Bytes, identity: &Identity) -> Option<BootId> {
     match Command::decode(command) {
         Ok(Command::Register(start)) if start.storage == identity.storage => Some(start.boot),
         _ => None,

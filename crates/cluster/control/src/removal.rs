@@ -6,12 +6,12 @@ use catalog::{Command, RaftId, Refusal};
 use model::NodeId;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::control::{Inner, Running};
+use crate::control::{Inner, RaftNode};
 use crate::status::answering;
 
 impl Inner {
     /// Returns the reason why the leader must not propose `command`, if there is one.
-    pub(crate) fn objection(&self, running: &Running, command: &Command) -> Option<Refusal> {
+    pub(crate) fn check_removal(&self, running: &RaftNode, command: &Command) -> Option<Refusal> {
         let (Command::RemoveNode { id, .. } | Command::ForgetDisk { id, .. }) = command.unguarded()
         else {
             return None;
@@ -29,7 +29,7 @@ impl Inner {
     ///
     /// It does not matter whether the node itself is up. A command proposed without a quorum stays in the log, and
     /// would commit with this node's vote when it returns.
-    fn is_needed(&self, running: &Running, id: NodeId) -> bool {
+    fn is_needed(&self, running: &RaftNode, id: NodeId) -> bool {
         let catalog = self.views.catalog.borrow().clone();
         let is_last = catalog.nodes().count() <= 1;
         let Some(node) = catalog.node(id).filter(|_| !is_last) else {

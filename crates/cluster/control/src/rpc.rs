@@ -38,22 +38,22 @@ use openraft::raft::{
 use wire::codec::{Coded, DecodeError};
 
 use crate::Status;
-use crate::codec::{Consensus, Reader, Writer};
-use crate::engine::{Engine, Proposal, SnapshotMeta, Vote};
+use crate::codec::{RaftFormat, Reader, Writer};
+use crate::raft_types::{Proposal, SnapshotMeta, TypeConfig, Vote};
 
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
-    Append(AppendEntriesRequest<Engine>),
-    Vote(VoteRequest<Engine>),
-    PreVote(VoteRequest<Engine>),
+    Append(AppendEntriesRequest<TypeConfig>),
+    Vote(VoteRequest<TypeConfig>),
+    PreVote(VoteRequest<TypeConfig>),
     Snapshot(SnapshotChunk),
-    Transfer(TransferLeaderRequest<Engine>),
+    Transfer(TransferLeaderRequest<TypeConfig>),
     /// A proposal forwarded to the leader.
     Propose(Proposal),
     /// Requests the index that a linearizable read must wait for (`ReadIndex`).
     Read,
     /// Requests the receiver's boot id.
-    Who,
+    GetBootId,
     Status,
     /// Asks whether the receiver's catalog has users. Releases before version 10 respond with a failure.
     Users,
@@ -75,14 +75,14 @@ pub(crate) struct SnapshotChunk {
 #[derive(Debug, Clone)]
 pub(crate) enum Response {
     Failed(String),
-    Appended(AppendEntriesResponse<Engine>),
-    Voted(VoteResponse<Engine>),
+    Appended(AppendEntriesResponse<TypeConfig>),
+    Voted(VoteResponse<TypeConfig>),
     SnapshotNext(u64),
     SnapshotInstalled(Vote),
-    Noted,
+    TransferAccepted,
     Proposed(u64, Result<Outcome, Refusal>),
-    ReadFrom(u64),
-    ItIs(BootId),
+    ReadIndex(u64),
+    BootId(BootId),
     Status(Box<Status>),
     NotLeader(Option<RaftId>),
     /// The revision of the catalog, and whether it has users.
@@ -97,7 +97,7 @@ impl Request {
             Self::Vote(request) | Self::PreVote(request) => Some(&request.vote),
             Self::Snapshot(chunk) => Some(&chunk.vote),
             Self::Transfer(request) => Some(request.from_leader()),
-            Self::Propose(_) | Self::Read | Self::Who | Self::Status | Self::Users => None,
+            Self::Propose(_) | Self::Read | Self::GetBootId | Self::Status | Self::Users => None,
         }
     }
 
@@ -120,7 +120,7 @@ impl Response {
     }
 }
 
-wire::coded! { Consensus:
+wire::coded! { RaftFormat:
     enum Request {
         1 => Append(request),
         2 => Vote(request),
@@ -129,7 +129,7 @@ wire::coded! { Consensus:
         5 => Transfer(request),
         6 => Propose(proposal),
         7 => Read,
-        8 => Who,
+        8 => GetBootId,
         9 => Status,
         10 => Users,
     }
@@ -139,27 +139,27 @@ wire::coded! { Consensus:
         2 => Voted(response),
         3 => SnapshotNext(offset),
         4 => SnapshotInstalled(vote),
-        5 => Noted,
+        5 => TransferAccepted,
         6 => Proposed(index, result),
-        7 => ReadFrom(index),
-        8 => ItIs(boot),
+        7 => ReadIndex(index),
+        8 => BootId(boot),
         9 => Status(status),
         10 => NotLeader(leader),
         11 => Users(revision, has_users),
     }
-    struct AppendEntriesRequest<Engine> { vote, prev_log_id, leader_commit, entries => is_consecutive }
-    enum AppendEntriesResponse<Engine> {
+    struct AppendEntriesRequest<TypeConfig> { vote, prev_log_id, leader_commit, entries => is_consecutive }
+    enum AppendEntriesResponse<TypeConfig> {
         0 => Success,
         1 => PartialSuccess(position),
         2 => Conflict,
         3 => HigherVote(vote),
     }
-    struct VoteRequest<Engine> { vote, last_log_id, leadership_transfer }
-    struct VoteResponse<Engine> { vote, vote_granted, last_log_id }
+    struct VoteRequest<TypeConfig> { vote, last_log_id, leadership_transfer }
+    struct VoteResponse<TypeConfig> { vote, vote_granted, last_log_id }
     struct SnapshotChunk { vote, meta, checksum, length, offset, bytes => is_within_limits }
 }
 
-impl Coded<Consensus> for TransferLeaderRequest<Engine> {
+impl Coded<RaftFormat> for TransferLeaderRequest<TypeConfig> {
     fn write(&self, to: &mut Writer) {
         to.put(self.from_leader())
             .put(self.to_node_id())
@@ -172,7 +172,7 @@ impl Coded<Consensus> for TransferLeaderRequest<Engine> {
 }
 
 /// Encoded as `bytes` in the catalog's format.
-impl Coded<Consensus> for Result<Outcome, Refusal> {
+impl Coded<RaftFormat> for Result<Outcome, Refusal> {
     fn write(&self, to: &mut Writer) {
         to.sized(&catalog::encode_result(self));
     }
@@ -182,7 +182,7 @@ impl Coded<Consensus> for Result<Outcome, Refusal> {
     }
 }
 
-fn is_consecutive(request: &AppendEntriesRequest<Engine>) -> bool {
+fn is_consecutive(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     let positions = request
         .prev_log_id
         .iter()

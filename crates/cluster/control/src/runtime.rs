@@ -22,7 +22,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use self::instant::Instant;
-use crate::pace::Pace;
+use crate::time_scale::TimeScale;
 
 tokio::task_local! {
     static SCOPE: Scope;
@@ -34,13 +34,13 @@ thread_local! {
 
 /// The random source, time scale and task set of one node.
 #[derive(Debug, Clone)]
-pub(crate) struct Scope(Arc<Shared>);
+pub(crate) struct Scope(Arc<ScopeState>);
 
 #[derive(Debug)]
-struct Shared {
+struct ScopeState {
     rng: Mutex<Rng>,
-    /// The bits of a [`Pace`].
-    pace: AtomicU64,
+    /// The bits of a [`TimeScale`].
+    time_scale: AtomicU64,
     tasks: Mutex<Tasks>,
     #[cfg(any(test, feature = "testing"))]
     pause: crate::testing::Pause,
@@ -56,9 +56,9 @@ struct Tasks {
 
 impl Scope {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(ScopeState {
             rng: Mutex::new(Rng::new(seed)),
-            pace: AtomicU64::new(Pace::NEAR.to_bits()),
+            time_scale: AtomicU64::new(TimeScale::LAN.to_bits()),
             tasks: Mutex::default(),
             #[cfg(any(test, feature = "testing"))]
             pause: crate::testing::Pause::default(),
@@ -90,13 +90,17 @@ impl Scope {
         tasks.handles.drain(..).for_each(|task| task.abort());
     }
 
-    pub(crate) fn pace(&self) -> Pace {
-        Pace::from_bits(self.0.pace.load(Ordering::Relaxed))
+    pub(crate) fn time_scale(&self) -> TimeScale {
+        TimeScale::from_bits(self.0.time_scale.load(Ordering::Relaxed))
     }
 
     /// Sets the time scale, and returns the previous one.
-    pub(crate) fn set_pace(&self, pace: Pace) -> Pace {
-        Pace::from_bits(self.0.pace.swap(pace.to_bits(), Ordering::Relaxed))
+    pub(crate) fn set_time_scale(&self, time_scale: TimeScale) -> TimeScale {
+        TimeScale::from_bits(
+            self.0
+                .time_scale
+                .swap(time_scale.to_bits(), Ordering::Relaxed),
+        )
     }
 
     /// Returns the switch that freezes all tasks of the scope.
@@ -162,8 +166,8 @@ fn draw() -> u64 {
 }
 
 /// Returns the time scale of the caller's scope, or no scaling outside a scope.
-fn pace() -> Pace {
-    SCOPE.try_with(Scope::pace).unwrap_or(Pace::NEAR)
+fn time_scale() -> TimeScale {
+    SCOPE.try_with(Scope::time_scale).unwrap_or(TimeScale::LAN)
 }
 
 /// tokio, with the randomness, clock and task tracking of the current [`Scope`].
@@ -196,7 +200,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        TokioRuntime::sleep(pace().stretch(duration))
+        TokioRuntime::sleep(time_scale().stretch(duration))
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
@@ -207,7 +211,7 @@ impl AsyncRuntime for Runtime {
     where
         F: Future<Output = R> + OptionalSend,
     {
-        TokioRuntime::timeout(pace().patience(duration), future)
+        TokioRuntime::timeout(time_scale().timeout(duration), future)
     }
 
     fn timeout_at<R, F>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F>
@@ -244,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_engine_accepts_the_runtime() {
+    fn the_runtime_passes_the_openraft_suite() {
         let mut runtime = Runtime::new(2);
         Suite::<Runtime>::test_all_on(&mut runtime);
     }

@@ -8,20 +8,20 @@ use catalog::Catalog;
 use wire::codec::DecodeError;
 
 use crate::codec::{Reader, Writer, seal, unseal};
-use crate::engine::Snapshot;
-use crate::recent::Recent;
+use crate::dedup::DedupCache;
+use crate::raft_types::Snapshot;
 
 const VERSION: u8 = 1;
 
-pub(crate) fn encode_contents(catalog: &Catalog, recent: &Recent) -> Bytes {
+pub(crate) fn encode_contents(catalog: &Catalog, dedup: &DedupCache) -> Bytes {
     let mut to = Writer::default();
-    to.u8(VERSION).put(recent).sized(&catalog.encode());
+    to.u8(VERSION).put(dedup).sized(&catalog.encode());
     to.finish().into()
 }
 
-pub(crate) fn decode_contents(contents: Bytes) -> Result<(Catalog, Recent), DecodeError> {
-    let (recent, catalog): (_, Bytes) = Reader::shared(&contents).version(VERSION)?.last()?;
-    Ok((Catalog::decode(&catalog)?, recent))
+pub(crate) fn decode_contents(contents: Bytes) -> Result<(Catalog, DedupCache), DecodeError> {
+    let (dedup, catalog): (_, Bytes) = Reader::shared(&contents).version(VERSION)?.last()?;
+    Ok((Catalog::decode(&catalog)?, dedup))
 }
 
 /// Encodes a snapshot for storage, with its metadata and a checksum.

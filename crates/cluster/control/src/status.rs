@@ -8,11 +8,11 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use wire::codec::{Coded, DecodeError};
 
-use crate::codec::{Consensus, Reader, Writer};
-use crate::control::{Inner, Running};
-use crate::engine::Engine;
+use crate::codec::{RaftFormat, Reader, Writer};
+use crate::control::{Inner, RaftNode};
+use crate::raft_types::TypeConfig;
 
-pub(crate) type Metrics = RaftMetrics<Engine>;
+pub(crate) type Metrics = RaftMetrics<TypeConfig>;
 
 /// The Raft status of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl Status {
         }
     }
 
-    fn with_engine(mut self, running: &Running, lease: Duration) -> Self {
+    fn with_engine(mut self, running: &RaftNode, lease: Duration) -> Self {
         let metrics = running.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let heard = quorum_heard(running.me, &metrics);
@@ -110,7 +110,7 @@ impl Status {
 }
 
 /// The `u64` after the revision is ignored. Earlier releases write a fingerprint of the catalog there.
-impl Coded<Consensus> for Status {
+impl Coded<RaftFormat> for Status {
     fn write(&self, to: &mut Writer) {
         let millis = |heard: Duration| u64::try_from(heard.as_millis()).unwrap_or(u64::MAX);
         to.put(&self.me)
@@ -220,6 +220,6 @@ impl Role {
     }
 }
 
-wire::coded! { Consensus:
+wire::coded! { RaftFormat:
     enum Role { 0 => Outside, 1 => Learner, 2 => Follower, 3 => Candidate, 4 => Leader, 5 => Stopped }
 }

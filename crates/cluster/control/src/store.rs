@@ -128,8 +128,5 @@ pub enum StoreError {
     )]
     Newer,
     #[error("the control database has format {found}, and this release reads {expected}")]
-    Version {
-        found: i64,
-        expected: i64,
-    },
+    Version { found: i64, expected: i64 },
 }

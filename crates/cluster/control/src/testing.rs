@@ -195,8 +195,8 @@ pub fn reread_response(bytes: Bytes) -> Option<Bytes> {
 /// Decodes and re-encodes the contents of a snapshot.
 #[must_use]
 pub fn reread_snapshot(contents: Bytes) -> Option<Bytes> {
-    let (catalog, recent) = decode_contents(contents).ok()?;
-    Some(encode_contents(&catalog, &recent))
+    let (catalog, dedup) = decode_contents(contents).ok()?;
+    Some(encode_contents(&catalog, &dedup))
 }
 
 /// Decodes and re-encodes a stored identity, without its checksum.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::pace::Pace;
+use crate::time_scale::TimeScale;
 
 /// Timeouts and intervals. Tests may shorten the defaults proportionally.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Timings {
     /// The minimum interval between leadership transfers.
     pub between_transfers: Duration,
     /// The time without a quorum after which a leader stops sending heartbeats, so that followers can elect another.
-    pub deaf: Duration,
+    pub quorum_timeout: Duration,
     /// The timeout of [`crate::Control::propose`] and [`crate::Control::fresh`], including retries.
     pub propose: Duration,
     /// The timeout of one RPC.
@@ -46,27 +46,27 @@ impl Timings {
             unknown_after: Duration::from_secs(10),
             steady: Duration::from_secs(30),
             between_transfers: Duration::from_secs(60),
-            deaf: Duration::from_secs(3),
+            quorum_timeout: Duration::from_secs(3),
             propose: Duration::from_secs(10),
             call: Duration::from_secs(2),
         }
     }
 
     /// Returns the timings with the network-dependent ones scaled.
-    pub(crate) fn at(&self, pace: Pace) -> Self {
+    pub(crate) fn at(&self, time_scale: TimeScale) -> Self {
         Self {
-            heartbeat: pace.stretch(self.heartbeat),
-            election_min: pace.stretch(self.election_min),
-            election_max: pace.stretch(self.election_max),
-            deaf: pace.stretch(self.deaf),
-            call: pace.stretch(self.call),
+            heartbeat: time_scale.stretch(self.heartbeat),
+            election_min: time_scale.stretch(self.election_min),
+            election_max: time_scale.stretch(self.election_max),
+            quorum_timeout: time_scale.stretch(self.quorum_timeout),
+            call: time_scale.stretch(self.call),
             ..self.clone()
         }
     }
 
     /// Returns the minimum interval between identical heartbeats to a learner. It is below `election_max`, after which
     /// the learner would count as unresponsive.
-    pub(crate) fn rest(&self) -> Duration {
+    pub(crate) fn learner_interval(&self) -> Duration {
         self.election_max.saturating_sub(self.heartbeat * 2)
     }
 }

@@ -26,11 +26,11 @@ struct Health {
 }
 
 /// The callback that runs once the changes are durable or have failed.
-pub(crate) type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
+pub(crate) type OnDurable = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
 struct Job {
     changes: Vec<Change>,
-    done: Done,
+    done: OnDurable,
 }
 
 /// The number of changes at which a batch stops growing.
@@ -49,7 +49,7 @@ impl Writer {
     }
 
     /// Queues changes. `done` is called exactly once, in submission order.
-    pub(crate) fn submit(&self, changes: Vec<Change>, done: Done) {
+    pub(crate) fn submit(&self, changes: Vec<Change>, done: OnDurable) {
         if let Err(refused) = self.queue.send(Job { changes, done }) {
             let why = "its writer has ended".to_owned();
             (refused.0.done)(Err(StoreError::Failed(why)));

@@ -5,7 +5,7 @@
     clippy::print_stdout,
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "a developer's tool: it prints, and whatever fails ends it"
+    reason = "a benchmark that prints its results and panics on errors"
 )]
 
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUND_TRIPS: usize = 20_000;
 const SMALL_CALLS: usize = 200_000;
 const BULK_BYTES: usize = 4 << 30;
@@ -52,7 +52,7 @@ async fn measure(security: impl Fn(NodeId) -> Security) -> Vec<(&'static str, St
 
     let dialled = Instant::now();
     let client = Peers::new(PeerOptions::new(security(one), 1), Arc::new(Member(one)));
-    client.who(&target, PATIENCE).await.unwrap();
+    client.who(&target, TIMEOUT).await.unwrap();
     let meeting = dialled.elapsed();
 
     let mut rows = vec![("connect and handshake", format!("{meeting:.1?}"))];
@@ -74,8 +74,8 @@ async fn measure(security: impl Fn(NodeId) -> Security) -> Vec<(&'static str, St
         let rate = bulk(&client, &target, bytes).await;
         rows.push((what, format!("{rate:.0} MiB/s")));
     }
-    client.close(PATIENCE).await;
-    server.close(PATIENCE).await;
+    client.close(TIMEOUT).await;
+    server.close(TIMEOUT).await;
     rows
 }
 
@@ -128,7 +128,7 @@ async fn at_once(client: &Peers, target: &Target, callers: usize, calls: usize, 
 }
 
 async fn call(client: &Peers, target: &Target, body: Bytes) {
-    let answer = client.call(target, Service::Broker, body, PATIENCE);
+    let answer = client.call(target, Service::Broker, body, TIMEOUT);
     answer.await.unwrap();
 }
 

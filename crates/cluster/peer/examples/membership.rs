@@ -83,12 +83,14 @@ fn run(nodes: u16, seed: u64) -> Run {
     let (dead, died_at) = (NodeId(nodes / 2), net.now);
     net.kill(usize::from(dead.0));
     let all = run_until(&mut net, |net| net.all_see(dead, Liveness::Down));
-    let is_down = |sight: &&net::Sight| sight.of == dead && sight.liveness == Liveness::Down;
+    let is_down = |observation: &&net::Observation| {
+        observation.of == dead && observation.liveness == Liveness::Down
+    };
     let first = net
-        .sights
+        .observations
         .iter()
         .find(is_down)
-        .map(|sight| sight.at.since(died_at));
+        .map(|observation| observation.at.since(died_at));
     net.run(Duration::from_secs(10));
     Run {
         forming: forming.as_secs_f64(),

@@ -29,7 +29,7 @@ use model::{BootId, ClusterId};
 use thiserror::Error;
 
 use crate::ClusterKeys;
-use replay::Senders;
+use replay::ReplayFilter;
 
 /// Length of a nonce. A nonce must never be reused.
 pub const NONCE_BYTES: usize = 24;
@@ -45,7 +45,7 @@ const ORIGIN_BYTES: usize = 16 + 8;
 const TAG_BYTES: usize = 16;
 const OVERHEAD_BYTES: usize = HEAD_BYTES + ORIGIN_BYTES + TAG_BYTES;
 /// The non-secret key that clusters without a cluster key use.
-const KNOWN_TO_ALL: [u8; 32] = *b"this key is public, and no guard";
+const FALLBACK_KEY: [u8; 32] = *b"this key is public, and no guard";
 /// The nonce reserved for deriving key ids.
 const KEY_ID_NONCE: [u8; NONCE_BYTES] = [0xFF; NONCE_BYTES];
 
@@ -55,7 +55,7 @@ pub struct Sealer {
     cluster: ClusterId,
     boot: BootId,
     sequence: u64,
-    senders: Senders,
+    senders: ReplayFilter,
     counters: DatagramCounters,
 }
 
@@ -99,7 +99,7 @@ impl Sealer {
             cluster,
             boot,
             sequence: 0,
-            senders: Senders::default(),
+            senders: ReplayFilter::default(),
             counters: DatagramCounters::default(),
         }
     }
@@ -228,7 +228,7 @@ impl<'a> Parts<'a> {
 
 fn key_ring(keys: Option<&ClusterKeys>) -> Vec<Key> {
     keys.map_or_else(
-        || vec![Key::new(&KNOWN_TO_ALL)],
+        || vec![Key::new(&FALLBACK_KEY)],
         |keys| keys.iter().map(|key| Key::new(key.as_bytes())).collect(),
     )
 }

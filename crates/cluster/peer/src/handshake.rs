@@ -31,7 +31,7 @@ use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use self::proof::{Part, Transcript};
+use self::proof::{Role, Transcript};
 use crate::error::{Rejection, RejectionCode};
 use crate::protocol::{
     Hello, MESSAGE_HEADER_BYTES, Message, MessageError, NEWEST_VERSION, NONCE_BYTES, PROOF_BYTES,
@@ -40,7 +40,7 @@ use crate::protocol::{
 use crate::{Admission, ClusterKeys, Lane, Release, security};
 
 /// Time for a rejected peer to read the reason before the socket is closed.
-const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
 
@@ -48,7 +48,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Duplex for S {}
 
 /// This node's inputs to a handshake.
 #[derive(Clone, Copy)]
-pub(crate) struct Local<'a> {
+pub(crate) struct LocalSide<'a> {
     pub(crate) admission: &'a dyn Admission,
     pub(crate) keys: Option<&'a ClusterKeys>,
     pub(crate) their_certificate: Option<&'a CertificateDer<'static>>,
@@ -58,7 +58,7 @@ pub(crate) struct Local<'a> {
 
 /// The result of a successful handshake.
 #[derive(Debug)]
-pub(crate) struct Met {
+pub(crate) struct Session {
     /// The identity that this node presented.
     pub(crate) we: Claim,
     /// The identity that the peer presented.
@@ -79,47 +79,47 @@ pub(crate) enum HandshakeError {
 /// Runs the client side of the handshake. Rejects any node but `expected`, if given.
 pub(crate) async fn dial<S: Duplex>(
     stream: &mut S,
-    local: Local<'_>,
+    local: LocalSide<'_>,
     lane: Lane,
     expected: Option<NodeId>,
-) -> Result<Met, HandshakeError> {
-    let met = greet(stream, local, lane, expected).await;
-    tell(stream, met).await
+) -> Result<Session, HandshakeError> {
+    let outcome = run_client(stream, local, lane, expected).await;
+    send_refusal(stream, outcome).await
 }
 
 /// Runs the server side of the handshake.
 pub(crate) async fn answer<S: Duplex>(
     stream: &mut S,
-    local: Local<'_>,
-) -> Result<Met, HandshakeError> {
-    let met = meet(stream, local).await;
-    tell(stream, met).await
+    local: LocalSide<'_>,
+) -> Result<Session, HandshakeError> {
+    let outcome = run_server(stream, local).await;
+    send_refusal(stream, outcome).await
 }
 
-async fn greet<S: Duplex>(
+async fn run_client<S: Duplex>(
     stream: &mut S,
-    local: Local<'_>,
+    local: LocalSide<'_>,
     lane: Lane,
     expected: Option<NodeId>,
-) -> Result<Met, HandshakeError> {
+) -> Result<Session, HandshakeError> {
     let (we, our_hello) = local.hello(lane)?;
     stream.write_all(&our_hello).await?;
     stream.flush().await?;
-    let (their_hello, they) = read_hello(stream).await.map_err(of_anybody)?;
+    let (their_hello, they) = read_hello(stream).await.map_err(distrust_refusal)?;
     let transcript = Transcript {
         binding: local.binding,
         dialler: &our_hello,
         answerer: &their_hello,
     };
-    let proof = read_proof(stream).await.map_err(of_anybody)?;
-    transcript.check(Part::Answerer, local.keys, they.has_key, proof)?;
+    let proof = read_proof(stream).await.map_err(distrust_refusal)?;
+    transcript.check(Role::Answerer, local.keys, they.has_key, proof)?;
     local.check_certificate(&they.claim)?;
     check_expected(expected, they.claim.id)?;
     local.admit(&we, &they.claim)?;
-    let proof = transcript.prove(Part::Dialler, local.keys)?;
+    let proof = transcript.prove(Role::Dialler, local.keys)?;
     send(stream, &Message::Proof(proof)).await?;
     match read(stream).await?.1 {
-        Message::Welcome { version: VERSION } => Ok(Met {
+        Message::Welcome { version: VERSION } => Ok(Session {
             we,
             they: they.claim,
             release: they.release,
@@ -129,7 +129,10 @@ async fn greet<S: Duplex>(
     }
 }
 
-async fn meet<S: Duplex>(stream: &mut S, local: Local<'_>) -> Result<Met, HandshakeError> {
+async fn run_server<S: Duplex>(
+    stream: &mut S,
+    local: LocalSide<'_>,
+) -> Result<Session, HandshakeError> {
     let (their_hello, they) = read_hello(stream).await?;
     let (we, our_hello) = local.hello(they.lane)?;
     let transcript = Transcript {
@@ -137,16 +140,16 @@ async fn meet<S: Duplex>(stream: &mut S, local: Local<'_>) -> Result<Met, Handsh
         dialler: &their_hello,
         answerer: &our_hello,
     };
-    let proof = transcript.prove(Part::Answerer, local.keys)?;
+    let proof = transcript.prove(Role::Answerer, local.keys)?;
     let reply = [our_hello.clone(), Message::Proof(proof).encode()].concat();
     stream.write_all(&reply).await?;
     stream.flush().await?;
     let proof = read_proof(stream).await?;
-    transcript.check(Part::Dialler, local.keys, they.has_key, proof)?;
+    transcript.check(Role::Dialler, local.keys, they.has_key, proof)?;
     local.check_certificate(&they.claim)?;
     local.admit(&we, &they.claim)?;
     send(stream, &Message::Welcome { version: VERSION }).await?;
-    Ok(Met {
+    Ok(Session {
         we,
         they: they.claim,
         release: they.release,
@@ -154,7 +157,7 @@ async fn meet<S: Duplex>(stream: &mut S, local: Local<'_>) -> Result<Met, Handsh
     })
 }
 
-impl Local<'_> {
+impl LocalSide<'_> {
     fn hello(&self, lane: Lane) -> Result<(Claim, Bytes), HandshakeError> {
         let claim = self.admission.claim();
         let hello = Hello {
@@ -195,7 +198,7 @@ impl Local<'_> {
 
 /// Downgrades a refusal from a peer that has not authenticated yet. Codes such as `Removed` make this node exit, so
 /// only a proven member may send them.
-fn of_anybody(error: HandshakeError) -> HandshakeError {
+fn distrust_refusal(error: HandshakeError) -> HandshakeError {
     use RejectionCode::{Certificate, Closing, Key, Protocol, Transport, Version};
     match error {
         HandshakeError::Rejected(rejection) => {
@@ -286,11 +289,11 @@ async fn send<S: Duplex>(stream: &mut S, message: &Message) -> io::Result<()> {
 }
 
 /// Sends a refusal to the peer if this node rejected it, and returns `outcome` unchanged.
-async fn tell<S: Duplex>(
+async fn send_refusal<S: Duplex>(
     stream: &mut S,
-    met: Result<Met, HandshakeError>,
-) -> Result<Met, HandshakeError> {
-    if let Err(HandshakeError::Rejected(rejection)) = &met
+    outcome: Result<Session, HandshakeError>,
+) -> Result<Session, HandshakeError> {
+    if let Err(HandshakeError::Rejected(rejection)) = &outcome
         && rejection.by == crate::Side::Us
     {
         let refusal = Message::Refusal {
@@ -299,21 +302,21 @@ async fn tell<S: Duplex>(
         };
         // Best effort: the handshake has failed either way.
         let _unread = send(stream, &refusal).await;
-        farewell(stream).await;
+        close_gracefully(stream).await;
     }
-    met
+    outcome
 }
 
 /// Shuts down the write side and drains the input. Closing a socket with unread input sends a TCP reset, which can
 /// discard our last message before the peer reads it.
-pub(crate) async fn farewell<S: Duplex>(stream: &mut S) {
+pub(crate) async fn close_gracefully<S: Duplex>(stream: &mut S) {
     let close = async {
         stream.shutdown().await?;
         let mut rest = stream.take(limits::PEER_HANDSHAKE_BYTES_MAX as u64);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
     // Best effort: a slow peer may miss the last message.
-    let _late = timeout(FAREWELL_TIMEOUT, close).await;
+    let _late = timeout(LINGER_TIMEOUT, close).await;
 }
 
 fn malformed(error: MessageError) -> Rejection {

@@ -2,7 +2,7 @@
 
 mod calls;
 mod connection;
-mod strangers;
+mod handshake_limit;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,36 +16,36 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use self::connection::Connection;
-use self::strangers::{Stranger, Strangers};
+use self::handshake_limit::{HandshakeLimiter, HandshakeSlot};
 use crate::error::{Rejection, RejectionCode};
-use crate::handshake::{self, HandshakeError, Local, Met};
-use crate::peers::Shared;
+use crate::handshake::{self, HandshakeError, LocalSide, Session};
+use crate::log_limiter::LogRateLimiter;
+use crate::peers::PeerContext;
 use crate::sources::Source;
-use crate::sparing::Sparing;
 use crate::transport::{self, Transport};
 use crate::{Lane, Services};
 
 /// The delay after `accept` fails, which usually means that the process is out of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The state shared by all incoming connections.
-pub(crate) struct Door {
-    shared: Arc<Shared>,
+pub(crate) struct Server {
+    shared: Arc<PeerContext>,
     services: Arc<dyn Services>,
     closing: watch::Receiver<bool>,
     connections: Arc<Semaphore>,
-    strangers: Strangers,
+    handshakes: HandshakeLimiter,
     /// Rate-limited, because anyone who reaches the port can trigger these log lines.
-    turned_away: Sparing,
-    too_many: Sparing,
+    rejection_log: LogRateLimiter,
+    limit_log: LogRateLimiter,
     /// Memory budgets for request bodies. Each lane has its own, so that record traffic cannot block Raft.
     control_budget: Arc<Semaphore>,
     data_budget: Arc<Semaphore>,
 }
 
-impl Door {
+impl Server {
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<PeerContext>,
         services: Arc<dyn Services>,
         closing: watch::Receiver<bool>,
     ) -> Arc<Self> {
@@ -55,9 +55,9 @@ impl Door {
             services,
             closing,
             connections: Arc::new(Semaphore::new(limits::PEER_CONNECTIONS_MAX)),
-            strangers: Strangers::default(),
-            turned_away: Sparing::default(),
-            too_many: Sparing::default(),
+            handshakes: HandshakeLimiter::default(),
+            rejection_log: LogRateLimiter::default(),
+            limit_log: LogRateLimiter::default(),
             control_budget: Arc::new(Semaphore::new(requests)),
             data_budget: Arc::new(Semaphore::new(requests)),
         })
@@ -71,8 +71,8 @@ impl Door {
     }
 
     /// Logs a failed handshake. The field `others` counts the lines suppressed since the last one.
-    fn tell_turned_away(&self, address: SocketAddr, why: &dyn std::fmt::Display) {
-        match self.turned_away.line() {
+    fn log_rejection(&self, address: SocketAddr, why: &dyn std::fmt::Display) {
+        match self.rejection_log.permit() {
             Some(others) => tracing::info!(%address, %why, others, "a connection was turned away"),
             None => tracing::debug!(%address, %why, "a connection was turned away"),
         }
@@ -86,8 +86,8 @@ enum Event {
 }
 
 /// Accepts connections until shutdown begins, then waits for the open ones to close.
-pub(crate) async fn listen(listener: TcpListener, door: Arc<Door>) {
-    let mut closing = door.closing.clone();
+pub(crate) async fn listen(listener: TcpListener, server: Arc<Server>) {
+    let mut closing = server.closing.clone();
     let mut connections = JoinSet::new();
     loop {
         let event = tokio::select! {
@@ -97,13 +97,18 @@ pub(crate) async fn listen(listener: TcpListener, door: Arc<Door>) {
         };
         match event {
             Event::Arrived(Ok((stream, address))) => {
-                if let Some(place) = ConnectionPermit::take(&door, address) {
-                    connections.spawn(welcome(stream, address, Arc::clone(&door), place));
+                if let Some(permit) = ConnectionPermit::take(&server, address) {
+                    connections.spawn(serve_connection(
+                        stream,
+                        address,
+                        Arc::clone(&server),
+                        permit,
+                    ));
                 }
             }
             Event::Arrived(Err(error)) => {
                 tracing::warn!(%error, "cannot accept a connection of another node");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
             Event::Finished => {}
             Event::Closing => break,
@@ -116,68 +121,73 @@ pub(crate) async fn listen(listener: TcpListener, door: Arc<Door>) {
 /// A connection's share of the connection limit and of the handshake limit.
 struct ConnectionPermit {
     _connection: OwnedSemaphorePermit,
-    stranger: Stranger,
+    slot: HandshakeSlot,
 }
 
 impl ConnectionPermit {
     /// Returns `None` if a limit is reached. The caller then closes the connection without reading from it.
-    fn take(door: &Door, address: SocketAddr) -> Option<Self> {
-        let Ok(connection) = Arc::clone(&door.connections).try_acquire_owned() else {
-            if let Some(others) = door.too_many.line() {
+    fn take(server: &Server, address: SocketAddr) -> Option<Self> {
+        let Ok(connection) = Arc::clone(&server.connections).try_acquire_owned() else {
+            if let Some(others) = server.limit_log.permit() {
                 tracing::warn!(
                     others,
-                    "too many connections of other nodes; one was closed"
+                    "too many connections on the peer port; closed a new one"
                 );
             }
             return None;
         };
         let source = Source::of(address.ip());
-        let stranger = door.strangers.arrive(source, &door.shared.acquaintances)?;
+        let slot = server
+            .handshakes
+            .acquire(source, &server.shared.known_sources)?;
         Some(Self {
             _connection: connection,
-            stranger,
+            slot,
         })
     }
 }
 
-async fn welcome(
+async fn serve_connection(
     stream: TcpStream,
     address: SocketAddr,
-    door: Arc<Door>,
-    mut place: ConnectionPermit,
+    server: Arc<Server>,
+    mut permit: ConnectionPermit,
 ) {
-    let mut closing = door.closing.clone();
-    let met = tokio::select! {
-        met = timeout(door.shared.timings.handshake, meet(stream, &door)) => met,
-        () = place.stranger.dismissed() => {
+    let mut closing = server.closing.clone();
+    let session = tokio::select! {
+        session = timeout(server.shared.timings.handshake, authenticate(stream, &server)) => session,
+        () = permit.slot.evicted() => {
             tracing::debug!(%address, "a connection was closed: too many without a handshake");
             return;
         }
         _ = closing.wait_for(|closing| *closing) => return,
     };
-    let (met, transport) = match met {
-        Ok(Ok(met)) => met,
-        Ok(Err(error)) => return door.tell_turned_away(address, &error),
-        Err(_) => return door.tell_turned_away(address, &"no handshake in time"),
+    let (session, transport) = match session {
+        Ok(Ok(session)) => session,
+        Ok(Err(error)) => return server.log_rejection(address, &error),
+        Err(_) => return server.log_rejection(address, &"no handshake in time"),
     };
-    drop(place.stranger);
-    door.shared.note(&met, address.ip());
-    tracing::debug!(%address, node = met.they.id.map(tracing::field::display), "a node has connected");
-    let end = Connection::serve(&door, met, transport).await;
+    drop(permit.slot);
+    server.shared.record_handshake(&session, address.ip());
+    tracing::debug!(%address, node = session.they.id.map(tracing::field::display), "a node has connected");
+    let end = Connection::serve(&server, session, transport).await;
     tracing::debug!(%address, %end, "a node's connection has ended");
 }
 
-async fn meet(stream: TcpStream, door: &Door) -> Result<(Met, Transport), HandshakeError> {
-    let shared = &door.shared;
+async fn authenticate(
+    stream: TcpStream,
+    server: &Server,
+) -> Result<(Session, Transport), HandshakeError> {
+    let shared = &server.shared;
     let mut transport = transport::accept(stream, &shared.security).await?;
-    let local = Local {
+    let local = LocalSide {
         admission: &*shared.admission,
         keys: shared.security.keys(),
         their_certificate: transport.certificate.as_ref(),
         binding: transport.binding,
     };
-    let met = handshake::answer(&mut transport.stream, local).await?;
-    Ok((met, transport))
+    let session = handshake::answer(&mut transport.stream, local).await?;
+    Ok((session, transport))
 }
 
 fn stopping() -> Rejection {

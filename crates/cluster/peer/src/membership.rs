@@ -50,7 +50,7 @@ pub trait Membership: Debug + Send + Sync + 'static {
     fn watch(&self) -> watch::Receiver<Arc<MemberView>>;
 
     /// Sets the nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
-    fn set_roster(&self, roster: Vec<Registered>);
+    fn set_member_list(&self, member_list: Vec<Registered>);
 
     /// Reports that a connection to `node` failed or works again. The report is not gossiped, and expires.
     fn report_link(&self, node: NodeId, works: bool);

@@ -19,11 +19,11 @@ use crate::activity::Activity;
 use crate::protocol::Frame;
 
 /// Small frames are batched into writes of about this size.
-const COLLECTED_BYTES: usize = 64 * 1024;
+const BATCH_BYTES: usize = 64 * 1024;
 /// Bodies up to this size are copied into the batch. Larger ones are written without a copy.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
 /// Large bodies are written in chunks of this size, each with its own stall timeout.
-const PIECE_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 /// Responses up to this size are always queued. The limit on calls in flight bounds their memory.
 const SMALL_BYTES_MAX: usize = 4 * 1024;
 /// The memory overhead of one queued frame.
@@ -38,14 +38,14 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn new() -> (Self, Lines) {
+    pub(crate) fn new() -> (Self, OutboxReceiver) {
         let (sender, receiver) = mpsc::unbounded_channel();
         let queue = Arc::new(Queue::default());
         let outbox = Self {
             sender,
             queue: Arc::clone(&queue),
         };
-        (outbox, Lines { receiver, queue })
+        (outbox, OutboxReceiver { receiver, queue })
     }
 
     /// Queues a frame. Drops it if the connection is closed.
@@ -104,12 +104,12 @@ impl Outbox {
 
 /// The receiving end of the write queue.
 #[derive(Debug)]
-pub(crate) struct Lines {
+pub(crate) struct OutboxReceiver {
     receiver: mpsc::UnboundedReceiver<Item>,
     queue: Arc<Queue>,
 }
 
-impl Lines {
+impl OutboxReceiver {
     /// Spawns the writer task.
     pub(crate) fn spawn<W>(self, io: W, activity: Arc<Activity>, stall: Duration) -> Writer
     where
@@ -129,26 +129,26 @@ impl Lines {
     where
         W: AsyncWrite + Unpin,
     {
-        let mut pen = Pen {
+        let mut writer = FrameWriter {
             io,
             activity,
             stall,
-            collected: BytesMut::new(),
+            batch: BytesMut::new(),
         };
         while let Some(item) = self.receiver.recv().await {
             let mut bytes = item.bytes;
-            pen.write(item).await?;
-            while pen.collected.len() < COLLECTED_BYTES
+            writer.write(item).await?;
+            while writer.batch.len() < BATCH_BYTES
                 && let Ok(item) = self.receiver.try_recv()
             {
                 bytes += item.bytes;
-                pen.write(item).await?;
+                writer.write(item).await?;
             }
-            pen.flush().await?;
+            writer.flush().await?;
             self.queue.bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.queue.drained.notify_one();
         }
-        timeout(stall, pen.io.shutdown()).await?
+        timeout(stall, writer.io.shutdown()).await?
     }
 }
 
@@ -194,42 +194,42 @@ fn bytes_of(frame: &Frame) -> usize {
     ITEM_BYTES + frame.wire_bytes()
 }
 
-struct Pen<W> {
+struct FrameWriter<W> {
     io: W,
     activity: Arc<Activity>,
     stall: Duration,
-    collected: BytesMut,
+    batch: BytesMut,
 }
 
-impl<W: AsyncWrite + Unpin> Pen<W> {
+impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     async fn write(&mut self, item: Item) -> io::Result<()> {
         if item.ticket.as_ref().is_some_and(|ticket| !ticket.begin()) {
             return Ok(());
         }
         let (header, body) = item.frame.into_parts();
-        self.collected.put_slice(&header);
+        self.batch.put_slice(&header);
         if body.len() <= COPIED_BYTES_MAX {
-            self.collected.put(body);
+            self.batch.put(body);
             return Ok(());
         }
-        self.write_collected().await?;
+        self.write_batch().await?;
         self.write_body(body).await
     }
 
     async fn flush(&mut self) -> io::Result<()> {
-        self.write_collected().await?;
+        self.write_batch().await?;
         step(&self.activity, self.stall, self.io.flush()).await
     }
 
-    async fn write_collected(&mut self) -> io::Result<()> {
-        let write = self.io.write_all(&self.collected);
+    async fn write_batch(&mut self) -> io::Result<()> {
+        let write = self.io.write_all(&self.batch);
         step(&self.activity, self.stall, write).await?;
-        self.collected.clear();
+        self.batch.clear();
         Ok(())
     }
 
     async fn write_body(&mut self, body: Bytes) -> io::Result<()> {
-        for piece in body.chunks(PIECE_BYTES) {
+        for piece in body.chunks(CHUNK_BYTES) {
             step(&self.activity, self.stall, self.io.write_all(piece)).await?;
         }
         Ok(())
@@ -261,36 +261,36 @@ pub(crate) struct Ticket {
     _permits: [OwnedSemaphorePermit; 2],
 }
 
-const IN_LINE: u8 = 0;
-const BEGUN: u8 = 1;
-const GIVEN_UP: u8 = 2;
+const QUEUED: u8 = 0;
+const STARTED: u8 = 1;
+const CANCELLED: u8 = 2;
 
 impl Ticket {
     pub(crate) const fn new(permits: [OwnedSemaphorePermit; 2]) -> Self {
         Self {
-            state: AtomicU8::new(IN_LINE),
+            state: AtomicU8::new(QUEUED),
             _permits: permits,
         }
     }
 
     /// Cancels the request if it is still queued, and returns whether it may have arrived.
-    pub(crate) fn give_up(&self) -> Delivery {
-        match self.turn(GIVEN_UP) {
-            BEGUN => Delivery::Unknown,
+    pub(crate) fn cancel(&self) -> Delivery {
+        match self.transition(CANCELLED) {
+            STARTED => Delivery::Unknown,
             _ => Delivery::NotSent,
         }
     }
 
     /// Marks the request as being written. Returns `false` if it was cancelled.
     fn begin(&self) -> bool {
-        self.turn(BEGUN) == IN_LINE
+        self.transition(STARTED) == QUEUED
     }
 
-    /// Moves from `IN_LINE` to `into`, if still queued. Returns the previous state.
-    fn turn(&self, into: u8) -> u8 {
-        let turned =
-            self.state
-                .compare_exchange(IN_LINE, into, Ordering::AcqRel, Ordering::Acquire);
+    /// Moves from `QUEUED` to `into`, if still queued. Returns the previous state.
+    fn transition(&self, into: u8) -> u8 {
+        let turned = self
+            .state
+            .compare_exchange(QUEUED, into, Ordering::AcqRel, Ordering::Acquire);
         turned.unwrap_or_else(|state| state)
     }
 }

@@ -18,20 +18,20 @@ use tokio::time::{Instant, timeout_at};
 use self::connection::Connection;
 use self::link::Link;
 use crate::error::CallError;
-use crate::peers::Shared;
+use crate::peers::PeerContext;
 use crate::protocol::FRAME_HEADER_BYTES;
 use crate::{Delivery, Dispatch, Lane, Service, Target};
 
 /// All outgoing connections, by address and lane.
 pub(crate) struct Outgoing {
-    shared: Arc<Shared>,
+    shared: Arc<PeerContext>,
     links: Mutex<BTreeMap<(String, Lane), Arc<Link>>>,
     jitter: Mutex<Rng>,
     is_closed: AtomicBool,
 }
 
 impl Outgoing {
-    pub(crate) fn new(shared: Arc<Shared>, seed: u64) -> Self {
+    pub(crate) fn new(shared: Arc<PeerContext>, seed: u64) -> Self {
         Self {
             shared,
             links: Mutex::default(),

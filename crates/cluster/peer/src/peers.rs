@@ -15,10 +15,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::error::{CallError, Dispatch, StartError};
-use crate::handshake::Met;
-use crate::incoming::{self, Door};
+use crate::handshake::Session;
+use crate::incoming::{self, Server};
 use crate::outgoing::Outgoing;
-use crate::sources::{Acquaintances, Source};
+use crate::sources::{KnownSources, Source};
 use crate::{Admission, Lane, Release, Security, Service, Services};
 
 #[derive(Debug, Clone)]
@@ -109,41 +109,41 @@ pub struct Peers(Arc<Inner>);
 
 struct Inner {
     outgoing: Outgoing,
-    shared: Arc<Shared>,
-    door: Mutex<Option<OpenDoor>>,
+    shared: Arc<PeerContext>,
+    server: Mutex<Option<RunningServer>>,
 }
 
-struct OpenDoor {
+struct RunningServer {
     closing: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
 
 /// The state shared by incoming and outgoing connections.
-pub(crate) struct Shared {
+pub(crate) struct PeerContext {
     pub(crate) security: Security,
     pub(crate) timings: PeerTimings,
     pub(crate) admission: Arc<dyn Admission>,
-    pub(crate) acquaintances: Acquaintances,
+    pub(crate) known_sources: KnownSources,
     /// The release that each node reported in its last handshake.
     releases: Mutex<BTreeMap<NodeId, Release>>,
     /// The local IP address of the latest non-loopback outgoing connection.
     own_ip: Mutex<Option<IpAddr>>,
 }
 
-impl Shared {
+impl PeerContext {
     /// Records the local address of an outgoing connection.
-    pub(crate) fn note_own(&self, address: IpAddr) {
+    pub(crate) fn record_local_ip(&self, address: IpAddr) {
         if !address.is_loopback() {
             *self.own_ip.lock() = Some(address.to_canonical());
         }
     }
 
     /// Records the address and release of a node after a successful handshake.
-    pub(crate) fn note(&self, met: &Met, address: IpAddr) {
-        let Some(id) = met.they.id else { return };
-        self.acquaintances.add(Source::of(address));
+    pub(crate) fn record_handshake(&self, session: &Session, address: IpAddr) {
+        let Some(id) = session.they.id else { return };
+        self.known_sources.add(Source::of(address));
         let mut releases = self.releases.lock();
-        match &met.release {
+        match &session.release {
             Some(release) => releases.insert(id, release.clone()),
             None => releases.remove(&id),
         };
@@ -159,18 +159,18 @@ impl Peers {
             handshake: handshake.min(limits::PEER_HANDSHAKE_TIMEOUT),
             ..options.timings
         };
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(PeerContext {
             security: options.security,
             timings,
             admission,
-            acquaintances: Acquaintances::default(),
+            known_sources: KnownSources::default(),
             releases: Mutex::default(),
             own_ip: Mutex::default(),
         });
         Self(Arc::new(Inner {
             outgoing: Outgoing::new(Arc::clone(&shared), options.seed),
             shared,
-            door: Mutex::new(None),
+            server: Mutex::new(None),
         }))
     }
 
@@ -188,9 +188,9 @@ impl Peers {
             return Err(StartError::PlainBeyondLoopback(address));
         }
         let (closing, is_closing) = watch::channel(false);
-        let door = Door::new(Arc::clone(&self.0.shared), services, is_closing);
-        let task = tokio::spawn(incoming::listen(listener, door));
-        *self.0.door.lock() = Some(OpenDoor { closing, task });
+        let server = Server::new(Arc::clone(&self.0.shared), services, is_closing);
+        let task = tokio::spawn(incoming::listen(listener, server));
+        *self.0.server.lock() = Some(RunningServer { closing, task });
         Ok(address)
     }
 
@@ -271,17 +271,19 @@ impl Peers {
     /// connections.
     pub async fn close(&self, grace: Duration) {
         self.0.outgoing.close();
-        let door = self.0.door.lock().take();
-        let Some(mut door) = door else { return };
-        let _nobody_listens = door.closing.send(true);
-        if timeout(grace, &mut door.task).await.is_err() {
+        let server = self.0.server.lock().take();
+        let Some(mut server) = server else { return };
+        let _nobody_listens = server.closing.send(true);
+        if timeout(grace, &mut server.task).await.is_err() {
             let millis = grace.as_millis();
-            tracing::warn!("calls of other nodes were cut off: they took longer than {millis} ms");
+            tracing::warn!(
+                "aborted calls from other nodes that were still running after {millis} ms"
+            );
         }
     }
 }
 
-impl Drop for OpenDoor {
+impl Drop for RunningServer {
     fn drop(&mut self) {
         self.task.abort();
     }

@@ -29,7 +29,7 @@ use rcgen::{
 use ::files::text::OpenDirectory;
 
 pub use self::clients::{ClientSide, make_for_clients, renew_server};
-use self::files::Readers;
+use self::files::FileAccess;
 
 use crate::ClusterKey;
 use crate::security::{self, SecurityError};
@@ -104,7 +104,7 @@ pub fn make(dir: &Path, holders: &[Holder]) -> Result<Made, SecurityError> {
 
 /// Loads or creates the CA in `dir`. Also returns whether it is new, and whether other users can access `dir`.
 fn open_authority(dir: &Path) -> Result<(Authority, bool, Option<OpenDirectory>), SecurityError> {
-    let authority_is_new = !files::is_there(&dir.join(AUTHORITY_KEY));
+    let authority_is_new = !files::exists_nonempty(&dir.join(AUTHORITY_KEY));
     if authority_is_new {
         check_no_other_authority(dir)?;
     }
@@ -154,10 +154,14 @@ fn make_node(
     let node = authority.issue(holder)?;
     files::make_dir(dir)?;
     let write = |name, text, readers| files::write(&dir.join(name), text, readers);
-    write(AUTHORITY_CERTIFICATE, &authority.certificate, Readers::All)?;
-    write(NODE_CERTIFICATE, &node.certificate, Readers::All)?;
-    write(NODE_KEY, &node.key, Readers::Owner)?;
-    write(CLUSTER_KEY, keys, Readers::Owner)
+    write(
+        AUTHORITY_CERTIFICATE,
+        &authority.certificate,
+        FileAccess::All,
+    )?;
+    write(NODE_CERTIFICATE, &node.certificate, FileAccess::All)?;
+    write(NODE_KEY, &node.key, FileAccess::Owner)?;
+    write(CLUSTER_KEY, keys, FileAccess::Owner)
 }
 
 /// The cluster's certificate authority.
@@ -185,8 +189,10 @@ impl std::fmt::Debug for Identity {
 
 impl Authority {
     pub fn generate() -> Result<Self, SecurityError> {
-        let key = KeyPair::generate().map_err(making)?;
-        let certificate = authority_params().self_signed(&key).map_err(making)?;
+        let key = KeyPair::generate().map_err(generation_error)?;
+        let certificate = authority_params()
+            .self_signed(&key)
+            .map_err(generation_error)?;
         Ok(Self {
             certificate: certificate.pem(),
             key,
@@ -239,7 +245,7 @@ impl Authority {
     }
 
     fn sign_new_key(&self, params: &CertificateParams) -> Result<Identity, SecurityError> {
-        let key = KeyPair::generate().map_err(making)?;
+        let key = KeyPair::generate().map_err(generation_error)?;
         Ok(Identity {
             certificate: self.sign(params, &key)?,
             key: key.serialize_pem().into(),
@@ -250,7 +256,10 @@ impl Authority {
     fn sign(&self, params: &CertificateParams, key: &KeyPair) -> Result<String, SecurityError> {
         let authority = authority_params();
         let issuer = Issuer::from_params(&authority, &self.key);
-        Ok(params.signed_by(key, &issuer).map_err(making)?.pem())
+        Ok(params
+            .signed_by(key, &issuer)
+            .map_err(generation_error)?
+            .pem())
     }
 }
 
@@ -259,7 +268,7 @@ fn leaf_params(
     names: Vec<String>,
     purposes: Vec<ExtendedKeyUsagePurpose>,
 ) -> Result<CertificateParams, SecurityError> {
-    let mut params = CertificateParams::new(names).map_err(making)?;
+    let mut params = CertificateParams::new(names).map_err(generation_error)?;
     params
         .distinguished_name
         .push(DnType::CommonName, common_name);
@@ -301,7 +310,7 @@ pub(crate) fn node_dir(dir: &Path, id: Option<NodeId>) -> Result<PathBuf, Securi
 /// release left it on a full disk, so that CA never signed anything.
 fn check_no_other_authority(dir: &Path) -> Result<(), SecurityError> {
     let path = dir.join(AUTHORITY_CERTIFICATE);
-    if !files::is_there(&path) || dir.join(AUTHORITY_KEY).exists() {
+    if !files::exists_nonempty(&path) || dir.join(AUTHORITY_KEY).exists() {
         return Ok(());
     }
     let reason = format!(
@@ -313,14 +322,14 @@ fn check_no_other_authority(dir: &Path) -> Result<(), SecurityError> {
 fn make_authority(dir: &Path) -> Result<Authority, SecurityError> {
     let key = ClusterKey::generate().map_err(|error| SecurityError::Making(error.to_string()))?;
     let text = zeroize::Zeroizing::new(key.to_text() + "\n");
-    if !files::is_there(&dir.join(CLUSTER_KEY)) {
-        files::create(&dir.join(CLUSTER_KEY), &text, Readers::Owner)?;
+    if !files::exists_nonempty(&dir.join(CLUSTER_KEY)) {
+        files::create(&dir.join(CLUSTER_KEY), &text, FileAccess::Owner)?;
     }
     // Remove the certificate of an incomplete, unused CA.
     files::remove(&dir.join(AUTHORITY_CERTIFICATE))?;
-    let key = KeyPair::generate().map_err(making)?;
+    let key = KeyPair::generate().map_err(generation_error)?;
     let secret = zeroize::Zeroizing::new(key.serialize_pem());
-    files::create(&dir.join(AUTHORITY_KEY), &secret, Readers::Owner)?;
+    files::create(&dir.join(AUTHORITY_KEY), &secret, FileAccess::Owner)?;
     finish_authority(dir)?;
     Authority::load(dir)
 }
@@ -328,12 +337,14 @@ fn make_authority(dir: &Path) -> Result<Authority, SecurityError> {
 /// Creates `ca.crt` from `ca.key` if it is missing. It is the last file of a CA to be written.
 fn finish_authority(dir: &Path) -> Result<(), SecurityError> {
     let path = dir.join(AUTHORITY_CERTIFICATE);
-    if files::is_there(&path) {
+    if files::exists_nonempty(&path) {
         return Ok(());
     }
     let key = read_authority_key(dir)?;
-    let certificate = authority_params().self_signed(&key).map_err(making)?;
-    files::create(&path, &certificate.pem(), Readers::All)
+    let certificate = authority_params()
+        .self_signed(&key)
+        .map_err(generation_error)?;
+    files::create(&path, &certificate.pem(), FileAccess::All)
 }
 
 fn read_authority_key(dir: &Path) -> Result<KeyPair, SecurityError> {
@@ -377,7 +388,7 @@ fn year(now: SystemTime) -> i32 {
     1970 + i32::try_from(years.min(2000)).unwrap_or(0)
 }
 
-fn making(error: rcgen::Error) -> SecurityError {
+fn generation_error(error: rcgen::Error) -> SecurityError {
     SecurityError::Making(error.to_string())
 }
 

@@ -18,7 +18,7 @@ const READ_BYTES: usize = 64 * 1024;
 const SPARE_BYTES_MIN: usize = 16 * 1024;
 /// The most memory reserved on the strength of a length field alone. Beyond this, the buffer at most doubles as data
 /// arrives.
-const BELIEVED_BYTES: usize = 1024 * 1024;
+const PREALLOCATED_BYTES_MAX: usize = 1024 * 1024;
 /// Frames up to this size bypass the budgets, so that pings and cancels still pass when those are exhausted. Such
 /// bodies are copied, so that they do not pin the read buffer.
 const SMALL_BYTES_MAX: usize = 4 * 1024;
@@ -27,14 +27,14 @@ const SMALL_BYTES_MAX: usize = 4 * 1024;
 #[derive(Debug)]
 pub(crate) struct Received {
     pub(crate) frame: Frame,
-    pub(crate) held: Option<Held>,
+    pub(crate) held: Option<BudgetPermits>,
 }
 
 /// A request's permits from the per-connection and the shared budget.
-pub(crate) type Held = [OwnedSemaphorePermit; 2];
+pub(crate) type BudgetPermits = [OwnedSemaphorePermit; 2];
 
 /// The limits on reading requests from one connection.
-pub(crate) struct Intake {
+pub(crate) struct ReadLimits {
     /// The connection's own byte budget. Acquired first, so that a connection at its limit holds none of the shared
     /// budget while it waits.
     pub(crate) own: Arc<Semaphore>,
@@ -62,7 +62,7 @@ pub(crate) enum ReadError {
 /// Poll the stream continuously: the semaphores are fair, so a stalled waiter blocks other connections.
 pub(crate) fn frames<R>(
     io: R,
-    intake: Option<Intake>,
+    read_limits: Option<ReadLimits>,
     activity: Arc<Activity>,
 ) -> impl Stream<Item = Result<Received, ReadError>>
 where
@@ -71,7 +71,7 @@ where
     let reader = FrameReader {
         io,
         buffer: BytesMut::new(),
-        intake,
+        read_limits,
         activity,
     };
     stream::unfold(Some(reader), |reader| async {
@@ -86,7 +86,7 @@ where
 struct FrameReader<R> {
     io: R,
     buffer: BytesMut,
-    intake: Option<Intake>,
+    read_limits: Option<ReadLimits>,
     activity: Arc<Activity>,
 }
 
@@ -99,7 +99,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
         };
         let total = FRAME_HEADER_BYTES + header.body_bytes;
-        let held = self.place(total).await?;
+        let held = self.acquire_budget(total).await?;
         while self.buffer.len() < total {
             self.read_more(total - self.buffer.len()).await?;
         }
@@ -115,28 +115,28 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// Waits until the limits allow reading a frame of `bytes` bytes.
-    async fn place(&mut self, bytes: usize) -> Result<Option<Held>, FrameError> {
-        let Some(intake) = &self.intake else {
+    async fn acquire_budget(&mut self, bytes: usize) -> Result<Option<BudgetPermits>, FrameError> {
+        let Some(read_limits) = &self.read_limits else {
             return Ok(None);
         };
         let permits = u32::try_from(bytes).map_err(|_| FrameError::Length(u32::MAX))?;
-        if bytes > intake.frame_bytes_max {
+        if bytes > read_limits.frame_bytes_max {
             return Err(FrameError::Length(permits));
         }
         let is_small = bytes <= SMALL_BYTES_MAX;
-        if is_small && !intake.outbox.is_congested() {
+        if is_small && !read_limits.outbox.is_congested() {
             return Ok(None);
         }
         let _paused = self.activity.pause();
-        while intake.outbox.is_congested() {
-            intake.outbox.drained().await;
+        while read_limits.outbox.is_congested() {
+            read_limits.outbox.drained().await;
         }
         if is_small {
             return Ok(None);
         }
-        let own = Arc::clone(&intake.own).acquire_many_owned(permits);
+        let own = Arc::clone(&read_limits.own).acquire_many_owned(permits);
         let own = own.await.ok();
-        let shared = Arc::clone(&intake.shared).acquire_many_owned(permits);
+        let shared = Arc::clone(&read_limits.shared).acquire_many_owned(permits);
         let shared = shared.await.ok();
         // The semaphores are never closed.
         Ok(own.zip(shared).map(Into::into))
@@ -145,7 +145,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     async fn read_more(&mut self, wanted: usize) -> Result<(), ReadError> {
         let spare = self.buffer.capacity() - self.buffer.len();
         if spare < wanted.min(SPARE_BYTES_MIN) {
-            let believed = self.buffer.len().max(BELIEVED_BYTES);
+            let believed = self.buffer.len().max(PREALLOCATED_BYTES_MAX);
             self.buffer.reserve(wanted.clamp(READ_BYTES, believed));
         }
         let bytes = self.io.read_buf(&mut self.buffer).await?;

@@ -32,7 +32,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 pub use self::message::{Passed, Relayed};
-use self::message::{answered, failed, opened};
+use self::message::{decode_response, encode_failure, encode_response};
 use self::path::{InFlight, Path, Route};
 use crate::{Admission, CallError, Caller, Delivery, Dispatch, Lane, Service, Services};
 
@@ -168,7 +168,7 @@ impl Routes {
 
     /// Handles the service Relay: forwards a call of the node `from`.
     pub async fn pass_on(&self, direct: &impl Direct, from: Claim, body: Bytes) -> Bytes {
-        let refused = |why: &str| failed(Delivery::NotSent, why);
+        let refused = |why: &str| encode_failure(Delivery::NotSent, why);
         let Some(relayed) = Relayed::decode(body) else {
             return refused("a call that cannot be passed on");
         };
@@ -188,7 +188,7 @@ impl Routes {
             to,
             service: Service::Passed,
             body: passed.encode(),
-            deadline: Instant::now() + relayed.patience,
+            deadline: Instant::now() + relayed.timeout,
         };
         let lane = service.lane();
         let answer = match service {
@@ -196,7 +196,7 @@ impl Routes {
             Service::Ping => call.send(direct, lane, &Dispatch::default()).await,
             _ => call_directly(direct, &mut self.track(direct, to), lane, call).await,
         };
-        answer.unwrap_or_else(|error| failed(error.delivery(), &error.to_string()))
+        answer.unwrap_or_else(|error| encode_failure(error.delivery(), &error.to_string()))
     }
 
     /// Calls through a relay. Aborts if another relay is chosen or the link to this relay fails, but not if the direct
@@ -232,18 +232,18 @@ impl Routes {
         let relayed = Relayed {
             to: call.to,
             service: call.service,
-            patience: call.time_left(),
+            timeout: call.time_left(),
             body: call.body.clone(),
         };
         let on = (call.service.lane(), Service::Relay);
-        let sent = direct.call(relay, on, relayed.encode(), relayed.patience, dispatch);
+        let sent = direct.call(relay, on, relayed.encode(), relayed.timeout, dispatch);
         let answer = sent.await;
         match &answer {
             Ok(_) => self.path(relay).mark_reachable(),
             Err(CallError::UnknownService) => self.path(relay).mark_unable_to_relay(),
             Err(_) => {}
         }
-        opened(relay, call.to, answer?)
+        decode_response(relay, call.to, answer?)
     }
 
     /// Registers a call in flight, and starts the link's monitor if it is not running.
@@ -284,20 +284,20 @@ pub async fn answer_passed(
     body: Bytes,
 ) -> Bytes {
     let Some(passed) = Passed::decode(body) else {
-        return failed(Delivery::NotSent, "a call that cannot be read");
+        return encode_failure(Delivery::NotSent, "a call that cannot be read");
     };
     if let Err(refusal) = admission.admit(&passed.from) {
-        return failed(Delivery::NotSent, &refusal.to_string());
+        return encode_failure(Delivery::NotSent, &refusal.to_string());
     }
     if passed.service == Service::Ping {
-        return answered(&passed.body);
+        return encode_response(&passed.body);
     }
     let from = Caller {
         claim: passed.from,
         release: None,
         ..by
     };
-    answered(&services.handle(from, passed.service, passed.body).await)
+    encode_response(&services.handle(from, passed.service, passed.body).await)
 }
 
 /// Calls on the direct link. Aborts if the route switches to a relay.

@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_connections_stay_on_this_machine_unless_told() {
+    fn plaintext_is_limited_to_loopback_by_default() {
         let cases = [
             ("127.0.0.1", true),
             ("127.9.9.9", true),

@@ -42,7 +42,7 @@ impl Service {
 
     /// Returns whether a process without a node id may call this service.
     #[must_use]
-    pub const fn is_open_to_strangers(self) -> bool {
+    pub const fn is_open_before_join(self) -> bool {
         matches!(self, Self::Discover | Self::Join | Self::Ping)
     }
 

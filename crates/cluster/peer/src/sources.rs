@@ -33,30 +33,30 @@ impl fmt::Display for Source {
 /// An LRU set of the sources of authenticated nodes. It grants no access, only priority when handshakes are at their
 /// limit.
 #[derive(Debug, Default)]
-pub(crate) struct Acquaintances(Mutex<Met>);
+pub(crate) struct KnownSources(Mutex<SourceLru>);
 
 #[derive(Debug, Default)]
-struct Met {
+struct SourceLru {
     /// The logical time of each source's latest handshake.
     last: BTreeMap<Source, u64>,
-    meetings: u64,
+    clock: u64,
 }
 
-impl Acquaintances {
+impl KnownSources {
     pub(crate) fn has(&self, source: Source) -> bool {
         self.0.lock().last.contains_key(&source)
     }
 
     /// Records a successful handshake, and evicts the least recent source if the set is full.
     pub(crate) fn add(&self, source: Source) {
-        let mut met = self.0.lock();
-        met.meetings += 1;
-        let meetings = met.meetings;
-        met.last.insert(source, meetings);
-        if met.last.len() > PEER_ADDRESSES_KNOWN_MAX {
-            let oldest = met.last.iter().min_by_key(|(_, last)| **last);
+        let mut lru = self.0.lock();
+        lru.clock += 1;
+        let clock = lru.clock;
+        lru.last.insert(source, clock);
+        if lru.last.len() > PEER_ADDRESSES_KNOWN_MAX {
+            let oldest = lru.last.iter().min_by_key(|(_, last)| **last);
             if let Some(oldest) = oldest.map(|(source, _)| *source) {
-                met.last.remove(&oldest);
+                lru.last.remove(&oldest);
             }
         }
     }
@@ -84,14 +84,14 @@ mod tests {
     }
 
     #[test]
-    fn the_meeting_longest_ago_is_forgotten() {
-        let met = Acquaintances::default();
+    fn the_least_recent_source_is_evicted() {
+        let lru = KnownSources::default();
         let number = |n: usize| Source::of(Ipv6Addr::from_bits((n as u128) << 64).into());
-        (0..PEER_ADDRESSES_KNOWN_MAX).for_each(|n| met.add(number(n)));
-        met.add(number(0));
-        met.add(number(PEER_ADDRESSES_KNOWN_MAX));
-        assert!(met.has(number(0)) && met.has(number(PEER_ADDRESSES_KNOWN_MAX)));
-        assert!(!met.has(number(1)), "forgotten");
-        assert!(met.has(number(2)));
+        (0..PEER_ADDRESSES_KNOWN_MAX).for_each(|n| lru.add(number(n)));
+        lru.add(number(0));
+        lru.add(number(PEER_ADDRESSES_KNOWN_MAX));
+        assert!(lru.has(number(0)) && lru.has(number(PEER_ADDRESSES_KNOWN_MAX)));
+        assert!(!lru.has(number(1)), "forgotten");
+        assert!(lru.has(number(2)));
     }
 }

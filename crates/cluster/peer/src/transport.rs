@@ -1,7 +1,7 @@
 //! Byte streams between nodes, with or without TLS.
 
 mod capped;
-mod refused;
+mod tls_error;
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,10 +12,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use self::capped::Capped;
-pub(crate) use self::refused::tls_error;
+pub(crate) use self::tls_error::tls_error;
 use crate::Security;
 use crate::error::{Rejection, RejectionCode};
-use crate::handshake::{HandshakeError, farewell};
+use crate::handshake::{HandshakeError, close_gracefully};
 use crate::security::{NODE_NAME, Tls};
 
 const BINDING_LABEL: &[u8] = b"EXPORTER-hark-peer";
@@ -68,7 +68,7 @@ pub(crate) async fn accept(
     match accepting.into_fallible().await {
         Ok(stream) => Transport::tls(stream.into(), address),
         Err((error, mut stream)) => {
-            farewell(&mut stream).await;
+            close_gracefully(&mut stream).await;
             Err(tls_error(error, security))
         }
     }

@@ -7,12 +7,12 @@ use model::limits;
 use openraft::impls::EmptyNode;
 use wire::codec::{Coded, DecodeError};
 
-use super::{Consensus, Reader, Writer};
-use crate::engine::{
+use super::{RaftFormat, Reader, Writer};
+use crate::raft_types::{
     Entry, LeaderId, Membership, Payload, Position, Proposal, SnapshotMeta, StoredMembership, Vote,
 };
 
-wire::coded! { Consensus:
+wire::coded! { RaftFormat:
     struct RaftId { 0 }
     struct LeaderId { term, node_id }
     struct Vote { leader_id, committed }
@@ -23,7 +23,7 @@ wire::coded! { Consensus:
     struct SnapshotMeta { last_log_id, last_membership }
 }
 
-impl Coded<Consensus> for Membership {
+impl Coded<RaftFormat> for Membership {
     fn write(&self, to: &mut Writer) {
         let sets = self.get_joint_config();
         to.u8(u8::try_from(sets.len()).unwrap_or(u8::MAX));
@@ -50,7 +50,7 @@ impl Coded<Consensus> for Membership {
     }
 }
 
-impl Coded<Consensus> for StoredMembership {
+impl Coded<RaftFormat> for StoredMembership {
     fn write(&self, to: &mut Writer) {
         to.put(self.log_id()).put(self.membership());
     }

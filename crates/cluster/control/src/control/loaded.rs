@@ -9,10 +9,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
-    Control, ControlOptions, Duplicates, Gate, Inner, LogStore, Machine, Scope, Views, Writer, draw,
+    Control, ControlOptions, DuplicateChecks, Inner, LeaderGate, LogStore, Scope, StateMachine,
+    Views, Writer, draw,
 };
 use crate::{
-    Change, Entropy, Identity, Key, Member, OpenError, Saved, Seams, Store, StoreError, Timings,
+    Change, ControlDeps, Entropy, Identity, Key, Member, OpenError, Saved, Store, StoreError,
+    Timings,
 };
 
 /// The state loaded from the store. It sends no messages before [`Self::start`].
@@ -21,7 +23,7 @@ pub struct Loaded {
     timings: Timings,
     snapshot_after: Option<u64>,
     log: LogStore,
-    machine: Machine,
+    machine: StateMachine,
     store: Weak<dyn Store>,
     scope: Scope,
     views: Views,
@@ -55,7 +57,7 @@ impl Control {
             timings: options.timings,
             snapshot_after: options.snapshot_after,
             log: LogStore::new(&saved, writer.clone())?,
-            machine: Machine::new(&saved, views.clone(), writer.clone())?,
+            machine: StateMachine::new(&saved, views.clone(), writer.clone())?,
             store,
             scope,
             views,
@@ -72,23 +74,23 @@ impl Loaded {
     }
 
     /// Creates the [`Control`], and starts Raft if this node is already a member.
-    pub async fn start(self, seams: Seams) -> Result<Control, OpenError> {
+    pub async fn start(self, deps: ControlDeps) -> Result<Control, OpenError> {
         let inner = Inner {
-            near: self.timings,
+            base: self.timings,
             boot: self.observer.boot,
-            gate: Gate::default(),
+            gate: LeaderGate::default(),
             engine: OnceLock::new(),
-            incoming: Mutex::default(),
-            duplicates: Duplicates::default(),
+            snapshot_receiver: Mutex::default(),
+            duplicates: DuplicateChecks::default(),
             transfer_seen: Mutex::default(),
-            led: Mutex::new(tokio::time::Instant::now()),
+            leader_contact: Mutex::new(tokio::time::Instant::now()),
             snapshot_after: self.snapshot_after,
             log: self.log,
             machine: Mutex::new(Some(self.machine)),
-            life: tokio::sync::Mutex::default(),
+            registration_lock: tokio::sync::Mutex::default(),
             identity: self.observer.identity,
             store: self.store,
-            seams,
+            deps,
             scope: self.scope,
             views: self.views,
             writer: self.writer,

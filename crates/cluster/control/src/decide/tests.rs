@@ -2,7 +2,7 @@ use expect_test::{Expect, expect};
 
 use super::*;
 
-mod reach;
+mod convergence;
 mod voters;
 
 /// Long enough without a response for a node to count as unresponsive.
@@ -144,7 +144,7 @@ fn check(mut scene: Scene, expected: Expect) {
 }
 
 #[test]
-fn who_is_down_is_fenced_and_who_is_back_is_freed() {
+fn a_node_is_fenced_while_it_is_down() {
     let mut scene = Scene::new(5, 5, 5);
     scene.node(1).fenced = true;
     check(scene, expect!["-, free 1"]);

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use catalog::RaftId;
 use model::limits;
 
-use super::look::Look;
+use super::evaluate::Evaluation;
 
 /// The condition of a voter, ordered by which to demote first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Worth {
+enum VoterCondition {
     /// Removed, or its disk was declared lost. It will never respond again.
     Gone,
     /// Fenced and down.
@@ -28,7 +28,7 @@ enum Worth {
     Fit,
 }
 
-impl Look<'_> {
+impl Evaluation<'_> {
     /// Returns the next voter set, if a change is due and safe. Joint consensus needs a majority of both sets, and
     /// cannot be rolled back.
     pub(super) fn next_voters(&self) -> Option<BTreeSet<RaftId>> {
@@ -49,7 +49,7 @@ impl Look<'_> {
     /// Replaces a voter that is removed, down or draining with a spare learner.
     fn swapped(&self) -> Option<BTreeSet<RaftId>> {
         let out = self.others().into_iter().next();
-        let out = out.filter(|voter| self.is_to_go(*voter))?;
+        let out = out.filter(|voter| self.should_replace(*voter))?;
         let mut next = self.facts.voters.clone();
         next.remove(&out);
         next.insert(self.best_spare(&next)?);
@@ -74,7 +74,8 @@ impl Look<'_> {
         let voters = &self.facts.voters;
         let others = self.others();
         let (first, second) = (others.first()?, others.get(1)?);
-        let is_due = self.worth(*first) == Worth::Gone || voters.len() > limits::VOTERS_MAX;
+        let is_due =
+            self.condition(*first) == VoterCondition::Gone || voters.len() > limits::VOTERS_MAX;
         is_due.then(|| without(voters, &[*first, *second]))
     }
 
@@ -82,12 +83,12 @@ impl Look<'_> {
     fn evened(&self) -> Option<BTreeSet<RaftId>> {
         let voters = &self.facts.voters;
         let worst = self.others().into_iter().next()?;
-        let is_to_go = self.is_to_go(worst);
+        let should_replace = self.should_replace(worst);
         // A draining leader must transfer leadership first; the next leader then demotes it.
-        if !is_to_go && self.leaves(self.facts.me) {
+        if !should_replace && self.leaves(self.facts.me) {
             return None;
         }
-        match self.best_spare(voters).filter(|_| !is_to_go) {
+        match self.best_spare(voters).filter(|_| !should_replace) {
             Some(spare) => Some(voters | &BTreeSet::from([spare])),
             None => Some(without(voters, &[worst])),
         }
@@ -101,7 +102,7 @@ impl Look<'_> {
             .collect::<Vec<_>>();
         others.sort_by_key(|voter| {
             let in_rack = self.in_rack_of(*voter, voters);
-            (self.worth(*voter), Reverse(in_rack), voter.node())
+            (self.condition(*voter), Reverse(in_rack), voter.node())
         });
         others
     }
@@ -128,23 +129,23 @@ impl Look<'_> {
         same.count()
     }
 
-    fn is_to_go(&self, voter: RaftId) -> bool {
-        self.worth(voter) <= Worth::Leaving
+    fn should_replace(&self, voter: RaftId) -> bool {
+        self.condition(voter) <= VoterCondition::Leaving
     }
 
-    fn worth(&self, voter: RaftId) -> Worth {
+    fn condition(&self, voter: RaftId) -> VoterCondition {
         if self.node(voter).is_none() {
-            Worth::Gone
+            VoterCondition::Gone
         } else if self.is_down(voter) {
-            Worth::Down
+            VoterCondition::Down
         } else if self.leaves(voter) {
-            Worth::Leaving
+            VoterCondition::Leaving
         } else if !self.lives(voter) {
-            Worth::Unseen
+            VoterCondition::Unseen
         } else if self.fit().all(|node| node.raft_id != voter) {
-            Worth::Behind
+            VoterCondition::Behind
         } else {
-            Worth::Fit
+            VoterCondition::Fit
         }
     }
 

@@ -7,16 +7,16 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
 
 use super::*;
-use crate::machine::{Machine, Views};
 use crate::runtime::Scope;
+use crate::state_machine::{StateMachine, Views};
 use crate::testing::MemoryDisk;
 use crate::{SqliteStore, Store};
 
-async fn build(store: Arc<dyn Store>) -> (LogStore, Machine) {
+async fn build(store: Arc<dyn Store>) -> (LogStore, StateMachine) {
     let saved = store.load().await.unwrap();
     let writer = Writer::start(store, &Scope::new(1));
     let log = LogStore::new(&saved, writer.clone()).unwrap();
-    let machine = Machine::new(&saved, Views::default(), writer).unwrap();
+    let machine = StateMachine::new(&saved, Views::default(), writer).unwrap();
     (log, machine)
 }
 
@@ -32,8 +32,8 @@ fn blank(index: u64) -> Entry {
 
 struct InMemory;
 
-impl StoreBuilder<Engine, LogStore, Machine> for InMemory {
-    async fn build(&self) -> Result<((), LogStore, Machine), StorageError<Engine>> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine> for InMemory {
+    async fn build(&self) -> Result<((), LogStore, StateMachine), StorageError<TypeConfig>> {
         let (log, machine) = build(MemoryDisk::new().open()).await;
         Ok(((), log, machine))
     }
@@ -41,8 +41,10 @@ impl StoreBuilder<Engine, LogStore, Machine> for InMemory {
 
 struct InSqlite;
 
-impl StoreBuilder<Engine, LogStore, Machine, tempfile::TempDir> for InSqlite {
-    async fn build(&self) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<Engine>> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for InSqlite {
+    async fn build(
+        &self,
+    ) -> Result<(tempfile::TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let directory = tempfile::tempdir().unwrap();
         let path = SqliteStore::path_in(directory.path());
         let store = Arc::new(SqliteStore::open(&path).unwrap());
@@ -52,12 +54,12 @@ impl StoreBuilder<Engine, LogStore, Machine, tempfile::TempDir> for InSqlite {
 }
 
 #[tokio::test]
-async fn the_engine_accepts_the_store_in_memory() {
+async fn the_memory_store_passes_the_openraft_suite() {
     Suite::test_all(InMemory).await.unwrap();
 }
 
 #[tokio::test]
-async fn the_engine_accepts_the_store_in_sqlite() {
+async fn the_sqlite_store_passes_the_openraft_suite() {
     Suite::test_all(InSqlite).await.unwrap();
 }
 
@@ -96,12 +98,12 @@ async fn a_damaged_entry_is_not_read_as_another() {
 const SYNC: Duration = Duration::from_millis(50);
 
 #[tokio::test(start_paused = true)]
-async fn nothing_counts_before_it_is_on_disk() {
+async fn nothing_is_acknowledged_before_it_is_on_disk() {
     let disk = MemoryDisk::new();
     disk.set_sync_time(SYNC);
     let (mut log, _machine) = build(disk.open()).await;
     let begin = tokio::time::Instant::now();
-    let (flushed, arrival) = Engine::oneshot();
+    let (flushed, arrival) = TypeConfig::oneshot();
     let callback = IOFlushed::signal(flushed);
     log.append([blank(0), blank(1)], callback).await.unwrap();
     assert_eq!(begin.elapsed(), Duration::ZERO);
@@ -118,7 +120,7 @@ async fn nothing_counts_before_it_is_on_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_on_its_way_when_the_power_fails_is_there_as_a_whole_or_not() {
+async fn a_pending_write_is_atomic_across_a_power_failure() {
     for keep in [false, true] {
         let disk = MemoryDisk::new();
         let (mut log, _machine) = build(disk.open()).await;
@@ -144,7 +146,7 @@ async fn after_a_failed_sync_nothing_is_written_any_more() {
     disk.fail_after(0);
     assert!(log.save_vote(&Vote::new(1, 1)).await.is_err());
     disk.heal();
-    let (flushed, arrival) = Engine::oneshot();
+    let (flushed, arrival) = TypeConfig::oneshot();
     let callback = IOFlushed::signal(flushed);
     log.append([blank(0)], callback).await.unwrap();
     assert!(arrival.await.unwrap().is_err());
@@ -156,7 +158,7 @@ async fn on_a_full_disk_changes_wait_for_room() {
     let disk = MemoryDisk::new();
     let (mut log, _machine) = build(disk.open()).await;
     disk.set_full(true);
-    let (flushed, arrival) = Engine::oneshot();
+    let (flushed, arrival) = TypeConfig::oneshot();
     let callback = IOFlushed::signal(flushed);
     log.append([blank(0)], callback).await.unwrap();
     let vote = Vote::new(1, 1);

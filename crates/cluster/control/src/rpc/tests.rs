@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::Role;
-use crate::engine::{Entry, LeaderId, Payload, Position};
+use crate::raft_types::{Entry, LeaderId, Payload, Position};
 
 fn position(term: u64, index: u64) -> Position {
     Position {
@@ -25,7 +25,7 @@ fn requests() -> Vec<Request> {
     };
     let proposal = Proposal {
         id: [5; 16],
-        command: Bytes::from_static(b"make a topic"),
+        command: Bytes::from_static(b"any command"),
     };
     let entry = |index, payload| Entry {
         log_id: position(3, index),
@@ -54,7 +54,7 @@ fn requests() -> Vec<Request> {
         Request::Transfer(TransferLeaderRequest::new(vote, 9, Some(position(3, 10)))),
         Request::Propose(proposal),
         Request::Read,
-        Request::Who,
+        Request::GetBootId,
         Request::Status,
         Request::Users,
     ]
@@ -71,11 +71,11 @@ fn responses() -> Vec<Response> {
         Response::Voted(VoteResponse::new(vote, Some(position(1, 1)), true)),
         Response::SnapshotNext(17),
         Response::SnapshotInstalled(vote),
-        Response::Noted,
+        Response::TransferAccepted,
         Response::Proposed(11, Ok(Outcome::Done)),
         Response::Proposed(12, Err(Refusal::NoPlace)),
-        Response::ReadFrom(13),
-        Response::ItIs(BootId::from_bytes([3; 16])),
+        Response::ReadIndex(13),
+        Response::BootId(BootId::from_bytes([3; 16])),
         Response::Status(Box::new(status())),
         Response::NotLeader(Some(RaftId(4))),
         Response::NotLeader(None),
@@ -104,7 +104,7 @@ fn status() -> Status {
 }
 
 #[test]
-fn everything_reads_back_and_nothing_reads_cut() {
+fn messages_round_trip_and_truncated_ones_are_rejected() {
     for request in requests() {
         let bytes = request.encode();
         let again = Request::decode(bytes.clone()).unwrap();

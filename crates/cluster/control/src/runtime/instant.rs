@@ -1,4 +1,4 @@
-//! openraft's clock, slowed down by the node's [`Pace`](crate::pace::Pace).
+//! openraft's clock, slowed down by the node's [`TimeScale`](crate::time_scale::Pace).
 //!
 //! An instant is a plain tokio instant. Only durations are scaled, when they are added or computed, so a new scale also
 //! applies to timeouts that are already running.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::async_runtime;
 
-use super::pace;
+use super::time_scale;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Instant(pub(super) tokio::time::Instant);
@@ -30,7 +30,7 @@ impl Add<Duration> for Instant {
     type Output = Self;
 
     fn add(self, duration: Duration) -> Self {
-        Self(self.0 + pace().stretch(duration))
+        Self(self.0 + time_scale().stretch(duration))
     }
 }
 
@@ -38,7 +38,7 @@ impl Sub<Duration> for Instant {
     type Output = Self;
 
     fn sub(self, duration: Duration) -> Self {
-        Self(self.0 - pace().stretch(duration))
+        Self(self.0 - time_scale().stretch(duration))
     }
 }
 
@@ -46,7 +46,7 @@ impl Sub for Instant {
     type Output = Duration;
 
     fn sub(self, earlier: Self) -> Duration {
-        pace().shrink(self.0 - earlier.0)
+        time_scale().shrink(self.0 - earlier.0)
     }
 }
 

@@ -16,17 +16,17 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 pub(crate) struct Watch;
 
 #[derive(Debug)]
-pub(crate) struct Sender<T>(Arc<Shared<T>>);
+pub(crate) struct Sender<T>(Arc<Channel<T>>);
 
 #[derive(Debug)]
 pub(crate) struct Receiver<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<Channel<T>>,
     id: u64,
     seen: u64,
 }
 
 #[derive(Debug)]
-struct Shared<T> {
+struct Channel<T> {
     value: RwLock<T>,
     state: Mutex<State>,
 }
@@ -51,7 +51,7 @@ impl<T> Sender<T> {
             next_id: 0,
             waiting: BTreeMap::new(),
         };
-        Self(Arc::new(Shared {
+        Self(Arc::new(Channel {
             value: RwLock::new(value),
             state: Mutex::new(state),
         }))
@@ -129,7 +129,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<Watch, T> for Receiver<T> {
     }
 }
 
-impl<T> Shared<T> {
+impl<T> Channel<T> {
     /// Increments the version and wakes all waiting receivers.
     fn notify(&self) {
         let waiting = {
@@ -142,7 +142,7 @@ impl<T> Shared<T> {
 }
 
 impl<T> Receiver<T> {
-    fn new(shared: Arc<Shared<T>>) -> Self {
+    fn new(shared: Arc<Channel<T>>) -> Self {
         let mut state = shared.state.lock();
         state.receivers += 1;
         state.next_id += 1;

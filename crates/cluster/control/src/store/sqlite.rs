@@ -222,10 +222,7 @@ const fn from_sql(position: i64) -> u64 {
     position.cast_unsigned()
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "it stands where a function of the error is wanted"
-)]
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 fn failed(error: rusqlite::Error) -> StoreError {
     match error.sqlite_error_code() {
         Some(rusqlite::ErrorCode::DatabaseCorrupt | rusqlite::ErrorCode::NotADatabase) => {

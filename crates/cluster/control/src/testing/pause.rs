@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_held_goes_on_where_it_stopped_and_sees_how_late_it_is() {
+    async fn a_paused_future_resumes_and_sees_the_elapsed_time() {
         let pause = Pause::default();
         let begun = tokio::time::Instant::now();
         let task = tokio::spawn(pause.clone().hold(async move {

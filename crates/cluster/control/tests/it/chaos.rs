@@ -26,7 +26,7 @@ impl Dice {
 
 /// The results that were acknowledged to clients.
 #[derive(Default)]
-struct Told {
+struct Acknowledged {
     topics: BTreeSet<u32>,
     ids: BTreeSet<u64>,
 }
@@ -41,10 +41,10 @@ async fn run(seed: u64) {
         world.nodes[&id].disk.set_sync_time(sync);
     }
     world.converge(NODES.into()).await;
-    let mut told = Told::default();
+    let mut acknowledged = Acknowledged::default();
     for n in 0..60 {
         disturb(&mut world, &mut dice).await;
-        ask(&world, &mut dice, n, &mut told).await;
+        ask(&world, &mut dice, n, &mut acknowledged).await;
         check_leaders(&world);
         tokio::time::sleep(Duration::from_millis(dice.roll(800))).await;
     }
@@ -57,7 +57,7 @@ async fn run(seed: u64) {
     }
     world.converge(NODES.into()).await;
     let view = world.control(1).view();
-    for n in &told.topics {
+    for n in &acknowledged.topics {
         let name = format!("t{n}");
         assert!(
             view.topics().any(|topic| topic.name.as_str() == name),
@@ -83,7 +83,7 @@ async fn disturb(world: &mut World, dice: &mut Dice) {
     }
 }
 
-async fn ask(world: &World, dice: &mut Dice, n: u32, told: &mut Told) {
+async fn ask(world: &World, dice: &mut Dice, n: u32, acknowledged: &mut Acknowledged) {
     let id = dice.node();
     let Some(control) = world.nodes[&id].control.clone() else {
         return;
@@ -97,7 +97,7 @@ async fn ask(world: &World, dice: &mut Dice, n: u32, told: &mut Told) {
         control.propose(change).await.ok();
     } else if what < 5 {
         if control.propose(topic(n)).await.is_ok() {
-            told.topics.insert(n);
+            acknowledged.topics.insert(n);
             let view = control.view();
             let name = format!("t{n}");
             assert!(view.topics().any(|topic| topic.name.as_str() == name));
@@ -105,7 +105,7 @@ async fn ask(world: &World, dice: &mut Dice, n: u32, told: &mut Told) {
     } else if let Ok(taken) = control.propose(Command::TakeProducerIds { count: 2 }).await {
         let first = first_of(&taken);
         assert!(
-            told.ids.insert(first) && told.ids.insert(first + 1),
+            acknowledged.ids.insert(first) && acknowledged.ids.insert(first + 1),
             "{first} given twice"
         );
     }
@@ -143,7 +143,7 @@ async fn heal(world: &mut World) {
 }
 
 #[test]
-fn what_was_acknowledged_stays_whatever_happens() {
+fn acknowledged_commands_survive_random_faults() {
     let first = std::env::var("CONTROL_SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());

@@ -29,7 +29,7 @@ async fn takes(judge: &Control, from: u16, boot: BootId, request: Bytes) -> bool
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_of_a_live_voter_is_not_heard_and_hears_nobody() {
+async fn a_copy_of_a_live_voter_neither_gets_nor_grants_votes() {
     let mut world = World::of(3).await;
     let duplicate = world
         .open_beside(3, world.nodes[&3].disk.copy().open())
@@ -75,7 +75,7 @@ async fn a_copy_of_a_live_voter_never_leads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_that_start_at_once_let_each_other_in() {
+async fn nodes_that_restart_together_elect_a_leader_and_register() {
     let mut world = World::of(5).await;
     (1..=5).for_each(|id| world.kill(id));
     for id in 1..=5 {

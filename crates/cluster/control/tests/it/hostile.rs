@@ -23,7 +23,7 @@ fn speak(kind: u8, term: u64, node: u64) -> Bytes {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_no_honest_node_says_is_refused_and_changes_nothing() {
+async fn invalid_requests_are_rejected_without_effect() {
     let world = World::of(3).await;
     let before = world.control(2).status();
     let far = before.term + (1 << 33);
@@ -52,11 +52,11 @@ async fn what_no_honest_node_says_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_process_registers_itself_alone_and_as_whom_its_certificate_names() {
+async fn a_process_registers_only_itself_and_only_with_its_certified_id() {
     let mut world = World::of(1).await;
     world.start(2).await.unwrap();
     world.until_equal().await;
-    let strange = world.open(3, MemoryDisk::new().open()).await;
+    let outsider = world.open(3, MemoryDisk::new().open()).await;
     let other = world.open(4, MemoryDisk::new().open()).await;
     let wanted = world.introduction(3);
     let any = Introduction {
@@ -65,11 +65,11 @@ async fn a_process_registers_itself_alone_and_as_whom_its_certificate_names() {
     };
     let cases = [
         (&other, true, &wanted, "only itself"),
-        (&strange, false, &wanted, "not that of node 3"),
-        (&strange, false, &any, "--any"),
+        (&outsider, false, &wanted, "not that of node 3"),
+        (&outsider, false, &any, "--any"),
     ];
     for (who, is_named, introduction, words) in cases {
-        let registration = strange.registration(introduction).await.unwrap();
+        let registration = outsider.registration(introduction).await.unwrap();
         let claim = &who.claim();
         let newcomer = Newcomer { claim, is_named };
         let joined = world.control(1).handle_join(&newcomer, registration).await;
@@ -79,8 +79,8 @@ async fn a_process_registers_itself_alone_and_as_whom_its_certificate_names() {
         }
     }
     // A node that is not a member cannot admit others.
-    let registration = strange.registration(&wanted).await.unwrap();
-    let claim = &strange.claim();
+    let registration = outsider.registration(&wanted).await.unwrap();
+    let claim = &outsider.claim();
     let is_named = true;
     let newcomer = Newcomer { claim, is_named };
     let joined = other.handle_join(&newcomer, registration.clone()).await;
@@ -90,7 +90,7 @@ async fn a_process_registers_itself_alone_and_as_whom_its_certificate_names() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_that_is_none_gets_into_no_log() {
+async fn a_malformed_command_is_not_appended() {
     let world = World::of(3).await;
     let leader = world.leader().unwrap();
     let last = world.control(leader).status().last;

@@ -49,7 +49,7 @@ async fn a_copy_of_a_directory_is_refused_beside_its_original_and_after_it() {
 
 /// The boot must be durable by the time its registration returns.
 #[tokio::test(start_paused = true)]
-async fn a_start_is_on_the_disk_before_it_is_over() {
+async fn a_boot_is_durable_before_its_registration_returns() {
     let mut world = World::of(3).await;
     for id in [1, 3] {
         world.kill(id);
@@ -73,7 +73,7 @@ async fn a_start_is_on_the_disk_before_it_is_over() {
 
 /// Other files may record a boot that was never registered, so the next boot must recognize it.
 #[tokio::test(start_paused = true)]
-async fn a_start_that_was_begun_is_known_to_the_next() {
+async fn an_unregistered_boot_is_known_to_the_next_boot() {
     let mut world = World::of(1).await;
     world.kill(1);
     let disk = world.nodes[&1].disk.clone();
@@ -102,23 +102,23 @@ async fn a_node_that_is_started_again_at_once_need_not_wait_for_membership() {
 #[tokio::test(start_paused = true)]
 async fn a_taken_id_is_refused() {
     let mut world = World::of(3).await;
-    let stranger = world.open_beside(2, MemoryDisk::new().open()).await;
-    let error = world.register_from(&stranger, 1, 2).await.unwrap_err();
+    let outsider = world.open_beside(2, MemoryDisk::new().open()).await;
+    let error = world.register_from(&outsider, 1, 2).await.unwrap_err();
     assert!(matches!(refusal(error), Refusal::IdTaken(NodeId(2), _)));
     world.kill(2);
-    let error = world.register_from(&stranger, 1, 2).await.unwrap_err();
+    let error = world.register_from(&outsider, 1, 2).await.unwrap_err();
     assert!(matches!(refusal(error), Refusal::OtherDisk { .. }));
-    stranger.crash();
+    outsider.crash();
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
     let mut world = World::of(3).await;
-    let stranger = world.open_beside(2, MemoryDisk::new().open()).await;
+    let outsider = world.open_beside(2, MemoryDisk::new().open()).await;
     world.kill(2);
     // Gossip has not detected the crash yet.
     world.note(2, true);
-    let registration = stranger.registration(&world.introduction(2)).await;
+    let registration = outsider.registration(&world.introduction(2)).await;
     let command = Command::Register(registration.unwrap());
     let asked = world.control(1).propose(command.clone()).await;
     let why = asked.unwrap_err();
@@ -131,10 +131,10 @@ async fn an_id_whose_holder_may_have_died_is_neither_taken_nor_free() {
     let refused = ProposeError::Refused(Refusal::OtherDisk {
         id: NodeId(2),
         registered: world.control(1).view().node(NodeId(2)).unwrap().storage,
-        given: stranger.identity().storage,
+        given: outsider.identity().storage,
     });
     assert_eq!(asked.0, Err(refused));
-    stranger.crash();
+    outsider.crash();
 }
 
 /// Gossip can be wrong if datagrams are lost or forged.
@@ -153,7 +153,7 @@ async fn a_holder_that_answers_is_not_replaced_whatever_membership_says() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_holder_that_membership_has_not_met_is_asked_all_the_same() {
+async fn a_holder_unknown_to_gossip_is_still_checked() {
     let mut world = World::of(3).await;
     let copy = world.nodes[&2].disk.copy();
     let duplicate = world.open_beside(2, copy.open()).await;
@@ -227,8 +227,8 @@ async fn a_directory_founds_only_once() {
         matches!(again, Err(ControlError::AlreadyMember)),
         "{again:?}"
     );
-    let stranger: Control = world.open_beside(2, MemoryDisk::new().open()).await;
-    let early = stranger.register(&world.introduction(2)).await;
+    let outsider: Control = world.open_beside(2, MemoryDisk::new().open()).await;
+    let early = outsider.register(&world.introduction(2)).await;
     assert!(matches!(early, Err(ControlError::NotMember)), "{early:?}");
-    assert!(stranger.fresh().await.is_err());
+    assert!(outsider.fresh().await.is_err());
 }

@@ -62,7 +62,7 @@ async fn the_highest_live_voter_leads_once_it_is_steady() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn commands_go_on_while_leadership_moves() {
+async fn commands_commit_while_leadership_moves() {
     let world = World::of(3).await;
     let mut slowest = Duration::ZERO;
     for n in 0..400 {
@@ -127,7 +127,7 @@ async fn a_leader_whose_successor_never_takes_over_does_not_block_the_cluster() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_controller_that_leaves_in_good_order_is_replaced_at_once() {
+async fn a_graceful_shutdown_transfers_leadership_at_once() {
     let mut world = World::of(3).await;
     let leader = world.leader().unwrap();
     let begin = tokio::time::Instant::now();
@@ -146,8 +146,8 @@ async fn a_controller_that_leaves_in_good_order_is_replaced_at_once() {
     // On a follower, the call returns immediately.
     let follower = (1..=3).find(|id| *id != leader && *id != next).unwrap();
     let begin = tokio::time::Instant::now();
-    let patience = Duration::from_secs(5);
-    world.control(follower).hand_over(patience).await;
+    let timeout = Duration::from_secs(5);
+    world.control(follower).hand_over(timeout).await;
     assert_eq!(
         (begin.elapsed(), world.leader()),
         (Duration::ZERO, Some(next))
@@ -155,7 +155,7 @@ async fn a_controller_that_leaves_in_good_order_is_replaced_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_cut_off_disturbs_nobody_when_it_is_back() {
+async fn pre_vote_keeps_a_returning_node_from_deposing_the_leader() {
     let world = World::of(3).await;
     let term = world.control(1).status().term;
     for other in [1, 3] {
@@ -202,7 +202,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_follows_when_it_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_controller_that_leaves_hands_over_to_who_answers_and_has_the_most() {
+async fn leadership_moves_to_the_most_up_to_date_responsive_voter() {
     for with_commands in [false, true] {
         let world = World::of(3).await;
         assert_eq!(world.leader(), Some(1));

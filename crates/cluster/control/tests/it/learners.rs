@@ -8,7 +8,7 @@ use model::NodeId;
 use crate::world::{World, topic};
 
 #[tokio::test(start_paused = true)]
-async fn learners_hear_less_often_and_as_soon() {
+async fn learners_get_fewer_heartbeats_but_entries_without_delay() {
     let world = World::of(9).await;
     let status = world.control(world.leader().unwrap()).status();
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -46,7 +46,7 @@ async fn learners_hear_less_often_and_as_soon() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_learner_that_membership_is_mistaken_about_is_not_fenced_and_one_that_is_dead_is() {
+async fn a_learner_is_fenced_only_if_it_is_really_down() {
     let mut world = World::of(7).await;
     let leader = world.leader().unwrap();
     let status = world.control(leader).status();

@@ -6,19 +6,19 @@
     reason = "a test fails by panicking"
 )]
 
-mod agreement;
 mod chaos;
-mod closing;
+mod determinism;
 mod duplicates;
 mod engine;
-mod far;
 mod hostile;
 mod identity;
+mod latency;
 mod leadership;
 mod learners;
 mod pair;
 mod recover;
-mod repeat;
+mod replication;
+mod shutdown;
 mod sqlite;
 mod voters;
 mod world;

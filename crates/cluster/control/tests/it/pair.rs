@@ -25,7 +25,7 @@ impl World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_one_that_does_not_vote_may_die_and_the_other_goes_on() {
+async fn the_voter_tolerates_the_loss_of_the_learner() {
     let mut world = World::of(2).await;
     assert_eq!(world.control(1).status().voters, only(1));
     world.kill(2);
@@ -35,7 +35,7 @@ async fn the_one_that_does_not_vote_may_die_and_the_other_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_higher_gets_the_vote_once_it_is_steady_and_commands_go_on() {
+async fn the_vote_moves_to_the_higher_node_without_blocking_commands() {
     let world = World::of(2).await;
     let begin = tokio::time::Instant::now();
     let mut slowest = Duration::ZERO;
@@ -88,7 +88,7 @@ async fn the_only_voter_cannot_be_removed_before_it_has_given_its_vote_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_only_voter_gives_its_vote_away_when_it_stops_in_good_order() {
+async fn a_graceful_shutdown_moves_the_only_vote() {
     let mut world = World::of(2).await;
     let begin = tokio::time::Instant::now();
     world.control(1).hand_over(Duration::from_secs(5)).await;
@@ -105,8 +105,8 @@ async fn the_only_voter_gives_its_vote_away_when_it_stops_in_good_order() {
         state: NodeState::Draining,
     };
     world.control(2).propose(drain).await.unwrap();
-    let patience = Duration::from_secs(5);
-    world.control(2).hand_over(patience).await;
+    let timeout = Duration::from_secs(5);
+    world.control(2).hand_over(timeout).await;
     assert_eq!(world.control(2).status().voters, only(2));
 }
 
@@ -132,7 +132,7 @@ async fn the_only_voter_keeps_its_vote_while_the_other_does_not_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vote_that_was_half_given_away_is_given_when_both_are_there() {
+async fn an_interrupted_move_of_the_vote_settles_once_both_nodes_run() {
     for moment in 0..12 {
         let mut world = World::of(2).await;
         let giving = world.control(1).clone();

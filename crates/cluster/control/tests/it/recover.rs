@@ -46,7 +46,7 @@ fn has(catalog: &Catalog, n: u32) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_of_three_goes_on_with_all_that_it_knows_and_takes_new_nodes() {
+async fn one_survivor_of_three_keeps_its_log_and_admits_new_nodes() {
     let mut world = World::of(3).await;
     // Run once without and once with frequent snapshots.
     for (round, snapshot_after) in [(0, None), (1, Some(40))] {
@@ -138,7 +138,7 @@ async fn read_again(world: &World, id: u16) -> Survivor {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_or_need_not_be_recovered_is_left_as_it_is() {
+async fn an_impossible_or_needless_recovery_changes_nothing() {
     let fresh = Survivor::read(MemoryDisk::new().open()).await;
     assert_eq!(fresh.unwrap_err(), RecoverError::NeverJoined);
 
@@ -146,7 +146,7 @@ async fn what_cannot_or_need_not_be_recovered_is_left_as_it_is() {
     alone.kill(1);
     let only = read(&alone, 1).await;
     assert_eq!(only.check(), Err(RecoverError::VotesAlone));
-    let stranger = only.member().cluster;
+    let outsider = only.member().cluster;
 
     let mut world = World::of(3).await;
     (1..=3).for_each(|id| world.kill(id));
@@ -154,7 +154,7 @@ async fn what_cannot_or_need_not_be_recovered_is_left_as_it_is() {
     let survivor = read(&world, 1).await;
     assert_eq!(survivor.check(), Ok(()));
     let mine = survivor.member().cluster;
-    for wanted in [stranger, mine] {
+    for wanted in [outsider, mine] {
         assert!(survivor.check_rejoin(wanted).is_err());
         assert!(read(&world, 1).await.rejoin(wanted).await.is_err());
     }

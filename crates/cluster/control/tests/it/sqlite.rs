@@ -14,7 +14,7 @@ async fn open(world: &mut World, directory: &std::path::Path) -> Control {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_goes_on_from_its_database() {
+async fn a_node_restarts_from_its_database() {
     let directory = tempfile::tempdir().unwrap();
     let mut world = World::new();
     world.snapshot_after = Some(40);

@@ -27,7 +27,7 @@ impl World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn five_vote_and_a_dead_one_is_replaced_while_there_is_another() {
+async fn a_dead_voter_is_replaced_by_a_spare_learner() {
     let mut world = World::of(7).await;
     assert_eq!(world.voters().len(), 5);
     let learners: Vec<u16> = (1..=7).filter(|id| !world.voters().contains(id)).collect();
@@ -47,12 +47,12 @@ async fn five_vote_and_a_dead_one_is_replaced_while_there_is_another() {
     let after = world.voters();
     world.start(dead).await.unwrap();
     tokio::time::sleep(Duration::from_secs(20)).await;
-    assert_eq!(world.voters(), after, "nobody is moved without need");
+    assert_eq!(world.voters(), after, "the voters do not change needlessly");
     world.until_equal().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn voters_do_not_dwindle_when_nobody_can_take_their_place() {
+async fn dead_voters_stay_when_there_is_no_spare() {
     let mut world = World::of(5).await;
     let dead: Vec<u16> = (2..=5)
         .filter(|id| Some(*id) != world.leader())
@@ -97,7 +97,7 @@ async fn a_removed_node_stops_following_and_never_comes_back() {
     world.kill(gone);
     world.nodes.get_mut(&gone).unwrap().disk = MemoryDisk::new();
     world
-        .until("nobody knows it any more", 10, || {
+        .until("it has left the Raft membership", 10, || {
             world.running().all(|control| {
                 let status = control.status();
                 !status.voters.contains(&raft(gone)) && !status.learners.contains(&raft(gone))
@@ -109,7 +109,7 @@ async fn a_removed_node_stops_following_and_never_comes_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_drains_hands_over_and_keeps_its_vote_until_another_has_it() {
+async fn a_draining_leader_steps_down_and_votes_until_it_is_replaced() {
     let mut world = World::of(3).await;
     let drained = world.leader().unwrap();
     let set = |state| Command::SetNodeState {
@@ -124,7 +124,11 @@ async fn a_leader_that_drains_hands_over_and_keeps_its_vote_until_another_has_it
         })
         .await;
     tokio::time::sleep(Duration::from_secs(20)).await;
-    assert_eq!(world.voters().len(), 3, "two bear no loss");
+    assert_eq!(
+        world.voters().len(),
+        3,
+        "two voters would tolerate no failure"
+    );
     world.start(4).await.unwrap();
     world
         .until("the new one votes instead", 15, || {
@@ -136,7 +140,7 @@ async fn a_leader_that_drains_hands_over_and_keeps_its_vote_until_another_has_it
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert!(
         !world.voters().contains(&drained),
-        "nobody is moved without need"
+        "the voters do not change needlessly"
     );
     world.start(5).await.unwrap();
     world
@@ -145,7 +149,7 @@ async fn a_leader_that_drains_hands_over_and_keeps_its_vote_until_another_has_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_removed_takes_another_vote_along_when_nobody_comes_after_it() {
+async fn removing_a_voter_without_a_spare_demotes_a_second_one() {
     let mut world = World::of(3).await;
     let leader = world.leader().unwrap();
     let gone = if leader == 2 { 3 } else { 2 };
@@ -194,7 +198,7 @@ async fn a_leader_that_is_removed_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_disk_makes_another_voter_of_the_same_node() {
+async fn a_replaced_disk_votes_under_a_new_raft_id() {
     let mut world = World::of(3).await;
     world.control(1).propose(topic(1)).await.unwrap();
     let lost = if world.leader() == Some(2) { 3 } else { 2 };
@@ -287,7 +291,7 @@ async fn voters_spread_over_racks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_its_leader_did_not_live_to_finish_is_finished() {
+async fn the_next_leader_completes_a_joint_configuration() {
     for moment in 0..8 {
         let mut world = World::of(7).await;
         let leader = world.leader().unwrap();

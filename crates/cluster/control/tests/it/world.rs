@@ -10,14 +10,14 @@ use bytes::Bytes;
 use catalog::{Addresses, Command, Outcome, TopicSettings};
 use control::testing::MemoryDisk;
 use control::{
-    Control, ControlError, ControlOptions, Introduction, Liveliness, Newcomer, Role, Seams, Store,
-    Timings,
+    Control, ControlDeps, ControlError, ControlOptions, Introduction, Liveliness, Newcomer, Role,
+    Store, Timings,
 };
 use model::{Mode, NodeId, Site, Timestamp, TopicId};
-use port::{Port, Shared};
+use port::{Port, WorldState};
 
 pub(crate) struct World {
-    shared: Arc<Shared>,
+    shared: Arc<WorldState>,
     pub(crate) nodes: BTreeMap<u16, Node>,
     pub(crate) timings: Timings,
     pub(crate) snapshot_after: Option<u64>,
@@ -53,7 +53,7 @@ impl World {
 
     pub(crate) fn with_seed(seed: u64) -> Self {
         Self {
-            shared: Arc::new(Shared::new(seed)),
+            shared: Arc::new(WorldState::new(seed)),
             nodes: BTreeMap::new(),
             timings: Timings::product(),
             snapshot_after: None,
@@ -148,7 +148,7 @@ impl World {
             snapshot_after: self.snapshot_after,
         };
         let port = Arc::new(Port::new(id, self.shared.clone()));
-        let opened = Control::open(options, seams(&port)).await;
+        let opened = Control::open(options, deps(&port)).await;
         let control = opened.map_err(|error| error.to_string())?;
         port.set_boot(control.boot());
         Ok(control)
@@ -268,14 +268,14 @@ impl World {
     }
 
     pub(crate) async fn until_leader(&self, seconds: u64) -> u16 {
-        self.until("somebody leads", seconds, || self.leader().is_some())
+        self.until("a leader is elected", seconds, || self.leader().is_some())
             .await;
         self.leader().unwrap()
     }
 
     /// Waits until all running nodes have the same catalog at the same index.
     pub(crate) async fn until_equal(&self) {
-        self.until("all hold the same", 30, || {
+        self.until("all nodes have the same catalog", 30, || {
             let mut seen = self
                 .running()
                 .map(|control| (control.status().applied, control.view().fingerprint()));
@@ -298,8 +298,8 @@ impl World {
     }
 }
 
-fn seams(port: &Arc<Port>) -> Seams {
-    Seams {
+fn deps(port: &Arc<Port>) -> ControlDeps {
+    ControlDeps {
         network: port.clone(),
         liveness: port.clone(),
         clock: port.clone(),

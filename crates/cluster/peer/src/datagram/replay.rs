@@ -10,10 +10,10 @@ const WINDOW: u64 = WORDS as u64 * 64;
 
 /// The replay window of each sender.
 #[derive(Debug, Default)]
-pub(super) struct Senders {
+pub(super) struct ReplayFilter {
     windows: BTreeMap<BootId, Window>,
     /// A logical clock for evicting the least recently seen sender.
-    turn: u64,
+    clock: u64,
 }
 
 /// A bitmap of one sender's last `WINDOW` sequence numbers, up to `highest`. Number `n` is bit `n % WINDOW`.
@@ -21,27 +21,30 @@ pub(super) struct Senders {
 struct Window {
     highest: u64,
     seen: [u64; WORDS],
-    heard: u64,
+    last_seen: u64,
 }
 
-impl Senders {
+impl ReplayFilter {
     /// Records a sequence number and returns whether it is new. Numbers older than the window count as replays.
     pub(super) fn is_new(&mut self, sender: BootId, sequence: u64) -> bool {
-        self.turn += 1;
+        self.clock += 1;
         if !self.windows.contains_key(&sender) && self.windows.len() >= DATAGRAM_SENDERS_MAX {
-            self.forget_one();
+            self.evict_oldest();
         }
         let window = self.windows.entry(sender).or_insert(Window {
             highest: 0,
             seen: [0; WORDS],
-            heard: 0,
+            last_seen: 0,
         });
-        window.heard = self.turn;
+        window.last_seen = self.clock;
         window.is_new(sequence)
     }
 
-    fn forget_one(&mut self) {
-        let silent = self.windows.iter().min_by_key(|(_, window)| window.heard);
+    fn evict_oldest(&mut self) {
+        let silent = self
+            .windows
+            .iter()
+            .min_by_key(|(_, window)| window.last_seen);
         if let Some(sender) = silent.map(|(sender, _)| *sender) {
             self.windows.remove(&sender);
         }
@@ -97,8 +100,8 @@ mod tests {
     proptest! {
         /// Compares the window with a model that keeps every number in a set.
         #[test]
-        fn a_window_is_a_set_with_a_horizon(steps in prop::collection::vec((0u64..1500, any::<bool>()), 1..400)) {
-            let mut window = Window { highest: 0, seen: [0; WORDS], heard: 0 };
+        fn the_window_matches_a_set_model(steps in prop::collection::vec((0u64..1500, any::<bool>()), 1..400)) {
+            let mut window = Window { highest: 0, seen: [0; WORDS], last_seen: 0 };
             let mut seen = BTreeSet::new();
             let mut highest = 0u64;
             for (distance, ahead) in steps {
@@ -114,8 +117,8 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_number_is_no_trap() {
-        let mut senders = Senders::default();
+    fn the_largest_sequence_number_does_not_overflow() {
+        let mut senders = ReplayFilter::default();
         let sender = BootId::from_bytes([1; 16]);
         assert!(senders.is_new(sender, u64::MAX));
         assert!(!senders.is_new(sender, u64::MAX));
@@ -124,8 +127,8 @@ mod tests {
     }
 
     #[test]
-    fn the_one_silent_longest_is_forgotten() {
-        let mut senders = Senders::default();
+    fn the_least_recently_seen_sender_is_evicted() {
+        let mut senders = ReplayFilter::default();
         let name = |n: usize| BootId::from_bytes((n as u128).to_be_bytes());
         for n in 0..DATAGRAM_SENDERS_MAX {
             assert!(senders.is_new(name(n), 1));

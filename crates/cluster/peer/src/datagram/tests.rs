@@ -59,7 +59,7 @@ fn keys_change_one_node_at_a_time() {
 }
 
 #[test]
-fn a_datagram_opens_once() {
+fn a_replayed_datagram_is_dropped() {
     let (mut from, mut to) = (sealer(1, &[1]), sealer(2, &[1]));
     let first = from.seal([0; 24], b"1").unwrap();
     let second = from.seal([1; 24], b"2").unwrap();
@@ -71,7 +71,7 @@ fn a_datagram_opens_once() {
 }
 
 #[test]
-fn another_cluster_is_another_world() {
+fn a_datagram_of_another_cluster_is_rejected() {
     let mut theirs = Sealer::new(
         ClusterId::from_bytes([8; 16]),
         BootId::from_bytes([1; 16]),
@@ -95,14 +95,14 @@ fn nothing_too_long_is_sealed_or_opened() {
 
 proptest! {
     #[test]
-    fn what_is_sealed_opens(message in prop::collection::vec(any::<u8>(), 0..=MESSAGE_BYTES_MAX), nonce: [u8; 24]) {
+    fn sealed_messages_round_trip(message in prop::collection::vec(any::<u8>(), 0..=MESSAGE_BYTES_MAX), nonce: [u8; 24]) {
         let datagram = sealer(1, &[1]).seal(nonce, &message).unwrap();
         prop_assert!(datagram.len() <= DATAGRAM_BYTES_MAX);
         prop_assert_eq!(message_of(sealer(2, &[1]).open(&datagram)), Some(message));
     }
 
     #[test]
-    fn a_changed_bit_closes_it(message in prop::collection::vec(any::<u8>(), 0..100), place: prop::sample::Index, bit in 0u8..8) {
+    fn a_flipped_bit_is_rejected(message in prop::collection::vec(any::<u8>(), 0..100), place: prop::sample::Index, bit in 0u8..8) {
         let mut datagram = sealer(1, &[1]).seal([5; 24], &message).unwrap();
         let place = place.index(datagram.len());
         datagram[place] ^= 1 << bit;
@@ -110,14 +110,14 @@ proptest! {
     }
 
     #[test]
-    fn a_part_of_it_does_not_open(message in prop::collection::vec(any::<u8>(), 0..100), cut: prop::sample::Index) {
+    fn a_truncated_datagram_is_rejected(message in prop::collection::vec(any::<u8>(), 0..100), cut: prop::sample::Index) {
         let datagram = sealer(1, &[1]).seal([5; 24], &message).unwrap();
         let cut = cut.index(datagram.len());
         prop_assert_eq!(sealer(2, &[1]).open(&datagram[..cut]), None);
     }
 
     #[test]
-    fn anything_may_arrive(datagram in prop::collection::vec(any::<u8>(), 0..1500), ours: bool) {
+    fn arbitrary_bytes_are_handled(datagram in prop::collection::vec(any::<u8>(), 0..1500), ours: bool) {
         let mut datagram = datagram;
         if ours && datagram.len() > 7 {
             let valid = sealer(1, &[1]).seal([0; 24], b"").unwrap();

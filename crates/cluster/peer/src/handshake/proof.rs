@@ -24,12 +24,12 @@ type Proof = Option<[u8; PROOF_BYTES]>;
 
 /// The side of the handshake that a proof comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum Role {
     Dialler,
     Answerer,
 }
 
-impl Part {
+impl Role {
     const fn context(self) -> &'static [u8] {
         match self {
             Self::Dialler => b"hark peer proof 1 dialler",
@@ -48,7 +48,7 @@ pub(super) struct Transcript<'a> {
 impl Transcript<'_> {
     pub(super) fn prove(
         &self,
-        by: Part,
+        by: Role,
         keys: Option<&ClusterKeys>,
     ) -> Result<Proof, HandshakeError> {
         let Some(keys) = keys else {
@@ -62,7 +62,7 @@ impl Transcript<'_> {
 
     pub(super) fn check(
         &self,
-        by: Part,
+        by: Role,
         keys: Option<&ClusterKeys>,
         has_key: bool,
         proof: Proof,
@@ -82,14 +82,14 @@ impl Transcript<'_> {
             }
             (Some(keys), Some(proof)) => (keys, proof),
         };
-        if keys.iter().any(|key| self.is_good(by, key, &proof)) {
+        if keys.iter().any(|key| self.verify(by, key, &proof)) {
             return Ok(());
         }
         refused("the cluster keys differ; give all nodes the same 'cluster.key'")
     }
 
     /// Verifies by decrypting, which compares the tag in constant time.
-    fn is_good(&self, by: Part, key: &ClusterKey, proof: &[u8; PROOF_BYTES]) -> bool {
+    fn verify(&self, by: Role, key: &ClusterKey, proof: &[u8; PROOF_BYTES]) -> bool {
         let (nonce, tag) = proof.split_at(NONCE_BYTES);
         let said = Payload {
             msg: tag,
@@ -98,7 +98,7 @@ impl Transcript<'_> {
         cipher(key).decrypt(XNonce::from_slice(nonce), said).is_ok()
     }
 
-    fn tag(&self, by: Part, key: &ClusterKey, nonce: &[u8; NONCE_BYTES]) -> Vec<u8> {
+    fn tag(&self, by: Role, key: &ClusterKey, nonce: &[u8; NONCE_BYTES]) -> Vec<u8> {
         let said = Payload {
             msg: b"",
             aad: &self.bytes(by),
@@ -108,7 +108,7 @@ impl Transcript<'_> {
         tag.unwrap_or_default()
     }
 
-    fn bytes(&self, by: Part) -> Vec<u8> {
+    fn bytes(&self, by: Role) -> Vec<u8> {
         let length = |message: &[u8]| {
             u16::try_from(message.len())
                 .unwrap_or(u16::MAX)
@@ -135,38 +135,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_is_good_for_one_side_of_one_conversation_under_one_key() {
+    fn a_proof_is_bound_to_its_role_transcript_and_key() {
         let keys = ClusterKeys::one(ClusterKey::from_bytes([7; 32]));
         let said = transcript(0, b"hello", b"hello too");
-        let proof = said.prove(Part::Dialler, Some(&keys)).unwrap();
-        assert_eq!(said.check(Part::Dialler, Some(&keys), true, proof), Ok(()));
+        let proof = said.prove(Role::Dialler, Some(&keys)).unwrap();
+        assert_eq!(said.check(Role::Dialler, Some(&keys), true, proof), Ok(()));
 
         let other = ClusterKeys::one(ClusterKey::from_bytes([8; 32]));
         let cases = [
             (
                 "another key",
-                said.check(Part::Dialler, Some(&other), true, proof),
+                said.check(Role::Dialler, Some(&other), true, proof),
             ),
             (
                 "the other side",
-                said.check(Part::Answerer, Some(&keys), true, proof),
+                said.check(Role::Answerer, Some(&keys), true, proof),
             ),
             (
                 "none where one is due",
-                said.check(Part::Dialler, Some(&keys), false, None),
+                said.check(Role::Dialler, Some(&keys), false, None),
             ),
             (
                 "one where none is due",
-                said.check(Part::Dialler, None, true, proof),
+                said.check(Role::Dialler, None, true, proof),
             ),
             (
                 "a key here only",
-                said.check(Part::Dialler, None, true, None),
+                said.check(Role::Dialler, None, true, None),
             ),
             (
                 "another connection",
                 transcript(1, b"hello", b"hello too").check(
-                    Part::Dialler,
+                    Role::Dialler,
                     Some(&keys),
                     true,
                     proof,
@@ -175,7 +175,7 @@ mod tests {
             (
                 "other words",
                 transcript(0, b"hellohello", b" too").check(
-                    Part::Dialler,
+                    Role::Dialler,
                     Some(&keys),
                     true,
                     proof,
@@ -192,14 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn the_old_key_is_good_while_a_new_one_is_brought_in() {
+    fn the_old_key_is_accepted_during_a_rotation() {
         let [old, new] = [1, 2].map(|byte| ClusterKey::from_bytes([byte; 32]));
         let both = ClusterKeys::new(vec![new, old.clone()]).unwrap();
         let said = transcript(0, b"a", b"b");
         let proof = said
-            .prove(Part::Answerer, Some(&ClusterKeys::one(old)))
+            .prove(Role::Answerer, Some(&ClusterKeys::one(old)))
             .unwrap();
-        assert_eq!(said.check(Part::Answerer, Some(&both), true, proof), Ok(()));
+        assert_eq!(said.check(Role::Answerer, Some(&both), true, proof), Ok(()));
     }
 
     fn transcript<'a>(binding: u8, dialler: &'a [u8], answerer: &'a [u8]) -> Transcript<'a> {

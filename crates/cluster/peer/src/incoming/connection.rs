@@ -11,18 +11,18 @@ use tokio::task::{Id, JoinError};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
 use super::calls::{CallPermit, Calls};
-use super::{Door, stopping};
+use super::{Server, stopping};
 use crate::activity::Activity;
 use crate::error::Rejection;
-use crate::handshake::Met;
+use crate::handshake::Session;
 use crate::outbox::{Outbox, Writer};
 use crate::protocol::{Frame, FrameError};
-use crate::reader::{self, Held, Intake, ReadError, Received};
+use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, Received};
 use crate::transport::Transport;
 use crate::{Caller, Lane, Service};
 
 pub(super) struct Connection<'a> {
-    door: &'a Door,
+    server: &'a Server,
     caller: Caller,
     lane: Lane,
     outbox: Outbox,
@@ -37,42 +37,46 @@ enum Event {
     Tick,
     WriterEnded(String),
     Closing,
-    FarewellOver,
+    DrainCheck,
 }
 
 /// Time for the peer to close after our goodbye frame. Requests that crossed the goodbye on the wire are rejected
 /// explicitly during this time, so the peer knows that they are safe to retry.
-const FAREWELL: Duration = Duration::from_secs(1);
+const DRAIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The lower bound of the tick interval, for very short silence timeouts.
 const TICK_MIN: Duration = Duration::from_millis(1);
 
 /// `Ok` to continue, or the reason for closing the connection.
-type Course = Result<(), String>;
+type LoopResult = Result<(), String>;
 
 impl<'a> Connection<'a> {
     /// Serves requests until the connection closes, and returns the reason.
-    pub(super) async fn serve(door: &'a Door, met: Met, transport: Transport) -> String {
+    pub(super) async fn serve(
+        server: &'a Server,
+        session: Session,
+        transport: Transport,
+    ) -> String {
         let activity = Activity::new();
-        let (outbox, lines) = Outbox::new();
+        let (outbox, receiver) = Outbox::new();
         let (read, write) = transport.stream.into_halves();
-        let silence = door.shared.timings.silence;
-        let mut writer = lines.spawn(write, Arc::clone(&activity), silence);
-        let intake = intake(door, &met, outbox.clone());
+        let silence = server.shared.timings.silence;
+        let mut writer = receiver.spawn(write, Arc::clone(&activity), silence);
+        let read_limits = read_limits(server, &session, outbox.clone());
         let connection = Self {
-            door,
+            server,
             caller: Caller {
-                claim: met.they,
-                release: met.release,
+                claim: session.they,
+                release: session.release,
                 address: transport.address,
                 certificate: transport.certificate,
             },
-            lane: met.lane,
+            lane: session.lane,
             outbox,
             calls: Calls::default(),
             closing: None,
         };
-        let frames = reader::frames(read, Some(intake), Arc::clone(&activity));
+        let frames = reader::frames(read, Some(read_limits), Arc::clone(&activity));
         let end = connection.run(frames, &activity, &mut writer).await;
         // `run` has dropped the outbox, so the writer exits after flushing the queued frames.
         if !writer.has_ended() {
@@ -88,22 +92,22 @@ impl<'a> Connection<'a> {
         writer: &mut Writer,
     ) -> String {
         let mut frames = std::pin::pin!(frames);
-        let mut closing = self.door.closing.clone();
+        let mut closing = self.server.closing.clone();
         let begin = Instant::now();
-        let mut ticks = interval((self.door.shared.timings.silence / 4).max(TICK_MIN));
+        let mut ticks = interval((self.server.shared.timings.silence / 4).max(TICK_MIN));
         loop {
-            let look_again = self.closing;
+            let drain_check = self.closing;
             let event = tokio::select! {
                 received = frames.next() => Event::Received(received),
                 Some(done) = self.calls.next_done() => Event::Done(done),
                 _ = ticks.tick() => Event::Tick,
                 ended = writer.ended() => Event::WriterEnded(ended),
-                _ = closing.wait_for(|closing| *closing), if look_again.is_none() => Event::Closing,
-                () = sleep_until(look_again.unwrap_or(begin)), if look_again.is_some() => {
-                    Event::FarewellOver
+                _ = closing.wait_for(|closing| *closing), if drain_check.is_none() => Event::Closing,
+                () = sleep_until(drain_check.unwrap_or(begin)), if drain_check.is_some() => {
+                    Event::DrainCheck
                 }
             };
-            let course = match event {
+            let result = match event {
                 Event::Received(Some(Ok(received))) => self.on_frame(received),
                 Event::Received(Some(Err(error))) => Err(error.to_string()),
                 Event::Received(None) => Err("closed".to_owned()),
@@ -112,18 +116,18 @@ impl<'a> Connection<'a> {
                 Event::WriterEnded(how) => Err(how),
                 Event::Closing => {
                     self.outbox.push(stopping().into());
-                    self.wait_for_farewell()
+                    self.schedule_drain_check()
                 }
-                Event::FarewellOver if self.calls.is_empty() => Err(stopping().reason),
-                Event::FarewellOver => self.wait_for_farewell(),
+                Event::DrainCheck if self.calls.is_empty() => Err(stopping().reason),
+                Event::DrainCheck => self.schedule_drain_check(),
             };
-            if let Err(end) = course {
+            if let Err(end) = result {
                 return end;
             }
         }
     }
 
-    fn on_frame(&mut self, received: Received) -> Course {
+    fn on_frame(&mut self, received: Received) -> LoopResult {
         match received.frame {
             Frame::Request {
                 call,
@@ -142,8 +146,14 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn on_request(&mut self, call: u64, service: u8, body: Bytes, held: Option<Held>) -> Course {
-        if let Err(refusal) = self.door.shared.admission.admit(&self.caller.claim) {
+    fn on_request(
+        &mut self,
+        call: u64,
+        service: u8,
+        body: Bytes,
+        held: Option<BudgetPermits>,
+    ) -> LoopResult {
+        if let Err(refusal) = self.server.shared.admission.admit(&self.caller.claim) {
             let rejection = Rejection::from(refusal);
             // Send the goodbye first, so that the caller's retry does not reuse this connection.
             self.outbox.push(rejection.clone().into());
@@ -157,22 +167,28 @@ impl<'a> Connection<'a> {
         let has_joined = self.caller.claim.id.is_some();
         match Service::from_number(service).filter(|service| service.travels_on(self.lane)) {
             None => self.outbox.push(Frame::UnknownService { call }),
-            Some(service) if !has_joined && !service.is_open_to_strangers() => {
+            Some(service) if !has_joined && !service.is_open_before_join() => {
                 self.not_taken(call, "only a node that has joined may ask this");
             }
-            Some(Service::Ping) => put_in_line(&self.outbox, call, body),
+            Some(Service::Ping) => queue_response(&self.outbox, call, body),
             Some(service) => return self.begin(call, service, body, held),
         }
         Ok(())
     }
 
-    fn begin(&mut self, call: u64, service: Service, body: Bytes, held: Option<Held>) -> Course {
-        let services = Arc::clone(&self.door.services);
+    fn begin(
+        &mut self,
+        call: u64,
+        service: Service,
+        body: Bytes,
+        held: Option<BudgetPermits>,
+    ) -> LoopResult {
+        let services = Arc::clone(&self.server.services);
         let outbox = self.outbox.clone();
         let caller = self.caller.clone();
         let answer = async move {
             let body = services.handle(caller, service, body).await;
-            put_in_line(&outbox, call, body);
+            queue_response(&outbox, call, body);
             drop(held);
         };
         match self.calls.begin(call, answer) {
@@ -185,14 +201,14 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn on_done(&mut self, done: Result<Id, JoinError>) -> Course {
+    fn on_done(&mut self, done: Result<Id, JoinError>) -> LoopResult {
         let (id, panic) = match done {
             Ok(id) => (id, None),
             Err(error) => (error.id(), error.is_panic().then_some(error)),
         };
         let call = self.calls.end(id);
         if let (Some(call), Some(panic)) = (call, panic) {
-            tracing::error!(%panic, "a call of another node has failed");
+            tracing::error!(%panic, "the handler of a call from another node panicked");
             self.outbox.push(Frame::Failure {
                 call,
                 taken: true,
@@ -202,8 +218,8 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    fn on_tick(&self, activity: &Activity) -> Course {
-        let silence = self.door.shared.timings.silence;
+    fn on_tick(&self, activity: &Activity) -> LoopResult {
+        let silence = self.server.shared.timings.silence;
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }
@@ -215,8 +231,8 @@ impl<'a> Connection<'a> {
     }
 
     /// Gives the peer more time. It closes the connection once it has received all responses.
-    fn wait_for_farewell(&mut self) -> Course {
-        self.closing = Some(Instant::now() + FAREWELL);
+    fn schedule_drain_check(&mut self) -> LoopResult {
+        self.closing = Some(Instant::now() + DRAIN_INTERVAL);
         Ok(())
     }
 
@@ -230,20 +246,20 @@ impl<'a> Connection<'a> {
 }
 
 /// Returns the read limits for a connection.
-fn intake(door: &Door, met: &Met, outbox: Outbox) -> Intake {
+fn read_limits(server: &Server, session: &Session, outbox: Outbox) -> ReadLimits {
     let own = Semaphore::new(limits::PEER_REQUEST_BYTES_PER_CONNECTION_MAX);
-    Intake {
+    ReadLimits {
         own: Arc::new(own),
-        shared: door.budget(met.lane),
+        shared: server.budget(session.lane),
         outbox,
-        frame_bytes_max: match met.they.id {
+        frame_bytes_max: match session.they.id {
             Some(_) => limits::PEER_FRAME_BYTES_MAX,
             None => limits::PEER_GUEST_FRAME_BYTES_MAX,
         },
     }
 }
 
-fn put_in_line(outbox: &Outbox, call: u64, body: Bytes) {
+fn queue_response(outbox: &Outbox, call: u64, body: Bytes) {
     let answer = Frame::Answer { call, body };
     let bytes = answer.wire_bytes();
     let reason = if bytes > limits::PEER_FRAME_BYTES_MAX {

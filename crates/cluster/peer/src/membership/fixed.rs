@@ -79,8 +79,8 @@ impl Membership for Fixed {
         self.view.subscribe()
     }
 
-    fn set_roster(&self, roster: Vec<Registered>) {
-        let nodes: Vec<NodeId> = roster.into_iter().map(|node| node.id).collect();
+    fn set_member_list(&self, member_list: Vec<Registered>) {
+        let nodes: Vec<NodeId> = member_list.into_iter().map(|node| node.id).collect();
         self.set_nodes(&nodes);
     }
 
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_it_is_told() {
+    fn the_view_reflects_every_update() {
         let fixed = Fixed::new(&[NodeId(2), NodeId(1)]);
         let mut changes = fixed.watch();
         assert_eq!(fixed.view().liveness(NodeId(1)), Liveness::Alive);
@@ -116,7 +116,7 @@ mod tests {
             address: String::new(),
             process: (Incarnation(1), BootId::from_bytes([1; 16])),
         };
-        fixed.set_roster(vec![listed(1), listed(3)]);
+        fixed.set_member_list(vec![listed(1), listed(3)]);
         assert_eq!(fixed.view().liveness(NodeId(1)), Liveness::Down);
         assert_eq!(fixed.view().liveness(NodeId(2)), Liveness::NeverSeen);
         fixed.report_link(NodeId(3), false);

@@ -42,7 +42,7 @@ pub trait Exchange: Send + Sync + 'static {
 /// A handle to the membership task.
 pub struct Gossip {
     requests: mpsc::Sender<Request>,
-    roster: watch::Sender<Vec<Registered>>,
+    member_list: watch::Sender<Vec<Registered>>,
     view: watch::Receiver<Arc<MemberView>>,
     counters: Arc<Mutex<GossipCounters>>,
     started: watch::Sender<bool>,
@@ -53,14 +53,14 @@ pub struct Gossip {
 #[derive(Debug)]
 pub struct GossipInbox {
     incoming: mpsc::Receiver<Request>,
-    rosters: watch::Receiver<Vec<Registered>>,
+    member_lists: watch::Receiver<Vec<Registered>>,
     publish: watch::Sender<Arc<MemberView>>,
 }
 
 /// A request from the handle to the membership task.
 #[derive(Debug)]
 enum Request {
-    Roster(Vec<super::Listed>),
+    MemberList(Vec<super::Listed>),
     Asked(Bytes, oneshot::Sender<Option<Bytes>>),
     Link { node: NodeId, works: bool },
     Keys(Option<ClusterKeys>),
@@ -86,11 +86,11 @@ impl Gossip {
     #[must_use]
     pub fn new() -> (Self, GossipInbox) {
         let (requests, incoming) = mpsc::channel(MEMBERSHIP_REQUESTS_MAX);
-        let (roster, rosters) = watch::channel(Vec::new());
+        let (member_list, member_lists) = watch::channel(Vec::new());
         let (publish, view) = watch::channel(Arc::default());
         let gossip = Self {
             requests,
-            roster,
+            member_list,
             view,
             counters: Arc::default(),
             started: watch::Sender::new(false),
@@ -98,7 +98,7 @@ impl Gossip {
         };
         let inbox = GossipInbox {
             incoming,
-            rosters,
+            member_lists,
             publish,
         };
         (gossip, inbox)
@@ -113,8 +113,8 @@ impl Gossip {
         clock: Arc<dyn Clock>,
         exchange: Arc<dyn Exchange>,
     ) {
-        let resolver = resolve::run(inbox.rosters, self.requests.clone(), resolve::look_up);
-        let shared = run::Shared {
+        let resolver = resolve::run(inbox.member_lists, self.requests.clone(), resolve::look_up);
+        let shared = run::TaskContext {
             publish: inbox.publish,
             counters: Arc::clone(&self.counters),
             clock,
@@ -175,10 +175,10 @@ impl Membership for Gossip {
         self.view.clone()
     }
 
-    fn set_roster(&self, roster: Vec<Registered>) {
-        self.roster.send_if_modified(|known| {
-            let is_new = *known != roster;
-            *known = roster;
+    fn set_member_list(&self, member_list: Vec<Registered>) {
+        self.member_list.send_if_modified(|known| {
+            let is_new = *known != member_list;
+            *known = member_list;
             is_new
         });
     }

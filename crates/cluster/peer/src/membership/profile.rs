@@ -24,7 +24,7 @@ pub struct Profile {
     /// The interval between gossip rounds while there are updates to spread.
     pub gossip_period: Duration,
     /// The interval for contacting members that are down, to detect a healed partition.
-    pub knock_period: Duration,
+    pub reconnect_period: Duration,
     /// The interval for contacting members while this node knows of no live member.
     pub seek_period: Duration,
     /// The minimum and maximum interval between full state exchanges with a random node.
@@ -48,7 +48,7 @@ impl Profile {
             probe_rtt: Duration::from_millis(15 * tenths),
             suspicion: Duration::from_millis(200 * tenths),
             gossip_period: Duration::from_millis(10 * tenths),
-            knock_period: Duration::from_millis(500 * tenths),
+            reconnect_period: Duration::from_millis(500 * tenths),
             seek_period: Duration::from_millis(100 * tenths),
             exchange_period: (
                 Duration::from_millis(1_000 * tenths),
@@ -76,8 +76,8 @@ impl Profile {
             remove_down_after: None,
             max_packet_size: MESSAGE_BYTES,
             notify_down_members: true,
-            periodic_announce: every(6 * self.knock_period, NonZeroUsize::MIN),
-            periodic_announce_to_down_members: every(self.knock_period, TWO),
+            periodic_announce: every(6 * self.reconnect_period, NonZeroUsize::MIN),
+            periodic_announce_to_down_members: every(self.reconnect_period, TWO),
             periodic_gossip: every(self.gossip_period, FANOUT),
         }
     }
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_engine_takes_every_profile() {
+    fn every_profile_is_valid_for_foca() {
         for profile in [Profile::LAN, Profile::FAST] {
             assert!(profile.probe_rtt * 3 < profile.probe_period + profile.probe_rtt);
             assert!(profile.lateness < profile.probe_period);
@@ -112,6 +112,6 @@ mod tests {
         assert_eq!(Profile::LAN.probe_period, Duration::from_millis(500));
         assert_eq!(Profile::LAN.probe_rtt, Duration::from_millis(150));
         assert_eq!(Profile::LAN.suspicion, Duration::from_secs(2));
-        assert_eq!(Profile::LAN.knock_period, Duration::from_secs(5));
+        assert_eq!(Profile::LAN.reconnect_period, Duration::from_secs(5));
     }
 }

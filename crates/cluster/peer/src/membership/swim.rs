@@ -13,15 +13,15 @@
 //!
 //! There is no I/O, clock or random source here: each input carries the time, and randomness comes from a seed.
 
-mod by_call;
 mod claims;
 mod counters;
-mod doubt;
 mod effects;
 mod exchange;
 mod incoming;
-mod rivals;
+mod local_health;
+mod superseded;
 mod table;
+mod tcp_fallback;
 mod timers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -38,11 +38,11 @@ use super::codec::WireCodec;
 use super::random::EngineRng;
 use super::view::MemberRow;
 use super::{MemberId, Profile};
-use by_call::{Reply, Ways};
-use doubt::Doubt;
 use effects::Effects;
+use local_health::LocalHealth;
 use table::Row;
-use timers::{Due, Timers};
+use tcp_fallback::{Reply, TransportState};
+use timers::{TimerKind, Timers};
 
 type Engine = Foca<MemberId, WireCodec, EngineRng, NoCustomBroadcast>;
 
@@ -53,7 +53,7 @@ pub enum Input {
     /// The payload of an authenticated datagram.
     Message(Bytes),
     /// The nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
-    Roster(Vec<Listed>),
+    MemberList(Vec<Listed>),
     /// An incoming `MemberSync` call. The [`Output::Answer`] carries the same `ticket`.
     Asked { ticket: u64, body: Bytes },
     /// The response to an [`Output::Exchange`], or `None` if the call failed.
@@ -106,10 +106,10 @@ pub struct Swim {
     engine: Engine,
     effects: Effects,
     random: Rng,
-    roster: BTreeMap<NodeId, Known>,
+    member_list: BTreeMap<NodeId, ListedNode>,
     rows: BTreeMap<NodeId, Row>,
     timers: Timers,
-    doubt: Doubt,
+    health: LocalHealth,
     /// The number of exchanges started since this process last joined or rejoined.
     exchanges: u32,
     outputs: VecDeque<Output>,
@@ -128,14 +128,14 @@ pub struct Swim {
 
 /// This node's state for one entry of the member list.
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct ListedNode {
     address: Option<SocketAddr>,
     process: (Incarnation, BootId),
     /// True if gossip has mentioned a later boot that the local catalog does not have yet.
     is_awaited: bool,
     listed_at: Instant,
     link_suspected: bool,
-    ways: Ways,
+    transport: TransportState,
 }
 
 impl Swim {
@@ -148,8 +148,8 @@ impl Swim {
         let mut random = Rng::new(seed);
         let engine = Foca::new(me, profile.config(1), EngineRng(random.fork()), WireCodec);
         let mut timers = Timers::default();
-        timers.add(now, Due::Seek);
-        timers.add(now.after(profile.seek_period), Due::Exchange);
+        timers.add(now, TimerKind::Seek);
+        timers.add(now.after(profile.seek_period), TimerKind::Exchange);
         Self {
             me,
             my_counter: 0,
@@ -158,10 +158,10 @@ impl Swim {
             engine,
             effects: Effects::default(),
             random,
-            roster: BTreeMap::new(),
+            member_list: BTreeMap::new(),
             rows: BTreeMap::new(),
             timers,
-            doubt: Doubt::default(),
+            health: LocalHealth::default(),
             exchanges: 0,
             outputs: VecDeque::new(),
             changed: true,
@@ -179,12 +179,12 @@ impl Swim {
         if self.ended {
             return;
         }
-        self.forgive_lateness(now);
+        self.compensate_for_stall(now);
         match input {
             Input::Tick => {}
             Input::Message(bytes) => self.on_message(now, &bytes),
-            Input::Roster(roster) => self.on_roster(now, roster),
-            Input::Asked { ticket, body } => self.on_asked(now, ticket, &body),
+            Input::MemberList(member_list) => self.on_member_list(now, member_list),
+            Input::Asked { ticket, body } => self.on_sync_request(now, ticket, &body),
             Input::Exchanged { with, answer } => self.on_exchanged(now, with, answer),
             Input::LinkFailed(node) => self.on_link(now, node, true),
             Input::LinkWorks(node) => self.on_link(now, node, false),
@@ -233,11 +233,11 @@ impl Swim {
             && let Some(due) = self.timers.pop(now)
         {
             match due {
-                Due::Engine(timer) => self.on_engine_timer(now, timer),
-                Due::Judge(case) => self.judge(now, case),
-                Due::Seek => self.seek(now),
-                Due::Exchange => self.begin_exchange(now),
-                Due::LinkCleared(node) => self.on_link(now, node, false),
+                TimerKind::Engine(timer) => self.on_engine_timer(now, timer),
+                TimerKind::SuspicionTimeout(suspicion) => self.on_suspicion_timeout(now, suspicion),
+                TimerKind::Seek => self.seek(now),
+                TimerKind::Exchange => self.begin_exchange(now),
+                TimerKind::LinkCleared(node) => self.on_link(now, node, false),
             }
         }
     }
@@ -248,7 +248,7 @@ impl Swim {
     }
 
     fn on_link(&mut self, now: Instant, node: NodeId, is_suspected: bool) {
-        let Some(known) = self.roster.get_mut(&node) else {
+        let Some(known) = self.member_list.get_mut(&node) else {
             return;
         };
         if !known.link_suspected && !is_suspected {
@@ -256,10 +256,10 @@ impl Swim {
         }
         self.changed |= known.link_suspected != is_suspected;
         known.link_suspected = is_suspected;
-        self.timers.remove(&Due::LinkCleared(node));
+        self.timers.remove(&TimerKind::LinkCleared(node));
         if is_suspected {
             let until = now.after(self.profile.link_suspicion);
-            self.timers.add(until, Due::LinkCleared(node));
+            self.timers.add(until, TimerKind::LinkCleared(node));
         }
     }
 
@@ -273,7 +273,7 @@ impl Swim {
             .map(|member| member.id().node)
             .collect();
         let mut sought: Vec<(NodeId, SocketAddr)> = self
-            .roster
+            .member_list
             .iter()
             .filter(|(node, _)| is_alone || !held.contains(node))
             .filter_map(|(node, known)| Some((*node, known.address?)))
@@ -287,9 +287,9 @@ impl Swim {
         let period = if is_alone {
             self.profile.seek_period
         } else {
-            self.profile.knock_period
+            self.profile.reconnect_period
         };
-        self.timers.add(now.after(period), Due::Seek);
+        self.timers.add(now.after(period), TimerKind::Seek);
     }
 
     fn announce(&mut self, now: Instant, to: MemberId) {
@@ -305,7 +305,7 @@ impl Swim {
         if act(&mut self.engine, &mut self.effects).is_err() {
             self.counters.refused += 1;
         }
-        self.absorb(now);
+        self.apply_effects(now);
     }
 }
 

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn civil_time_stays_when_nothing_changes() {
+    fn an_unchanged_row_keeps_its_wall_clock_time() {
         let row = |liveness, since: u64| MemberRow {
             id: NodeId(1),
             liveness,

@@ -16,7 +16,7 @@ fn answer(bytes: usize) -> Frame {
 
 #[test]
 fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
-    let (outbox, lines) = Outbox::new();
+    let (outbox, receiver) = Outbox::new();
     let mut taken = 0;
     while outbox.offer(answer(10 * MIB)) {
         taken += 1;
@@ -27,11 +27,11 @@ fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
         outbox.offer(answer(SMALL_BYTES_MAX - 100)),
         "a small one always"
     );
-    drop(lines);
+    drop(receiver);
 }
 
 #[test]
-fn a_frame_counts_for_what_it_takes_in_memory() {
+fn a_queued_frame_counts_its_memory_overhead() {
     let (outbox, _lines) = Outbox::new();
     let mut count = 0;
     while !outbox.is_congested() {
@@ -54,9 +54,9 @@ impl AsRef<[u8]> for Owned {
 }
 
 #[tokio::test]
-async fn an_answer_is_let_go_when_it_is_written_or_cannot_be() {
+async fn a_response_is_dropped_once_written_or_when_the_writer_stops() {
     for is_read in [true, false] {
-        let (outbox, lines) = Outbox::new();
+        let (outbox, receiver) = Outbox::new();
         let token = Arc::new(());
         for bytes in [10, MIB, 3 * MIB] {
             let body = Bytes::from_owner(Owned {
@@ -66,7 +66,7 @@ async fn an_answer_is_let_go_when_it_is_written_or_cannot_be() {
             assert!(outbox.offer(Frame::Answer { call: 1, body }));
         }
         let (near, mut far) = tokio::io::duplex(64 * 1024);
-        let mut writer = lines.spawn(near, Activity::new(), Duration::from_secs(10));
+        let mut writer = receiver.spawn(near, Activity::new(), Duration::from_secs(10));
         assert!(poll_immediate(pin!(writer.ended())).await.is_none());
         if is_read {
             let mut bytes = vec![0; 4 * MIB + 10 + 3 * 14];

@@ -15,13 +15,13 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, interval, timeout_at};
 
-use self::pending::{Ended, Pending};
+use self::pending::{CallFailure, Pending};
 use self::round_trip::RoundTrip;
 use crate::activity::Activity;
 use crate::error::{CallError, Delivery, Dispatch};
-use crate::handshake::Met;
+use crate::handshake::Session;
 use crate::outbox::{Outbox, Ticket, Writer};
-use crate::peers::Shared;
+use crate::peers::PeerContext;
 use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError};
 use crate::reader::{self, ReadError, Received};
 use crate::transport::Transport;
@@ -35,25 +35,25 @@ const NOT_IN_USE: &str = "not in use";
 
 /// A shared handle to a connection. Dropping the last reference closes the connection.
 pub(super) struct Connection {
-    met: Met,
+    session: Session,
     since: Instant,
     activity: Arc<Activity>,
     outbox: Outbox,
     pending: Arc<Pending>,
     next_call: AtomicU64,
-    places: Arc<Semaphore>,
+    call_slots: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
     round_trip: Arc<RoundTrip>,
     driver: JoinHandle<()>,
 }
 
 impl Connection {
-    pub(super) fn start(shared: &Shared, met: Met, transport: Transport) -> Arc<Self> {
+    pub(super) fn start(shared: &PeerContext, session: Session, transport: Transport) -> Arc<Self> {
         let timings = shared.timings.clone();
         let activity = Activity::new();
-        let (outbox, lines) = Outbox::new();
+        let (outbox, receiver) = Outbox::new();
         let (read, write) = transport.stream.into_halves();
-        let writer = lines.spawn(write, Arc::clone(&activity), timings.silence);
+        let writer = receiver.spawn(write, Arc::clone(&activity), timings.silence);
         let pending = Arc::new(Pending::default());
         let round_trip = Arc::new(RoundTrip::default());
         let driver = Driver {
@@ -68,13 +68,13 @@ impl Connection {
         };
         let frames = reader::frames(read, None, Arc::clone(&activity));
         Arc::new(Self {
-            met,
+            session,
             since: Instant::now(),
             activity,
             outbox,
             pending,
             next_call: AtomicU64::new(PING + 1),
-            places: Arc::new(Semaphore::new(limits::PEER_CALLS_IN_FLIGHT_MAX)),
+            call_slots: Arc::new(Semaphore::new(limits::PEER_CALLS_IN_FLIGHT_MAX)),
             bytes: Arc::new(Semaphore::new(
                 limits::PEER_REQUEST_BYTES_PER_CONNECTION_MAX,
             )),
@@ -85,12 +85,12 @@ impl Connection {
 
     /// Returns the identity that this node presented in the handshake.
     pub(super) const fn we(&self) -> &Claim {
-        &self.met.we
+        &self.session.we
     }
 
     /// Returns the identity that the peer presented in the handshake.
     pub(super) const fn they(&self) -> &Claim {
-        &self.met.they
+        &self.session.they
     }
 
     /// Returns whether the connection accepts new calls.
@@ -139,15 +139,15 @@ impl Connection {
         self.outbox.push_with(request, Arc::clone(&ticket));
         let answer = match timeout_at(deadline, waiting.answer()).await {
             Ok(Ok(body)) => Ok(body),
-            Ok(Err(Ended::NotTaken(reason))) => Err(CallError::NotTaken(reason)),
-            Ok(Err(Ended::UnknownService)) => Err(CallError::UnknownService),
-            Ok(Err(Ended::Failed(reason))) => Err(CallError::Failed(reason)),
-            Ok(Err(Ended::Lost(reason))) => Err(CallError::Lost {
+            Ok(Err(CallFailure::NotTaken(reason))) => Err(CallError::NotTaken(reason)),
+            Ok(Err(CallFailure::UnknownService)) => Err(CallError::UnknownService),
+            Ok(Err(CallFailure::Failed(reason))) => Err(CallError::Failed(reason)),
+            Ok(Err(CallFailure::Lost(reason))) => Err(CallError::Lost {
                 reason,
-                delivery: ticket.give_up(),
+                delivery: ticket.cancel(),
             }),
             Err(_) => Err(CallError::TimedOut {
-                delivery: ticket.give_up(),
+                delivery: ticket.cancel(),
             }),
         };
         answer.inspect_err(|error| dispatch.set(error.delivery()))
@@ -157,7 +157,7 @@ impl Connection {
     async fn ticket(&self, bytes: usize) -> Result<Arc<Ticket>, CallError> {
         let closed = |_| CallError::Closed;
         let bytes = u32::try_from(bytes).map_err(|_| CallError::TooLarge(bytes))?;
-        let place = Arc::clone(&self.places).acquire_owned();
+        let place = Arc::clone(&self.call_slots).acquire_owned();
         let place = place.await.map_err(closed)?;
         let bytes = Arc::clone(&self.bytes).acquire_many_owned(bytes);
         let bytes = bytes.await.map_err(closed)?;
@@ -190,7 +190,7 @@ enum Event {
 }
 
 /// `Ok` to continue, or the reason for closing the connection.
-type Course = Result<(), String>;
+type LoopResult = Result<(), String>;
 
 impl Driver {
     async fn run(
@@ -206,21 +206,21 @@ impl Driver {
                 _ = ticks.tick() => Event::Tick,
                 ended = writer.ended() => Event::WriterEnded(ended),
             };
-            let course = match event {
+            let result = match event {
                 Event::Received(Some(Ok(received))) => self.on_frame(received.frame),
                 Event::Received(Some(Err(error))) => Err(error.to_string()),
                 Event::Received(None) => Err("closed".to_owned()),
                 Event::Tick => self.on_tick(),
                 Event::WriterEnded(how) => Err(how),
             };
-            if let Err(end) = course {
+            if let Err(end) = result {
                 break end;
             }
         };
         self.pending.end(&end);
     }
 
-    fn on_frame(&mut self, frame: Frame) -> Course {
+    fn on_frame(&mut self, frame: Frame) -> LoopResult {
         match frame {
             Frame::Answer { call: PING, .. } => self.on_pong(),
             Frame::Answer { call, body } => self.pending.complete(call, Ok(body)),
@@ -228,29 +228,32 @@ impl Driver {
                 call,
                 taken: true,
                 reason,
-            } => self.pending.complete(call, Err(Ended::Failed(reason))),
+            } => self
+                .pending
+                .complete(call, Err(CallFailure::Failed(reason))),
             Frame::Failure { call, reason, .. } => {
-                self.pending.complete(call, Err(Ended::NotTaken(reason)));
+                self.pending
+                    .complete(call, Err(CallFailure::NotTaken(reason)));
             }
-            Frame::UnknownService { call } => {
-                self.pending.complete(call, Err(Ended::UnknownService))
-            }
+            Frame::UnknownService { call } => self
+                .pending
+                .complete(call, Err(CallFailure::UnknownService)),
             Frame::Goodbye { reason, .. } => return self.on_goodbye(&reason),
             Frame::Busy => {}
             Frame::Request { .. } | Frame::Cancel { .. } => {
                 return Err(FrameError::Unexpected.to_string());
             }
         }
-        self.when_closed_ends()
+        self.stop_if_drained()
     }
 
-    fn on_goodbye(&self, reason: &str) -> Course {
+    fn on_goodbye(&self, reason: &str) -> LoopResult {
         tracing::debug!(reason, "a node takes no new calls");
         self.pending.close();
-        self.when_closed_ends()
+        self.stop_if_drained()
     }
 
-    fn on_tick(&mut self) -> Course {
+    fn on_tick(&mut self) -> LoopResult {
         let silence = self.timings.silence;
         if self.activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
@@ -284,7 +287,7 @@ impl Driver {
         self.last_use.elapsed() > self.timings.idle
     }
 
-    fn when_closed_ends(&self) -> Course {
+    fn stop_if_drained(&self) -> LoopResult {
         if !self.pending.is_open() && self.pending.is_empty() {
             return Err("the other node closes".to_owned());
         }

@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::backoff::Backoff;
 use super::connection::Connection;
 use crate::error::CallError;
-use crate::handshake::{self, HandshakeError, Local};
+use crate::handshake::{self, HandshakeError, LocalSide};
 use crate::names;
-use crate::peers::Shared;
+use crate::peers::PeerContext;
 use crate::transport;
 use crate::{Lane, Security};
 
@@ -21,7 +21,7 @@ use crate::{Lane, Security};
 const SHORT_LIFE: Duration = Duration::from_secs(1);
 
 pub(super) struct Link {
-    shared: Arc<Shared>,
+    shared: Arc<PeerContext>,
     address: String,
     lane: Lane,
     connection: Mutex<Option<Arc<Connection>>>,
@@ -41,7 +41,12 @@ struct Failure {
 }
 
 impl Link {
-    pub(super) fn new(shared: Arc<Shared>, address: String, lane: Lane, jitter: Rng) -> Arc<Self> {
+    pub(super) fn new(
+        shared: Arc<PeerContext>,
+        address: String,
+        lane: Lane,
+        jitter: Rng,
+    ) -> Arc<Self> {
         let backoff = Backoff::new(&shared.timings, jitter);
         Arc::new(Self {
             shared,
@@ -146,9 +151,9 @@ impl Link {
             Err(_) => return Err(self.unreachable(&"no connection in time")),
         };
         if let Ok(own) = stream.local_addr() {
-            self.shared.note_own(own.ip());
+            self.shared.record_local_ip(own.ip());
         }
-        match timeout(timings.handshake, self.meet(stream, expected)).await {
+        match timeout(timings.handshake, self.authenticate(stream, expected)).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(HandshakeError::Rejected(rejection))) => Err(rejection.into()),
             Ok(Err(HandshakeError::Io(error))) => Err(self.unreachable(&error)),
@@ -156,24 +161,24 @@ impl Link {
         }
     }
 
-    async fn meet(
+    async fn authenticate(
         &self,
         stream: TcpStream,
         expected: Option<NodeId>,
     ) -> Result<Arc<Connection>, HandshakeError> {
         let shared = &self.shared;
         let mut transport = transport::connect(stream, &shared.security).await?;
-        let local = Local {
+        let local = LocalSide {
             admission: &*shared.admission,
             keys: shared.security.keys(),
             their_certificate: transport.certificate.as_ref(),
             binding: transport.binding,
         };
-        let met = handshake::dial(&mut transport.stream, local, self.lane, expected)
+        let session = handshake::dial(&mut transport.stream, local, self.lane, expected)
             .await
             .map_err(|error| late_tls_error(error, &shared.security))?;
-        shared.note(&met, transport.address.ip());
-        Ok(Connection::start(shared, met, transport))
+        shared.record_handshake(&session, transport.address.ip());
+        Ok(Connection::start(shared, session, transport))
     }
 
     fn unreachable(&self, reason: &dyn std::fmt::Display) -> CallError {

@@ -8,17 +8,17 @@ use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use rustls_pki_types::ServerName;
 
-use super::files::{self, Readers};
+use super::files::{self, FileAccess};
 use super::{
-    AUTHORITY_CERTIFICATE, Authority, Identity, leaf_params, make_dirs, making, open_authority,
-    set_validity, years,
+    AUTHORITY_CERTIFICATE, Authority, Identity, generation_error, leaf_params, make_dirs,
+    open_authority, set_validity, years,
 };
 use crate::security::SecurityError;
 
 /// Added to every server certificate, so that local commands can connect.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// The DNS suffix reserved for node certificates.
-const OF_NODES: &str = "hark.internal";
+const NODE_DOMAIN: &str = "hark.internal";
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Server certificates are backdated by this much to allow for clock skew.
@@ -113,9 +113,17 @@ pub fn make_for_clients(dir: &Path, sides: &[(ClientSide, PathBuf)]) -> Result<(
         let (identity, stem) = (authority.sign_new_key(&side.params()?)?, side.stem());
         files::make_dir(draft)?;
         let write = |name: &str, text, readers| files::write(&draft.join(name), text, readers);
-        write(AUTHORITY_CERTIFICATE, &authority.certificate, Readers::All)?;
-        write(&format!("{stem}.crt"), &identity.certificate, Readers::All)?;
-        write(&format!("{stem}.key"), &identity.key, Readers::Owner)
+        write(
+            AUTHORITY_CERTIFICATE,
+            &authority.certificate,
+            FileAccess::All,
+        )?;
+        write(
+            &format!("{stem}.crt"),
+            &identity.certificate,
+            FileAccess::All,
+        )?;
+        write(&format!("{stem}.key"), &identity.key, FileAccess::Owner)
     })
 }
 
@@ -136,10 +144,10 @@ pub fn renew_server(dir: &Path, hosts: &[String]) -> Result<PathBuf, SecurityErr
         )));
     }
     let (old, authority) = (identity.read()?, Authority::load(dir)?);
-    let key = KeyPair::from_pem(&files::read_secret(&identity.key)?).map_err(making)?;
+    let key = KeyPair::from_pem(&files::read_secret(&identity.key)?).map_err(generation_error)?;
     let params = ClientSide::Server([hosts, &old.leaf().hosts].concat()).params()?;
     let renewed = authority.sign(&params, &key)?;
-    files::replace(&identity.certificate, &renewed, Readers::All)?;
+    files::replace(&identity.certificate, &renewed, FileAccess::All)?;
     Ok(identity.certificate)
 }
 
@@ -148,7 +156,7 @@ fn check_host(host: &str) -> Result<(), SecurityError> {
         name if name
             .to_ascii_lowercase()
             .trim_end_matches('.')
-            .ends_with(OF_NODES) =>
+            .ends_with(NODE_DOMAIN) =>
         {
             "such names are reserved for nodes among themselves"
         }

@@ -48,7 +48,7 @@ pub(super) fn remove(path: &Path) -> Result<(), SecurityError> {
 }
 
 /// Returns whether a non-empty file exists. A full disk may leave an empty one behind.
-pub(super) fn is_there(path: &Path) -> bool {
+pub(super) fn exists_nonempty(path: &Path) -> bool {
     // An unreadable file counts as present; the later read reports the error.
     !matches!(files::durable::read_unless_empty(path), Ok(None))
 }
@@ -60,12 +60,12 @@ pub(super) fn close(path: &Path) -> Result<Option<OpenDirectory>, SecurityError>
 
 /// The read permission of a file.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Readers {
+pub(super) enum FileAccess {
     All,
     Owner,
 }
 
-impl Readers {
+impl FileAccess {
     const fn mode(self) -> u32 {
         match self {
             Self::All => 0o644,
@@ -75,17 +75,17 @@ impl Readers {
 }
 
 /// Creates a file atomically.
-pub(super) fn create(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
+pub(super) fn create(path: &Path, text: &str, readers: FileAccess) -> Result<(), SecurityError> {
     files::durable::create(path, text.as_bytes(), readers.mode()).map_err(failed("write", path))
 }
 
 /// Replaces a file atomically.
-pub(super) fn replace(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
+pub(super) fn replace(path: &Path, text: &str, readers: FileAccess) -> Result<(), SecurityError> {
     files::durable::replace(path, text.as_bytes(), readers.mode()).map_err(failed("write", path))
 }
 
 /// Writes and syncs a file in a draft directory. Not atomic: the caller removes the draft on failure.
-pub(super) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), SecurityError> {
+pub(super) fn write(path: &Path, text: &str, readers: FileAccess) -> Result<(), SecurityError> {
     let mut options = OpenOptions::new();
     let options = options.write(true).create_new(true).mode(readers.mode());
     let written = options.open(path).and_then(|mut file| {

@@ -71,7 +71,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn frames_come_out_whole_however_they_were_cut(
+    fn frames_are_reassembled_from_any_chunks(
         bodies in prop::collection::vec(prop_oneof![0..100_usize, 4000..4200_usize, 60_000..140_000_usize], 1..6),
         lengths in prop::collection::vec(1..70_000_usize, 1..5),
     ) {
@@ -83,7 +83,7 @@ proptest! {
 
     /// A flipped bit does not affect earlier frames, and the outcome does not depend on chunking.
     #[test]
-    fn changed_bits_are_read_alike_however_they_were_cut(
+    fn corrupt_input_is_read_the_same_in_any_chunks(
         bodies in prop::collection::vec(0..60_usize, 1..6),
         place: prop::sample::Index,
         bit in 0..8_u8,
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn anything_may_arrive(bytes in prop::collection::vec(any::<u8>(), 0..200), lengths in prop::collection::vec(1..40_usize, 1..5)) {
+    fn arbitrary_bytes_are_handled(bytes in prop::collection::vec(any::<u8>(), 0..200), lengths in prop::collection::vec(1..40_usize, 1..5)) {
         let (whole, end) = read_all(&bytes, &[usize::MAX]);
         prop_assert_eq!(read_all(&bytes, &lengths), (whole, end));
     }
@@ -124,7 +124,7 @@ async fn longest_with(sent: usize) -> usize {
     let mut reader = FrameReader {
         io: near,
         buffer: BytesMut::new(),
-        intake: None,
+        read_limits: None,
         activity: Activity::new(),
     };
     let reading = poll_immediate(pin!(reader.next())).await;
@@ -137,15 +137,15 @@ async fn longest_with(sent: usize) -> usize {
 async fn a_length_alone_takes_little_memory() {
     for sent in [0, 1, 100_000, 1 << 20, 5 << 20] {
         let taken = longest_with(sent).await;
-        let allowed = (4 * sent).max(2 * BELIEVED_BYTES);
+        let allowed = (4 * sent).max(2 * PREALLOCATED_BYTES_MAX);
         assert!(taken <= allowed, "{taken} bytes for {sent}");
     }
 }
 
 /// Returns a stream, the read limits and the write queue of a server-side connection.
-fn connection(shared: &Arc<Semaphore>) -> (tokio::io::DuplexStream, Intake, Outbox) {
+fn connection(shared: &Arc<Semaphore>) -> (tokio::io::DuplexStream, ReadLimits, Outbox) {
     let (outbox, _) = Outbox::new();
-    let intake = Intake {
+    let read_limits = ReadLimits {
         own: Arc::new(Semaphore::new(1 << 20)),
         shared: Arc::clone(shared),
         outbox: outbox.clone(),
@@ -153,21 +153,21 @@ fn connection(shared: &Arc<Semaphore>) -> (tokio::io::DuplexStream, Intake, Outb
     };
     let (far, near) = tokio::io::duplex(4 << 20);
     drop(near);
-    (far, intake, outbox)
+    (far, read_limits, outbox)
 }
 
 #[tokio::test]
-async fn who_waits_for_itself_takes_nothing_from_others() {
+async fn a_connection_at_its_limit_reserves_no_more_shared_budget() {
     let shared = Arc::new(Semaphore::new(2 << 20));
-    let (_, intake, _outbox) = connection(&shared);
+    let (_, read_limits, _outbox) = connection(&shared);
     let (mut far, near) = tokio::io::duplex(4 << 20);
     let sent = [request(1, 700_000), request(2, 700_000), request(3, 100)];
     far.write_all(&encoded(&sent)).await.unwrap();
-    let mut frames = pin!(frames(near, Some(intake), Activity::new()));
+    let mut frames = pin!(frames(near, Some(read_limits), Activity::new()));
     let first = frames.next().await.unwrap().unwrap();
     assert!(
         poll_immediate(frames.next()).await.is_none(),
-        "its own is used up"
+        "the connection's budget is exhausted"
     );
     assert_eq!(shared.available_permits(), (2 << 20) - 700_014);
     drop(first);
@@ -178,11 +178,11 @@ async fn who_waits_for_itself_takes_nothing_from_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_begun_while_too_much_stands_in_line_and_nothing_is_held_for_it() {
+async fn reading_pauses_without_holding_budget_while_the_outbox_is_congested() {
     let shared = Arc::new(Semaphore::new(1 << 20));
     let activity = Activity::new();
-    let (outbox, lines) = Outbox::new();
-    let intake = Intake {
+    let (outbox, receiver) = Outbox::new();
+    let read_limits = ReadLimits {
         outbox: outbox.clone(),
         ..connection(&shared).1
     };
@@ -194,9 +194,13 @@ async fn nothing_is_begun_while_too_much_stands_in_line_and_nothing_is_held_for_
         call: 9,
         body: vec![0; limits::PEER_ANSWER_BYTES_QUEUED_MAX].into(),
     });
-    let mut frames = pin!(frames(near, Some(intake), Arc::clone(&activity)));
+    let mut frames = pin!(frames(near, Some(read_limits), Arc::clone(&activity)));
     assert!(poll_immediate(frames.next()).await.is_none());
-    assert_eq!(shared.available_permits(), 1 << 20, "others may go on");
+    assert_eq!(
+        shared.available_permits(),
+        1 << 20,
+        "other connections can still read"
+    );
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(
         activity.silence(),
@@ -204,15 +208,15 @@ async fn nothing_is_begun_while_too_much_stands_in_line_and_nothing_is_held_for_
         "it is not the other side that is silent"
     );
     // Drain the write queue.
-    let _writer = lines.spawn(tokio::io::sink(), activity, Duration::from_secs(1));
+    let _writer = receiver.spawn(tokio::io::sink(), activity, Duration::from_secs(1));
     let received = frames.next().await.unwrap().unwrap();
     assert_eq!(received.frame, request(1, 500_000));
 }
 
 #[tokio::test]
-async fn a_guest_sends_short_frames_only() {
+async fn a_frame_above_the_connection_limit_is_rejected() {
     let shared = Arc::new(Semaphore::new(2 << 20));
-    let (_, intake, _outbox) = connection(&shared);
+    let (_, read_limits, _outbox) = connection(&shared);
     let (mut far, near) = tokio::io::duplex(4 << 20);
     far.write_all(&encoded(&[
         request(1, (1 << 20) - 14),
@@ -220,7 +224,7 @@ async fn a_guest_sends_short_frames_only() {
     ]))
     .await
     .unwrap();
-    let mut frames = pin!(frames(near, Some(intake), Activity::new()));
+    let mut frames = pin!(frames(near, Some(read_limits), Activity::new()));
     drop(frames.next().await.unwrap().unwrap());
     let error = frames.next().await.unwrap().unwrap_err();
     assert!(

@@ -23,7 +23,7 @@ use crate::protocol::{Reader, Writer};
 pub struct Relayed {
     pub to: NodeId,
     pub service: Service,
-    pub patience: Duration,
+    pub timeout: Duration,
     pub body: Bytes,
 }
 
@@ -37,7 +37,7 @@ pub struct Passed {
 }
 
 /// Returns whether a service may be relayed. Only services between members may, and never through a second relay.
-fn may_be_passed(service: Service) -> bool {
+fn is_relayable(service: Service) -> bool {
     matches!(
         service,
         Service::Control | Service::Broker | Service::MemberSync | Service::Ping
@@ -47,7 +47,7 @@ fn may_be_passed(service: Service) -> bool {
 impl Relayed {
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let millis = u32::try_from(self.patience.as_millis()).unwrap_or(u32::MAX);
+        let millis = u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX);
         let mut to = Writer::with_capacity(7 + self.body.len());
         to.put(&self.to).u8(self.service as u8).put(&millis);
         to.raw(&self.body).finish().into()
@@ -59,8 +59,8 @@ impl Relayed {
         let mut from = Reader::shared(&bytes);
         Some(Self {
             to: from.get().ok()?,
-            service: Service::from_number(from.u8().ok()?).filter(|it| may_be_passed(*it))?,
-            patience: Duration::from_millis(from.get::<u32>().ok()?.into()),
+            service: Service::from_number(from.u8().ok()?).filter(|it| is_relayable(*it))?,
+            timeout: Duration::from_millis(from.get::<u32>().ok()?.into()),
             body: from.rest(),
         })
     }
@@ -81,19 +81,19 @@ impl Passed {
         Some(Self {
             // Only members' calls are relayed, so the cluster id and node id are always present.
             from: from.get().ok()?,
-            service: Service::from_number(from.u8().ok()?).filter(|it| may_be_passed(*it))?,
+            service: Service::from_number(from.u8().ok()?).filter(|it| is_relayable(*it))?,
             body: from.rest(),
         })
     }
 }
 
 /// Encodes a successful response.
-pub(super) fn answered(answer: &Bytes) -> Bytes {
+pub(super) fn encode_response(answer: &Bytes) -> Bytes {
     [&[0], &answer[..]].concat().into()
 }
 
 /// Encodes a failure.
-pub(super) fn failed(delivery: Delivery, why: &str) -> Bytes {
+pub(super) fn encode_failure(delivery: Delivery, why: &str) -> Bytes {
     let code = match delivery {
         Delivery::NotSent => 1,
         Delivery::Unknown => 2,
@@ -102,7 +102,11 @@ pub(super) fn failed(delivery: Delivery, why: &str) -> Bytes {
 }
 
 /// Decodes the response that came from `to` through `relay`.
-pub(super) fn opened(relay: NodeId, to: NodeId, mut answer: Bytes) -> Result<Bytes, CallError> {
+pub(super) fn decode_response(
+    relay: NodeId,
+    to: NodeId,
+    mut answer: Bytes,
+) -> Result<Bytes, CallError> {
     let code = answer.try_get_u8();
     let why = || String::from_utf8_lossy(&answer).into_owned();
     match code {
@@ -125,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_comes_out_as_it_went_in() {
+    fn relayed_calls_round_trip() {
         let from = Claim {
             cluster: Some(ClusterId::from_bytes([1; 16])),
             id: Some(NodeId(7)),
@@ -135,11 +139,11 @@ mod tests {
             incarnation: Incarnation(5),
         };
         for service in Service::ALL {
-            let (body, patience) = (Bytes::from_static(b"words"), Duration::from_millis(1500));
+            let (body, timeout) = (Bytes::from_static(b"words"), Duration::from_millis(1500));
             let relayed = Relayed {
                 to: NodeId(300),
                 service,
-                patience,
+                timeout,
                 body: body.clone(),
             };
             let passed = Passed {
@@ -147,7 +151,7 @@ mod tests {
                 service,
                 body,
             };
-            let can_pass = may_be_passed(service);
+            let can_pass = is_relayable(service);
             let read = Relayed::decode(relayed.encode());
             assert_eq!(read, can_pass.then_some(relayed), "{service:?}");
             let bytes = passed.encode();
@@ -160,7 +164,7 @@ mod tests {
 
     #[test]
     fn released_bytes_keep_their_meaning() {
-        test_support::check_golden("detour", |kind, bytes| {
+        test_support::check_golden("relay", |kind, bytes| {
             let read = match kind {
                 "relayed" => {
                     Relayed::decode(bytes.into()).map(|it| (it.encode(), format!("{it:?}")))

@@ -47,7 +47,7 @@ impl Routes {
         }
         // A slow answer through the relay means a busy machine or network, which delays the direct answer too.
         let grace = GRACE + margin + started.elapsed().saturating_sub(HEAD_START) * 2;
-        let answers = counting_own_time(grace, ping(direct, to, grace + limit)).await;
+        let answers = wait_ignoring_stalls(grace, ping(direct, to, grace + limit)).await;
         // On a slow link the pong may be queued behind data, so any received data counts too.
         let is_active = direct.silence(to).is_some_and(|it| it < started.elapsed());
         match answers || is_active {
@@ -154,7 +154,7 @@ async fn ping(direct: &impl Direct, to: NodeId, limit: Duration) -> bool {
 
 /// Waits for a ping for `limit`. A late timer counts as one step only, so a stall of this process is not blamed on
 /// the link.
-async fn counting_own_time(limit: Duration, ping: impl Future<Output = bool>) -> bool {
+async fn wait_ignoring_stalls(limit: Duration, ping: impl Future<Output = bool>) -> bool {
     let mut ping = pin!(ping);
     for _ in 0..GRACE_STEPS {
         if let Ok(answers) = timeout(limit / GRACE_STEPS, &mut ping).await {

@@ -126,7 +126,7 @@ async fn pings_depend_on_silence_and_not_on_the_number_of_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_ended_process_is_reported_at_once_and_its_probes_stop() {
+async fn an_exited_process_is_reported_at_once_and_its_probes_stop() {
     let net = Net::of(4);
     net.state().ended.insert(2);
     let (port, started) = (net.port(1), Instant::now());
@@ -172,9 +172,9 @@ async fn a_relay_cannot_vouch_for_a_node_that_is_not_admitted() {
         };
         answer_passed(&Echo, &Gate, caller(3), passed.encode())
     };
-    let opened = |answer| opened(NodeId(3), NodeId(1), answer);
-    assert_eq!(opened(passed(65).await).unwrap(), "to 65");
-    let refused = opened(passed(66).await).unwrap_err();
+    let decode_response = |answer| decode_response(NodeId(3), NodeId(1), answer);
+    assert_eq!(decode_response(passed(65).await).unwrap(), "to 65");
+    let refused = decode_response(passed(66).await).unwrap_err();
     assert_eq!(refused.delivery(), Delivery::NotSent);
     assert!(refused.to_string().contains("66"), "{refused}");
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use peer::{CallError, Delivery, Service};
 
-use crate::node::{Node, PATIENCE, claim, eventually};
+use crate::node::{Node, TIMEOUT, claim, eventually};
 use crate::raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -16,11 +16,11 @@ async fn a_call_is_answered_and_the_caller_is_known() {
     assert_eq!(one.ask(&two, "hello").await.unwrap(), "hello");
     assert_eq!(two.ask(&one, "whoami").await.unwrap(), "Some(2)");
     assert_eq!(one.ask(&two, "").await.unwrap(), "");
-    let who = one.peers.who(&two.target(), PATIENCE).await.unwrap();
+    let who = one.peers.who(&two.target(), TIMEOUT).await.unwrap();
     assert_eq!(who, claim(2));
     let target = two.target();
     for service in [Service::Discover, Service::Control, Service::MemberSync] {
-        let answer = one.peers.call(&target, service, "x".into(), PATIENCE);
+        let answer = one.peers.call(&target, service, "x".into(), TIMEOUT);
         assert_eq!(answer.await.unwrap(), "x", "{service:?}");
     }
 }
@@ -33,13 +33,13 @@ async fn a_thousand_calls_at_once_are_answered_out_of_order() {
             let (peers, target) = (one.peers.clone(), two.target());
             tokio::spawn(async move {
                 let words = Bytes::from(format!("wait{number}"));
-                peers.call(&target, Service::Broker, words, PATIENCE).await
+                peers.call(&target, Service::Broker, words, TIMEOUT).await
             })
         })
         .collect();
-    eventually("all are waiting", || two.desk.at_work() == 1000).await;
+    eventually("all are waiting", || two.service.running() == 1000).await;
     assert_eq!(one.ask(&two, "overtakes").await.unwrap(), "overtakes");
-    two.desk.gate.add_permits(1000);
+    two.service.gate.add_permits(1000);
     for (number, answer) in join_all(waiting).await.into_iter().enumerate() {
         assert_eq!(answer.unwrap().unwrap(), number.to_string());
     }
@@ -54,7 +54,7 @@ async fn large_bodies_pass_in_both_directions() {
         let body = Bytes::from(vec![u8::try_from(size % 251).unwrap(); size]);
         let answer = one
             .peers
-            .call(&target, Service::Broker, body.clone(), PATIENCE);
+            .call(&target, Service::Broker, body.clone(), TIMEOUT);
         async move { assert!(answer.await.unwrap() == body, "{size} bytes") }
     });
     join_all(calls).await;
@@ -71,8 +71,8 @@ async fn a_deadline_passes_and_the_other_side_stops_working() {
         delivery: Delivery::Unknown,
     };
     assert_eq!(answer, Err(late));
-    eventually("cancelled there", || two.desk.at_work() == 0).await;
-    assert_eq!(two.desk.seen.load(Ordering::SeqCst), 2);
+    eventually("cancelled there", || two.service.running() == 0).await;
+    assert_eq!(two.service.seen.load(Ordering::SeqCst), 2);
     assert_eq!(one.ask(&two, "still there").await.unwrap(), "still there");
 }
 
@@ -80,9 +80,9 @@ async fn a_deadline_passes_and_the_other_side_stops_working() {
 async fn a_call_that_is_dropped_is_cancelled_there_too() {
     let [one, two] = [Node::plain(1).await, Node::plain(2).await];
     let task = one.begin_to_ask(&two, "wait");
-    eventually("at work", || two.desk.at_work() == 1).await;
+    eventually("at work", || two.service.running() == 1).await;
     task.abort();
-    eventually("cancelled there", || two.desk.at_work() == 0).await;
+    eventually("cancelled there", || two.service.running() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -95,7 +95,7 @@ async fn a_handler_that_panics_fails_its_call_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn callers_with_little_time_share_an_attempt_that_takes_longer() {
+async fn a_connection_attempt_outlives_callers_that_time_out() {
     let one = Node::plain(1).await;
     let (listener, target) = raw::listen().await;
     let soon = Duration::from_millis(10);
@@ -111,7 +111,7 @@ async fn callers_with_little_time_share_an_attempt_that_takes_longer() {
         raw::accept(&mut stream, claim(2)).await;
         raw::read_to_end(&mut stream).await;
     });
-    let who = one.peers.who(&target, PATIENCE);
+    let who = one.peers.who(&target, TIMEOUT);
     // `who` uses the control lane, which opens its own connection.
     let other_lane = async {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -126,7 +126,7 @@ async fn callers_with_little_time_share_an_attempt_that_takes_longer() {
         if again.await.unwrap_err().delivery() == Delivery::Unknown {
             break;
         }
-        assert!(started.elapsed() < PATIENCE, "the first attempt went on");
+        assert!(started.elapsed() < TIMEOUT, "the first attempt is reused");
     }
     drop(one);
     slow.await.unwrap();
@@ -136,12 +136,12 @@ async fn callers_with_little_time_share_an_attempt_that_takes_longer() {
 async fn round_trips_are_measured() {
     let [one, two] = [Node::plain(1).await, Node::plain(2).await];
     let target = two.target();
-    let ping = one.peers.call(&target, Service::Ping, "p".into(), PATIENCE);
+    let ping = one.peers.call(&target, Service::Ping, "p".into(), TIMEOUT);
     assert_eq!(ping.await.unwrap(), "p");
     eventually("a ping is answered", || !one.peers.round_trips().is_empty()).await;
     let [(whose, duration)] = &one.peers.round_trips()[..] else {
         panic!("one connection, one round trip")
     };
     assert_eq!(*whose, target);
-    assert!(*duration > Duration::ZERO && *duration < PATIENCE);
+    assert!(*duration > Duration::ZERO && *duration < TIMEOUT);
 }

@@ -86,7 +86,7 @@ fn a_reason_is_cut_at_a_character() {
 
 /// The check must happen before the body is allocated.
 #[test]
-fn a_header_alone_tells_what_is_too_long_for_its_kind() {
+fn an_oversized_body_is_rejected_from_the_header_alone() {
     let reason = u32::try_from(PEER_REASON_BYTES_MAX).unwrap();
     let longest = u32::try_from(PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES).unwrap();
     let cases = [
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn messages_that_were_cut_or_changed_are_refused_or_others(
+    fn corrupt_messages_are_rejected_or_round_trip(
         message in messages(),
         place in any::<prop::sample::Index>(),
         bit in 0..8_u8,

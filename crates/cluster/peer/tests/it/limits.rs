@@ -8,7 +8,7 @@ use peer::protocol::Frame;
 use peer::{CallError, Delivery, Dispatch, Lane, PeerTimings, Security, Service};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, PATIENCE, claim, eventually, timings};
+use crate::node::{Node, TIMEOUT, claim, eventually, timings};
 use crate::raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -34,7 +34,7 @@ async fn bytes_that_are_no_handshake_close_only_their_connection() {
         raw::read_to_end(&mut stream).await;
         assert_eq!(one.ask(&two, "still there").await.unwrap(), "still there");
     }
-    assert_eq!(two.desk.at_work(), 0);
+    assert_eq!(two.service.running(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -71,11 +71,11 @@ async fn frames_out_of_place_close_only_their_connection() {
         raw::read_to_end(&mut stream).await;
         assert_eq!(one.ask(&two, "ok").await.unwrap(), "ok", "{what}");
     }
-    eventually("nothing is left", || two.desk.at_work() == 0).await;
+    eventually("nothing is left", || two.service.running() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_budget_that_is_used_up_by_the_silent_is_free_again_when_they_are_cut_off() {
+async fn budget_held_by_silent_peers_is_freed_when_they_time_out() {
     let impatient = PeerTimings {
         silence: Duration::from_millis(500),
         ..timings()
@@ -96,10 +96,10 @@ async fn a_budget_that_is_used_up_by_the_silent_is_free_again_when_they_are_cut_
     let target = two.target();
     let control = one
         .peers
-        .call(&target, Service::Control, large.clone(), PATIENCE);
+        .call(&target, Service::Control, large.clone(), TIMEOUT);
     let data = one
         .peers
-        .call(&target, Service::Broker, large.clone(), PATIENCE);
+        .call(&target, Service::Broker, large.clone(), TIMEOUT);
     let started = std::time::Instant::now();
     assert!(control.await.unwrap() == large, "the other lane is free");
     assert!(started.elapsed() < Duration::from_millis(500));
@@ -111,7 +111,7 @@ async fn a_budget_that_is_used_up_by_the_silent_is_free_again_when_they_are_cut_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn services_that_are_not_known_or_on_the_wrong_lane_are_not_taken() {
+async fn an_unknown_service_or_a_wrong_lane_is_rejected() {
     let two = Node::plain(2).await;
     let mut stream = raw::connect(&two.address, claim(1)).await;
     for (call, service) in [(1, 0), (2, 77), (3, Service::Control as u8)] {
@@ -129,7 +129,7 @@ async fn services_that_are_not_known_or_on_the_wrong_lane_are_not_taken() {
     let on = (Lane::Data, Service::Control);
     let call = one
         .peers
-        .call_on(&target, on, "x".into(), PATIENCE, &dispatch);
+        .call_on(&target, on, "x".into(), TIMEOUT, &dispatch);
     assert_eq!(call.await, Err(CallError::UnknownService));
     assert_eq!(dispatch.delivery(), Delivery::NotSent);
 }
@@ -141,17 +141,17 @@ async fn a_request_larger_than_a_frame_is_refused_here() {
     let target = two.target();
     let answer = one
         .peers
-        .call(&target, Service::Broker, body.clone(), PATIENCE);
+        .call(&target, Service::Broker, body.clone(), TIMEOUT);
     assert_eq!(answer.await, Err(CallError::TooLarge(body.len())));
     let largest = body.slice(1..);
     let answer = one
         .peers
-        .call(&target, Service::Broker, largest.clone(), PATIENCE);
+        .call(&target, Service::Broker, largest.clone(), TIMEOUT);
     assert!(answer.await.unwrap() == largest);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bytes_in_flight_are_bounded_and_who_waits_gets_a_turn() {
+async fn bytes_in_flight_are_bounded_and_freed_budget_is_reused() {
     let [one, two] = [Node::plain(1).await, Node::plain(2).await];
     let large = |start: &str| {
         let mut body = start.as_bytes().to_vec();
@@ -161,9 +161,9 @@ async fn bytes_in_flight_are_bounded_and_who_waits_gets_a_turn() {
     let (peers, target) = (one.peers.clone(), two.target());
     let first = tokio::spawn({
         let (peers, target, body) = (peers.clone(), target.clone(), large("wait"));
-        async move { peers.call(&target, Service::Broker, body, PATIENCE).await }
+        async move { peers.call(&target, Service::Broker, body, TIMEOUT).await }
     });
-    eventually("the first is there", || two.desk.at_work() == 1).await;
+    eventually("the first is there", || two.service.running() == 1).await;
     let soon = Duration::from_millis(100);
     let second = peers.call(&target, Service::Broker, large("count"), soon);
     let no_room = CallError::TimedOut {
@@ -171,8 +171,8 @@ async fn bytes_in_flight_are_bounded_and_who_waits_gets_a_turn() {
     };
     assert_eq!(second.await, Err(no_room));
     assert_eq!(one.ask(&two, "small").await.unwrap(), "small");
-    two.desk.gate.add_permits(1);
+    two.service.gate.add_permits(1);
     assert!(first.await.unwrap().is_ok());
-    let third = peers.call(&target, Service::Broker, large("count"), PATIENCE);
+    let third = peers.call(&target, Service::Broker, large("count"), TIMEOUT);
     assert_eq!(third.await.unwrap(), (40 << 20).to_string());
 }

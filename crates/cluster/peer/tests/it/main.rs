@@ -8,11 +8,11 @@
 
 mod calls;
 mod codec;
-mod crowds;
-mod ends;
+mod disconnects;
+mod handshake;
 mod limits;
-mod meeting;
 mod membership;
 mod node;
+mod overload;
 mod raw;
 mod tls;

@@ -7,7 +7,7 @@
 )]
 
 mod clusters;
+mod faults;
 mod gossip;
 mod net;
 mod swim;
-mod trouble;

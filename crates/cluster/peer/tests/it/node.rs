@@ -18,12 +18,12 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Node {
     pub(crate) peers: Peers,
     pub(crate) identity: Arc<Identity>,
-    pub(crate) desk: Arc<Desk>,
+    pub(crate) service: Arc<TestService>,
     pub(crate) address: String,
 }
 
@@ -55,12 +55,12 @@ impl Node {
             ..PeerOptions::new(security, 1)
         };
         let peers = Peers::new(options, Arc::clone(&identity) as Arc<dyn Admission>);
-        let desk = Arc::new(Desk::default());
-        let address = peers.serve(listener, Arc::clone(&desk) as Arc<dyn Services>);
+        let service = Arc::new(TestService::default());
+        let address = peers.serve(listener, Arc::clone(&service) as Arc<dyn Services>);
         Self {
             peers,
             identity,
-            desk,
+            service,
             address: address.unwrap().to_string(),
         }
     }
@@ -78,7 +78,7 @@ impl Node {
     }
 
     pub(crate) async fn ask(&self, other: &Self, words: &str) -> Result<Bytes, CallError> {
-        self.ask_within(other, words, PATIENCE).await
+        self.ask_within(other, words, TIMEOUT).await
     }
 
     pub(crate) async fn ask_within(
@@ -110,7 +110,7 @@ impl Node {
     ) -> JoinHandle<Result<Bytes, CallError>> {
         let (peers, target) = (self.peers.clone(), other.target());
         let words = Bytes::copy_from_slice(words.as_bytes());
-        tokio::spawn(async move { peers.call(&target, Service::Broker, words, PATIENCE).await })
+        tokio::spawn(async move { peers.call(&target, Service::Broker, words, TIMEOUT).await })
     }
 }
 
@@ -139,7 +139,7 @@ pub(crate) fn claim(id: u16) -> Claim {
 }
 
 /// Returns the identity of a process that has not joined a cluster.
-pub(crate) fn stranger() -> Claim {
+pub(crate) fn unjoined() -> Claim {
     Claim {
         cluster: None,
         id: None,
@@ -147,19 +147,19 @@ pub(crate) fn stranger() -> Claim {
     }
 }
 
-type Judge = Box<dyn Fn(&Claim) -> Result<(), Refusal> + Send + Sync>;
+type Policy = Box<dyn Fn(&Claim) -> Result<(), Refusal> + Send + Sync>;
 
 /// A node's identity and admission policy, which tests can change.
 pub(crate) struct Identity {
     claim: Mutex<Claim>,
-    judge: Mutex<Judge>,
+    policy: Mutex<Policy>,
 }
 
 impl Identity {
     pub(crate) fn new(claim: Claim) -> Arc<Self> {
         Arc::new(Self {
             claim: Mutex::new(claim),
-            judge: Mutex::new(Box::new(|_| Ok(()))),
+            policy: Mutex::new(Box::new(|_| Ok(()))),
         })
     }
 
@@ -169,9 +169,9 @@ impl Identity {
 
     pub(crate) fn admit_only(
         &self,
-        judge: impl Fn(&Claim) -> Result<(), Refusal> + Send + Sync + 'static,
+        policy: impl Fn(&Claim) -> Result<(), Refusal> + Send + Sync + 'static,
     ) {
-        *self.judge.lock() = Box::new(judge);
+        *self.policy.lock() = Box::new(policy);
     }
 }
 
@@ -181,7 +181,7 @@ impl Admission for Identity {
     }
 
     fn admit(&self, claim: &Claim) -> Result<(), Refusal> {
-        (self.judge.lock())(claim)
+        (self.policy.lock())(claim)
     }
 }
 
@@ -194,33 +194,33 @@ impl Admission for Identity {
 /// - `whoami`: the caller's id;
 /// - `maybe ID`: whether the caller's certificate is valid for ID;
 /// - anything else: an echo.
-pub(crate) struct Desk {
+pub(crate) struct TestService {
     pub(crate) gate: Semaphore,
-    pub(crate) at_work: AtomicUsize,
+    pub(crate) running: AtomicUsize,
     pub(crate) seen: AtomicUsize,
 }
 
-impl Default for Desk {
+impl Default for TestService {
     fn default() -> Self {
         Self {
             gate: Semaphore::new(0),
-            at_work: AtomicUsize::new(0),
+            running: AtomicUsize::new(0),
             seen: AtomicUsize::new(0),
         }
     }
 }
 
-impl Desk {
-    pub(crate) fn at_work(&self) -> usize {
-        self.at_work.load(Ordering::SeqCst)
+impl TestService {
+    pub(crate) fn running(&self) -> usize {
+        self.running.load(Ordering::SeqCst)
     }
 }
 
-impl Services for Desk {
+impl Services for TestService {
     fn handle(&self, from: Caller, _: Service, body: Bytes) -> BoxFuture<'_, Bytes> {
         self.seen.fetch_add(1, Ordering::SeqCst);
         async move {
-            let _working = Working::begin(&self.at_work);
+            let _working = RunningGuard::begin(&self.running);
             if body.starts_with(b"count") {
                 return Bytes::from(body.len().to_string());
             }
@@ -247,16 +247,16 @@ impl Services for Desk {
     }
 }
 
-struct Working<'a>(&'a AtomicUsize);
+struct RunningGuard<'a>(&'a AtomicUsize);
 
-impl<'a> Working<'a> {
+impl<'a> RunningGuard<'a> {
     fn begin(count: &'a AtomicUsize) -> Self {
         count.fetch_add(1, Ordering::SeqCst);
         Self(count)
     }
 }
 
-impl Drop for Working<'_> {
+impl Drop for RunningGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
@@ -267,8 +267,8 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
     let started = std::time::Instant::now();
     while !condition() {
         assert!(
-            started.elapsed() < PATIENCE,
-            "{what}: not within {PATIENCE:?}"
+            started.elapsed() < TIMEOUT,
+            "{what}: not within {TIMEOUT:?}"
         );
         tokio::time::sleep(Duration::from_millis(2)).await;
     }

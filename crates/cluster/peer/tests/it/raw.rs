@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::node::PATIENCE;
+use crate::node::TIMEOUT;
 
 pub(crate) fn hello(claim: Claim) -> Hello {
     Hello {
@@ -94,7 +94,7 @@ pub(crate) async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future).await.expect("no answer in time")
+    timeout(TIMEOUT, future).await.expect("no answer in time")
 }
 
 /// Sleeps. Use it only where the delay itself is part of the scenario.

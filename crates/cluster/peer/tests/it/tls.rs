@@ -15,10 +15,10 @@ use tempfile::tempdir;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::node::{Node, PATIENCE, assert_rejected, claim, stranger};
+use crate::node::{Node, TIMEOUT, assert_rejected, claim, unjoined};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_with_what_init_made_talk_to_each_other() {
+async fn nodes_connect_with_the_files_from_init() {
     let dir = tempdir().unwrap();
     let holders = [
         Holder::Node(NodeId(1)),
@@ -43,7 +43,7 @@ async fn nodes_with_what_init_made_talk_to_each_other() {
     let target = two.target();
     let answer = one
         .peers
-        .call(&target, peer::Service::Broker, large.clone(), PATIENCE);
+        .call(&target, peer::Service::Broker, large.clone(), TIMEOUT);
     assert!(answer.await.unwrap() == large);
 
     let more = pki::make(dir.path(), &[Holder::Node(NodeId(4))]).unwrap();
@@ -68,8 +68,8 @@ async fn the_certificate_must_be_that_of_the_claimed_id() {
         Side::Us,
     );
     // A process without an id may use any node certificate from the CA.
-    let fresh = Node::start(stranger(), tls(&authority, Holder::Node(NodeId(7)))).await;
-    assert_eq!(fresh.peers.who(&one.target(), PATIENCE).await, Ok(claim(1)));
+    let fresh = Node::start(unjoined(), tls(&authority, Holder::Node(NodeId(7)))).await;
+    assert_eq!(fresh.peers.who(&one.target(), TIMEOUT).await, Ok(claim(1)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -95,7 +95,7 @@ async fn another_authority_is_not_trusted_by_either_side() {
 
 /// The dialling node inspects its own certificate, because the TLS alert has no date.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_outside_of_its_time_is_named_with_the_day() {
+async fn an_expired_or_future_certificate_is_reported_with_its_date() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
     let cases = [
@@ -118,7 +118,7 @@ async fn a_certificate_outside_of_its_time_is_named_with_the_day() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_shows_no_certificate_gets_no_word() {
+async fn a_client_without_a_certificate_gets_no_data() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
     let mut roots = RootCertStore::empty();
@@ -146,7 +146,7 @@ async fn who_shows_no_certificate_gets_no_word() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handshake_of_tls_that_does_not_go_on_is_cut_off() {
+async fn a_stalled_tls_handshake_times_out() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
     let two = Node::start(claim(2), tls(&authority, Holder::Any)).await;
@@ -187,8 +187,8 @@ async fn certificates_alone_do_not_make_a_member_of_a_cluster_with_a_key() {
     let other = Node::start(claim(3), keyed(2)).await;
     let none = Node::start(claim(4), tls(&authority, Holder::Any)).await;
     assert_eq!(same.ask(&one, "hello").await.unwrap(), "hello");
-    for stranger in [&other, &none] {
-        let outcome = stranger.ask(&one, "x").await;
+    for unjoined in [&other, &none] {
+        let outcome = unjoined.ask(&one, "x").await;
         assert!(
             matches!(&outcome, Err(CallError::Refused(why)) if why.code == RejectionCode::Key),
             "{outcome:?}"
@@ -197,7 +197,7 @@ async fn certificates_alone_do_not_make_a_member_of_a_cluster_with_a_key() {
 }
 
 #[test]
-fn what_init_writes_is_its_owners_alone_and_never_written_over() {
+fn init_writes_private_secrets_and_never_overwrites() {
     let dir = tempdir().unwrap();
     let root = dir.path().join("cluster");
     let made = pki::make(&root, &[Holder::Node(NodeId(0)), Holder::Any]).unwrap();
@@ -238,7 +238,7 @@ fn an_authority_whose_key_was_taken_away_is_not_replaced() {
 }
 
 #[test]
-fn what_a_full_disk_has_stopped_can_be_done_again() {
+fn init_can_be_repeated_after_a_full_disk() {
     // Each case lists the files left empty and the files left missing, including states from earlier releases.
     let cases: [(&str, &[&str], &[&str]); 5] = [
         ("the first file", &["cluster.key"], &["ca.crt", "ca.key"]),
@@ -398,15 +398,15 @@ fn a_key_that_does_not_fit_its_certificate_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_caller_may_be_whom_its_certificate_names() {
+async fn a_caller_may_use_only_the_id_in_its_certificate() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
-    let fresh = Node::start(stranger(), tls(&authority, Holder::Node(NodeId(7)))).await;
+    let fresh = Node::start(unjoined(), tls(&authority, Holder::Node(NodeId(7)))).await;
     for (words, expected) in [("maybe 7", "true"), ("maybe 8", "false")] {
         let target = Target::anybody(&one.address);
         let answer = fresh
             .peers
-            .call(&target, peer::Service::Join, words.into(), PATIENCE);
+            .call(&target, peer::Service::Join, words.into(), TIMEOUT);
         assert_eq!(answer.await.unwrap(), expected, "{words}");
     }
 }

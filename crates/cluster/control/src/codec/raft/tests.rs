@@ -67,7 +67,7 @@ proptest! {
 }
 
 #[test]
-fn a_count_is_never_believed_beyond_the_bytes_there_are() {
+fn forged_counts_indexes_and_lengths_are_rejected() {
     let mut bytes = vec![2; 25];
     bytes.extend([1, 0xFF, 0xFF, 0, 0, 0, 0]);
     assert!(Reader::new(&bytes).last::<Entry>().is_err());
@@ -90,9 +90,9 @@ fn released_bytes_keep_their_meaning() {
         let read = match kind {
             "entry" => unsealed::<Entry>(bytes).map(|it| (sealed(&it), format!("{it:?}"))),
             "identity" => Identity::decode(bytes).map(|it| (it.encode(), format!("{it:?}"))),
-            "contents" => snapshot::decode_contents(bytes.into()).map(|(catalog, recent)| {
-                let again = snapshot::encode_contents(&catalog, &recent);
-                (again.to_vec(), format!("{recent:?}"))
+            "contents" => snapshot::decode_contents(bytes.into()).map(|(catalog, dedup)| {
+                let again = snapshot::encode_contents(&catalog, &dedup);
+                (again.to_vec(), format!("{dedup:?}"))
             }),
             _ => {
                 snapshot::decode(bytes).map(|it| (snapshot::encode(&it), format!("{:?}", it.meta)))

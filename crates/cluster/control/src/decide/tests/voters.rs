@@ -5,7 +5,7 @@ use expect_test::expect;
 use super::*;
 
 #[test]
-fn who_follows_and_who_votes() {
+fn voters_grow_only_with_eligible_nodes() {
     // Steady state: five of nine nodes vote, and the highest voter leads.
     check(Scene::new(9, 5, 5), expect!["-"]);
     // The voter set grows to three and to five, preferring high ids.
@@ -103,7 +103,7 @@ fn the_only_vote_goes_to_the_higher_of_two() {
 }
 
 #[test]
-fn those_who_leave() {
+fn removed_and_draining_nodes_are_replaced() {
     // A new node first becomes a learner.
     check(
         Scene::new(3, 3, 3).with(|f| f.nodes.push(node(NodeId(8)))),
@@ -161,7 +161,7 @@ fn those_who_leave() {
 }
 
 #[test]
-fn a_leader_that_must_go_hands_over_to_one_that_answers() {
+fn a_draining_leader_transfers_leadership_to_a_responsive_voter() {
     let leaves = |facts: &mut Facts| facts.nodes[2].state = NodeState::Draining;
     check(Scene::new(3, 3, 3).with(leaves), expect!["-, transfer 2"]);
     // Gossip still sees node 2.

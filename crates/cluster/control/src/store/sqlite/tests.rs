@@ -5,7 +5,7 @@ fn put(key: Key, value: &[u8]) -> Change {
 }
 
 #[tokio::test]
-async fn what_was_committed_is_there_after_opening_again() {
+async fn commits_survive_reopening() {
     let directory = tempfile::tempdir().unwrap();
     let path = SqliteStore::path_in(directory.path());
     let batches = [

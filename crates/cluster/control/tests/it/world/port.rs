@@ -16,7 +16,7 @@ const LATENCY: Duration = Duration::from_millis(2);
 
 /// The simulation state shared by all nodes.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct WorldState {
     origin: tokio::time::Instant,
     pub(super) running: Mutex<BTreeMap<u16, Control>>,
     /// The cut links, as `(from, to)`.
@@ -36,7 +36,7 @@ pub(super) struct Shared {
     pub(super) canned: Mutex<Option<(Bytes, Bytes)>>,
 }
 
-impl Shared {
+impl WorldState {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             origin: tokio::time::Instant::now(),
@@ -92,11 +92,11 @@ pub(super) struct Port {
     id: u16,
     /// The calling process's boot id. Calls fail until it is set.
     boot: OnceLock<BootId>,
-    shared: Arc<Shared>,
+    shared: Arc<WorldState>,
 }
 
 impl Port {
-    pub(super) const fn new(id: u16, shared: Arc<Shared>) -> Self {
+    pub(super) const fn new(id: u16, shared: Arc<WorldState>) -> Self {
         let boot = OnceLock::new();
         Self { id, boot, shared }
     }

@@ -71,7 +71,7 @@ fn header() -> impl Strategy<Value = Header<MemberId>> {
 
 proptest! {
     #[test]
-    fn what_is_written_reads_back(header in header(), claims in prop::collection::vec(claim(), 0..20)) {
+    fn messages_round_trip(header in header(), claims in prop::collection::vec(claim(), 0..20)) {
         let bytes = write(&header, &claims);
         prop_assert_eq!(read(&bytes), Ok(Received::Protocol(header, claims)));
     }
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn every_part_is_missed(header in header(), claims in prop::collection::vec(claim(), 1..5), cut: prop::sample::Index) {
+    fn a_truncated_message_is_rejected(header in header(), claims in prop::collection::vec(claim(), 1..5), cut: prop::sample::Index) {
         let bytes = write(&header, &claims);
         let cut = cut.index(bytes.len());
         // A message may end after its header, with no claims.
@@ -93,7 +93,7 @@ proptest! {
 
     /// A corrupted message that still decodes must encode to the same bytes.
     #[test]
-    fn a_changed_bit_is_refused_or_says_something_else(header in header(), claims in prop::collection::vec(claim(), 0..5), place: prop::sample::Index, bit in 0_u8..8) {
+    fn a_flipped_bit_is_rejected_or_round_trips(header in header(), claims in prop::collection::vec(claim(), 0..5), place: prop::sample::Index, bit in 0_u8..8) {
         let mut bytes = write(&header, &claims);
         let place = place.index(bytes.len());
         bytes[place] ^= 1 << bit;
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn anything_may_arrive(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_are_handled(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let _ = read(&bytes);
     }
 

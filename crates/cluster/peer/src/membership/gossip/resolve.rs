@@ -12,18 +12,18 @@ use super::Request;
 use crate::membership::{Listed, Registered};
 use crate::names;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which names are resolved again, to follow DNS changes.
-const AGAIN: Duration = Duration::from_secs(30);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of concurrent lookups, so that one slow name does not block the rest.
 const LOOK_UPS_AT_ONCE: usize = 16;
 
-type Roster = Vec<Registered>;
+type MemberList = Vec<Registered>;
 
 /// Forwards each member list twice: immediately with cached addresses, and again after resolving its names. A name that
 /// no longer resolves keeps its last address.
 pub(super) async fn run<F>(
-    mut rosters: watch::Receiver<Roster>,
+    mut member_lists: watch::Receiver<MemberList>,
     to: mpsc::Sender<Request>,
     look_up: impl Fn(String) -> F,
 ) where
@@ -31,23 +31,23 @@ pub(super) async fn run<F>(
 {
     let mut found = BTreeMap::new();
     loop {
-        let roster = rosters.borrow_and_update().clone();
-        found.retain(|known, _| roster.iter().any(|node| node.address == *known));
-        if !roster.is_empty() && !pass_on(&roster, &found, &to).await {
+        let member_list = member_lists.borrow_and_update().clone();
+        found.retain(|known, _| member_list.iter().any(|node| node.address == *known));
+        if !member_list.is_empty() && !forward(&member_list, &found, &to).await {
             return;
         }
-        let names = names(&roster);
+        let names = names(&member_list);
         let next = if names.is_empty() {
-            rosters.changed().await
+            member_lists.changed().await
         } else {
             tokio::select! {
                 () = look_up_all(names, &look_up, &mut found) => {
-                    if !pass_on(&roster, &found, &to).await {
+                    if !forward(&member_list, &found, &to).await {
                         return;
                     }
-                    timeout(AGAIN, rosters.changed()).await.unwrap_or(Ok(()))
+                    timeout(REFRESH_INTERVAL, member_lists.changed()).await.unwrap_or(Ok(()))
                 }
-                next = rosters.changed() => next,
+                next = member_lists.changed() => next,
             }
         };
         if next.is_err() {
@@ -58,15 +58,15 @@ pub(super) async fn run<F>(
 
 /// Resolves a name with the system resolver. Returns `None` on failure or timeout.
 pub(super) async fn look_up(host: String) -> Option<SocketAddr> {
-    let found = timeout(PATIENCE, names::look_up(&host)).await;
+    let found = timeout(LOOKUP_TIMEOUT, names::look_up(&host)).await;
     let mut addresses = found.ok()?.ok()?;
     // Prefer IPv4: a name often has an IPv6 address that nothing listens on.
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.first().copied()
 }
 
-async fn pass_on(
-    roster: &Roster,
+async fn forward(
+    member_list: &MemberList,
     found: &BTreeMap<String, SocketAddr>,
     to: &mpsc::Sender<Request>,
 ) -> bool {
@@ -79,12 +79,12 @@ async fn pass_on(
             .or_else(|| found.get(&node.address).copied()),
         process: node.process,
     };
-    let roster = roster.iter().map(listed).collect();
-    to.send(Request::Roster(roster)).await.is_ok()
+    let member_list = member_list.iter().map(listed).collect();
+    to.send(Request::MemberList(member_list)).await.is_ok()
 }
 
-fn names(roster: &Roster) -> Vec<String> {
-    let hosts = roster.iter().map(|node| &node.address);
+fn names(member_list: &MemberList) -> Vec<String> {
+    let hosts = member_list.iter().map(|node| &node.address);
     let names = hosts.filter(|host| host.parse::<SocketAddr>().is_err());
     names.cloned().collect()
 }
@@ -113,9 +113,9 @@ mod tests {
 
     use super::*;
 
-    type Asked = mpsc::Receiver<Request>;
+    type Requests = mpsc::Receiver<Request>;
 
-    fn roster(hosts: &[&str]) -> Roster {
+    fn member_list(hosts: &[&str]) -> MemberList {
         let listed = |(id, host): (u16, &&str)| Registered {
             id: NodeId(id),
             address: (*host).to_owned(),
@@ -125,9 +125,9 @@ mod tests {
     }
 
     /// Receives the next member list, and returns the last octet of each address.
-    async fn next(asked: &mut Asked) -> Vec<Option<u8>> {
-        let Some(Request::Roster(listed)) = asked.recv().await else {
-            panic!("no roster")
+    async fn next(asked: &mut Requests) -> Vec<Option<u8>> {
+        let Some(Request::MemberList(listed)) = asked.recv().await else {
+            panic!("no member list")
         };
         let last = |listed: Listed| match listed.address?.ip() {
             std::net::IpAddr::V4(ip) => Some(ip.octets()[3]),
@@ -140,33 +140,39 @@ mod tests {
         match host.as_str() {
             "quick:1" => Some(([10, 0, 0, 9], 1).into()),
             _ => {
-                tokio::time::sleep(PATIENCE).await;
+                tokio::time::sleep(LOOKUP_TIMEOUT).await;
                 None
             }
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_name_holds_up_nobody() {
-        let (rosters, receiver) = watch::channel(roster(&["slow:1", "quick:1", "10.0.0.3:1"]));
+    async fn a_slow_lookup_does_not_block_other_names() {
+        let (member_lists, receiver) =
+            watch::channel(member_list(&["slow:1", "quick:1", "10.0.0.3:1"]));
         let (to, mut asked) = mpsc::channel(8);
         let task = tokio::spawn(run(receiver, to, answer));
         assert_eq!(next(&mut asked).await, [None, None, Some(3)]);
         // A node joins while the slow lookup is pending.
-        tokio::time::sleep(PATIENCE / 2).await;
-        rosters.send_replace(roster(&["slow:1", "quick:1", "10.0.0.3:1", "10.0.0.4:1"]));
+        tokio::time::sleep(LOOKUP_TIMEOUT / 2).await;
+        member_lists.send_replace(member_list(&[
+            "slow:1",
+            "quick:1",
+            "10.0.0.3:1",
+            "10.0.0.4:1",
+        ]));
         let expected = [None, Some(9), Some(3), Some(4)];
         assert_eq!(next(&mut asked).await, expected);
         assert_eq!(next(&mut asked).await, expected, "it was not found");
         assert_eq!(next(&mut asked).await, expected, "it is sought again");
-        drop(rosters);
+        drop(member_lists);
         while asked.recv().await.is_some() {}
         task.await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_name_keeps_the_address_it_had() {
-        let (_rosters, receiver) = watch::channel(roster(&["name:1"]));
+        let (_member_lists, receiver) = watch::channel(member_list(&["name:1"]));
         let (to, mut asked) = mpsc::channel(8);
         let asked_before = std::sync::atomic::AtomicBool::new(false);
         let once = move |_| {

@@ -15,17 +15,17 @@ use tokio::task::JoinSet;
 
 use super::{Clock, Exchange, GossipCounters, GossipOptions, Request};
 use crate::datagram::{NONCE_BYTES, Sealer};
+use crate::log_limiter::LogRateLimiter;
 use crate::membership::{Input, MemberRow, MemberView, Output, Swim};
-use crate::sparing::Sparing;
 
 /// The interval at which round-trip times and counters are republished.
-const FRESHNESS: Duration = Duration::from_secs(1);
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// The limit on concurrent `MemberSync` calls. If UDP is blocked, every message needs one.
 const EXCHANGES_MAX: usize = 32;
-const EXCHANGE_PATIENCE: Duration = Duration::from_secs(5);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The task's outputs and dependencies.
-pub(super) struct Shared {
+pub(super) struct TaskContext {
     pub(super) publish: watch::Sender<Arc<MemberView>>,
     pub(super) counters: Arc<Mutex<GossipCounters>>,
     pub(super) clock: Arc<dyn Clock>,
@@ -39,18 +39,18 @@ enum Event {
     Time,
 }
 
-struct Run {
+struct GossipTask {
     swim: Swim,
     sealer: Sealer,
     socket: UdpSocket,
     /// True if the cluster has no key. Only loopback senders are accepted then.
     is_keyless: bool,
-    shared: Shared,
+    shared: TaskContext,
     counters: GossipCounters,
-    answers: Answers,
+    answers: PendingResponses,
     exchanges: JoinSet<(NodeId, Option<Bytes>)>,
     published_at: Instant,
-    challenges: Sparing,
+    challenges: LogRateLimiter,
     /// Nodes for which the warning about blocked UDP has been logged.
     without_datagrams: BTreeSet<NodeId>,
     ended: bool,
@@ -58,7 +58,7 @@ struct Run {
 
 /// Incoming `MemberSync` calls that await a response, by ticket.
 #[derive(Default)]
-struct Answers {
+struct PendingResponses {
     waiting: Vec<(u64, oneshot::Sender<Option<Bytes>>)>,
     given: u64,
 }
@@ -67,22 +67,22 @@ struct Answers {
 pub(super) async fn run(
     options: GossipOptions,
     socket: UdpSocket,
-    shared: Shared,
+    shared: TaskContext,
     mut requests: mpsc::Receiver<Request>,
 ) {
     let now = shared.clock.now();
     let keys = options.keys.as_ref();
-    let mut run = Run {
+    let mut run = GossipTask {
         swim: Swim::new(now, options.me, options.profile, options.seed),
         sealer: Sealer::new(options.cluster, options.me.boot, keys),
         socket,
         is_keyless: keys.is_none(),
         shared,
         counters: GossipCounters::default(),
-        answers: Answers::default(),
+        answers: PendingResponses::default(),
         exchanges: JoinSet::new(),
         published_at: now,
-        challenges: Sparing::default(),
+        challenges: LogRateLimiter::default(),
         without_datagrams: BTreeSet::new(),
         ended: false,
     };
@@ -95,14 +95,14 @@ pub(super) async fn run(
     }
 }
 
-impl Run {
+impl GossipTask {
     /// Waits for the next event. Datagrams take priority over timers, so that an ack that arrived in time is read
     /// before its probe times out. They yield to all other events, because anyone can flood the port.
     async fn next(&mut self, buffer: &mut [u8], requests: &mut mpsc::Receiver<Request>) -> Event {
         let wait = self
             .swim
             .deadline()
-            .map_or(FRESHNESS, |at| at.since(self.shared.clock.now()));
+            .map_or(PUBLISH_INTERVAL, |at| at.since(self.shared.clock.now()));
         tokio::select! {
             biased;
             request = requests.recv() => Event::Request(request),
@@ -144,7 +144,7 @@ impl Run {
 
     fn on_request(&mut self, request: Request) {
         match request {
-            Request::Roster(roster) => self.input(Input::Roster(roster)),
+            Request::MemberList(member_list) => self.input(Input::MemberList(member_list)),
             Request::Asked(body, answer) => {
                 let ticket = self.answers.expect(answer);
                 self.input(Input::Asked { ticket, body });
@@ -176,7 +176,7 @@ impl Run {
                 Output::Answer { ticket, body } => self.answers.give(ticket, body),
                 Output::Changed => changed = true,
                 Output::Challenged { by } => {
-                    if let Some(kept_back) = self.challenges.line() {
+                    if let Some(kept_back) = self.challenges.permit() {
                         tracing::warn!(incarnation = %by.incarnation, address = %by.address, kept_back,
                             "gossip says that another process was registered as this node; asking the others");
                     }
@@ -204,14 +204,14 @@ impl Run {
         }
         let call = self.shared.exchange.exchange(with, body);
         self.exchanges.spawn(async move {
-            let answer = tokio::time::timeout(EXCHANGE_PATIENCE, call).await;
+            let answer = tokio::time::timeout(EXCHANGE_TIMEOUT, call).await;
             (with, answer.ok().flatten())
         });
     }
 
     /// Publishes the view, but wakes subscribers only if `changed` is set.
     fn publish(&mut self, now: Instant, changed: bool) {
-        if !changed && now.since(self.published_at) < FRESHNESS {
+        if !changed && now.since(self.published_at) < PUBLISH_INTERVAL {
             return;
         }
         self.published_at = now;
@@ -227,7 +227,7 @@ impl Run {
     }
 }
 
-impl Run {
+impl GossipTask {
     /// Logs when UDP to a node stops or resumes working. Firewalls and port mappings often allow only TCP.
     fn note_datagrams(&mut self, row: &MemberRow) {
         let (node, address) = (row.id, row.address.map(tracing::field::display));
@@ -242,7 +242,7 @@ impl Run {
     }
 }
 
-impl Answers {
+impl PendingResponses {
     fn expect(&mut self, answer: oneshot::Sender<Option<Bytes>>) -> u64 {
         self.waiting.retain(|(_, waiting)| !waiting.is_closed());
         self.given += 1;

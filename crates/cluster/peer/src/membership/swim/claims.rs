@@ -8,15 +8,15 @@ use foca::{Member, Message, State};
 use model::{Instant, NodeId};
 
 use super::Swim;
-use super::timers::Due;
+use super::timers::TimerKind;
 use crate::membership::MemberId;
 
 /// The counter value that marks a *down* claim as a voluntary leave.
-const SAID_BY_ITSELF: u16 = u16::MAX;
+const LEFT_VOLUNTARILY: u16 = u16::MAX;
 
 /// A pending suspicion of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Case {
+pub(super) struct Suspicion {
     pub(super) id: MemberId,
     /// The member's counter when it became suspected. A higher counter refutes the suspicion.
     pub(super) counter: u16,
@@ -26,7 +26,7 @@ pub(super) struct Case {
 impl Swim {
     /// Returns the claims to pass to the engine, dropping or downgrading the rest. `from` is the sender, or `None` in a
     /// full state exchange.
-    pub(super) fn sift(
+    pub(super) fn filter_claims(
         &mut self,
         now: Instant,
         from: Option<&MemberId>,
@@ -34,11 +34,11 @@ impl Swim {
     ) -> Vec<Member<MemberId>> {
         claims
             .into_iter()
-            .filter_map(|claim| self.sift_one(now, from, claim))
+            .filter_map(|claim| self.filter_claim(now, from, claim))
             .collect()
     }
 
-    fn sift_one(
+    fn filter_claim(
         &mut self,
         now: Instant,
         from: Option<&MemberId>,
@@ -46,10 +46,10 @@ impl Swim {
     ) -> Option<Member<MemberId>> {
         let id = *claim.id();
         if id.node == self.me.node {
-            return self.sift_own(now, from.is_some(), claim);
+            return self.filter_own_claim(now, from.is_some(), claim);
         }
-        if !self.roster.contains_key(&id.node) {
-            self.counters.strangers += 1;
+        if !self.member_list.contains_key(&id.node) {
+            self.counters.unlisted += 1;
             return None;
         }
         if !self.is_registered(&id) || self.rows.get(&id.node).is_some_and(|row| row.id > id) {
@@ -58,15 +58,15 @@ impl Swim {
         if claim.state() != State::Down {
             return Some(claim);
         }
-        if from == Some(&id) || claim.incarnation() == SAID_BY_ITSELF {
-            return Some(Member::new(id, SAID_BY_ITSELF, State::Down));
+        if from == Some(&id) || claim.incarnation() == LEFT_VOLUNTARILY {
+            return Some(Member::new(id, LEFT_VOLUNTARILY, State::Down));
         }
-        self.sift_down(now, claim)
+        self.filter_down_claim(now, claim)
     }
 
     /// Filters a claim about this node. A *down* claim makes this process rejoin only if it came in a SWIM message,
     /// because a working state exchange does not show that probes get through.
-    fn sift_own(
+    fn filter_own_claim(
         &mut self,
         now: Instant,
         in_datagram: bool,
@@ -81,18 +81,22 @@ impl Swim {
             return None;
         }
         if claim.state() == State::Suspect && claim.incarnation() >= self.my_counter {
-            self.doubt.was_suspected();
+            self.health.was_suspected();
         }
         Some(claim)
     }
 
-    fn sift_down(&mut self, now: Instant, claim: Member<MemberId>) -> Option<Member<MemberId>> {
+    fn filter_down_claim(
+        &mut self,
+        now: Instant,
+        claim: Member<MemberId>,
+    ) -> Option<Member<MemberId>> {
         let (id, counter) = (*claim.id(), claim.incarnation());
         let row = self.rows.get(&id.node).filter(|row| row.id == id);
         match row.map(|row| (row.state, row.counter)) {
             Some((State::Down, _)) => return Some(claim),
             Some((_, known)) if known > counter => {
-                self.counters.doubted += 1;
+                self.counters.down_claims_deferred += 1;
                 return None;
             }
             Some((State::Suspect, _)) => {
@@ -103,61 +107,67 @@ impl Swim {
             }
             _ => {}
         }
-        self.counters.doubted += 1;
-        self.open_case(now, id, counter);
+        self.counters.down_claims_deferred += 1;
+        self.start_suspicion(now, id, counter);
         Some(Member::new(id, counter, State::Suspect))
     }
 
     /// Starts the suspicion timer and notifies the member.
-    fn open_case(&mut self, now: Instant, id: MemberId, counter: u16) {
-        let case = Case {
+    fn start_suspicion(&mut self, now: Instant, id: MemberId, counter: u16) {
+        let suspicion = Suspicion {
             id,
             counter,
             since: now,
         };
         let until = now.after(self.profile.suspicion);
-        self.timers.add(until, Due::Judge(case));
-        self.warn(id, counter);
+        self.timers
+            .add(until, TimerKind::SuspicionTimeout(suspicion));
+        self.notify_suspect(id, counter);
     }
 
     /// Notifies a member that it is suspected, so that it can refute.
-    pub(super) fn warn(&mut self, id: MemberId, counter: u16) {
+    pub(super) fn notify_suspect(&mut self, id: MemberId, counter: u16) {
         let claim = Member::new(id, counter, State::Suspect);
-        self.tell(id, Message::Gossip, &[claim]);
+        self.send_message(id, Message::Gossip, &[claim]);
     }
 
     /// Declares a member down unless it has refuted the suspicion. The timeout counts from when the suspicion was
     /// gossiped, and grows with poor local health.
-    pub(super) fn judge(&mut self, now: Instant, case: Case) {
-        let Some(row) = self.rows.get(&case.id.node) else {
+    pub(super) fn on_suspicion_timeout(&mut self, now: Instant, suspicion: Suspicion) {
+        let Some(row) = self.rows.get(&suspicion.id.node) else {
             return;
         };
-        let is_open =
-            row.id == case.id && row.state == State::Suspect && row.counter == case.counter;
+        let is_open = row.id == suspicion.id
+            && row.state == State::Suspect
+            && row.counter == suspicion.counter;
         if !is_open {
             return;
         }
-        let since = row.told.unwrap_or(case.since).max(case.since);
-        let until = since.after(self.doubt.stretch(self.profile.suspicion));
+        let since = row
+            .gossiped_at
+            .unwrap_or(suspicion.since)
+            .max(suspicion.since);
+        let until = since.after(self.health.stretch(self.profile.suspicion));
         if now < until {
-            self.timers.add(until, Due::Judge(case));
+            self.timers
+                .add(until, TimerKind::SuspicionTimeout(suspicion));
         } else {
-            self.declare_down(now, case, self.doubt.has_heard_since(case.since));
+            self.declare_down(now, suspicion, self.health.has_heard_since(suspicion.since));
         }
     }
 
     /// Marks the member down. Gossips that only if `hears` is set, meaning that this node still receives messages.
-    fn declare_down(&mut self, now: Instant, case: Case, hears: bool) {
-        let verdict = Member::new(case.id, case.counter, State::Down);
+    fn declare_down(&mut self, now: Instant, suspicion: Suspicion, hears: bool) {
+        let verdict = Member::new(suspicion.id, suspicion.counter, State::Down);
         self.drive(now, |engine, effects| {
             engine.apply_many(std::iter::once(verdict), hears, effects)
         });
         if hears {
-            self.tell(case.id, Message::TurnUndead, &[]);
+            self.send_message(suspicion.id, Message::TurnUndead, &[]);
         } else {
-            self.doubt.concluded_alone();
+            self.health.declared_down_alone();
         }
-        self.refresh(now, &[case.id.node]);
+        self.refresh(now, &[suspicion.id.node]);
     }
 
     /// Drops a node that has left the member list.

@@ -6,7 +6,7 @@ pub struct SwimCounters {
     /// Messages dropped because they could not be decoded.
     pub malformed: u64,
     /// Messages and claims dropped because their node is not in the member list.
-    pub strangers: u64,
+    pub unlisted: u64,
     /// Messages dropped because they came from another process of this node, or from a replaced process.
     pub superseded: u64,
     /// Messages and claims dropped because the local catalog does not have their boot.
@@ -18,7 +18,7 @@ pub struct SwimCounters {
     /// Responses to unknown members that were shortened or dropped to prevent amplification.
     pub cut: u64,
     /// *Down* claims that were ignored or downgraded to suspicions.
-    pub doubted: u64,
+    pub down_claims_deferred: u64,
     /// Stalls of this process, detected by late timers.
     pub late: u64,
     /// Suspicions that were not gossiped because this node was receiving nothing.

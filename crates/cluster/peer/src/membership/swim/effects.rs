@@ -5,8 +5,8 @@ use model::Instant;
 use std::time::Duration;
 
 use super::Swim;
-use super::claims::Case;
-use super::timers::Due;
+use super::claims::Suspicion;
+use super::timers::TimerKind;
 use crate::datagram::MESSAGE_BYTES_MAX;
 use crate::membership::MemberId;
 use crate::membership::codec::{self, Received};
@@ -32,8 +32,8 @@ impl Runtime<MemberId> for Effects {
 }
 
 impl Swim {
-    /// Executes the collected effects. Suspicion timers are redirected to [`Swim::judge`].
-    pub(super) fn absorb(&mut self, now: Instant) {
+    /// Executes the collected effects. Suspicion timers are redirected to [`Swim::on_suspicion_timeout`].
+    pub(super) fn apply_effects(&mut self, now: Instant) {
         if *self.engine.identity() != self.me {
             self.me = *self.engine.identity();
             self.my_counter = 0;
@@ -47,12 +47,12 @@ impl Swim {
                     member_id,
                     incarnation,
                     ..
-                } => Due::Judge(Case {
+                } => TimerKind::SuspicionTimeout(Suspicion {
                     id: member_id,
                     counter: incarnation,
                     since: now,
                 }),
-                other => Due::Engine(other),
+                other => TimerKind::Engine(other),
             };
             self.timers.add(now.after(after), due);
         }
@@ -66,25 +66,25 @@ impl Swim {
         let Ok(Received::Protocol(header, _)) = codec::read(&message) else {
             return;
         };
-        if !self.roster.contains_key(&to.node) {
+        if !self.member_list.contains_key(&to.node) {
             return;
         }
         self.my_counter = header.src_incarnation;
         match header.message {
-            Message::Ping(number) => self.doubt.asked(now, to, number),
+            Message::Ping(number) => self.health.asked(now, to, number),
             Message::Announce => {
                 message.resize(MESSAGE_BYTES_MAX, 0);
-                self.greet_again(to.node, &message);
+                self.repeat_announce_by_call(to.node, &message);
             }
             _ => {}
         }
         if let Some(message) = self.within_limit(&header, message) {
-            self.put_out(&to, message);
+            self.transmit(&to, message);
         }
     }
 
     /// Sends a SWIM message without going through the engine.
-    pub(super) fn tell(
+    pub(super) fn send_message(
         &mut self,
         to: MemberId,
         message: Message<MemberId>,
@@ -96,7 +96,7 @@ impl Swim {
             dst: to,
             message,
         };
-        self.put_out(&to, codec::write(&header, claims));
+        self.transmit(&to, codec::write(&header, claims));
     }
 
     /// Prevents amplification attacks: a response to an unknown sender may not be longer than the request. Strips the

@@ -22,31 +22,31 @@ use foca::{Member, State};
 use model::limits::MEMBERS_PER_EXCHANGE_MAX;
 use model::{Instant, NodeId, mix};
 
-use super::timers::Due;
+use super::timers::TimerKind;
 use super::{Output, Swim};
 use crate::membership::MemberId;
 use crate::protocol::{Reader, Writer};
 
-const ASK: u8 = 1;
-const TELL: u8 = 2;
+const COMPARE: u8 = 1;
+const PUSH: u8 = 2;
 const SAME: u8 = 3;
-const KNOWN: u8 = 4;
+const FULL_STATE: u8 = 4;
 const MESSAGE: u8 = 5;
 const MESSAGES: u8 = 6;
 /// Divides the interval after the first exchange. The divisor halves with each further exchange.
-const HURRY: u32 = 16;
+const INITIAL_SPEEDUP: u32 = 16;
 /// The size of the shortest claim: a member with an IPv4 address, its counter and its state.
 const CLAIM_BYTES_MIN: usize = 37 + 2 + 1;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Body {
-    Ask {
+    Compare {
         from: NodeId,
         fingerprint: u64,
     },
-    Tell(Vec<Member<MemberId>>),
+    Push(Vec<Member<MemberId>>),
     Same,
-    Known(Vec<Member<MemberId>>),
+    FullState(Vec<Member<MemberId>>),
     /// A SWIM message sent over TCP.
     Message(Bytes),
     /// The replies to a [`Self::Message`].
@@ -58,22 +58,25 @@ impl Swim {
     /// node keeps calling although it ignores the responses, because a removed node learns of its removal only from a
     /// refused call.
     pub(super) fn begin_exchange(&mut self, now: Instant) {
-        self.ask_somebody();
+        self.exchange_with_random_node();
         // The first intervals are short and double each time, so that a new node converges quickly.
         let (least, most) = self.profile.exchange_period;
         let wait = self.random.between(least, most)
-            / HURRY.checked_shr(self.exchanges).unwrap_or(0).max(1);
+            / INITIAL_SPEEDUP
+                .checked_shr(self.exchanges)
+                .unwrap_or(0)
+                .max(1);
         self.exchanges = self.exchanges.saturating_add(1);
-        self.timers.add(now.after(wait), Due::Exchange);
+        self.timers.add(now.after(wait), TimerKind::Exchange);
     }
 
     /// Sends this node's fingerprint to a random listed node.
-    pub(super) fn ask_somebody(&mut self) {
-        let place = self.random.index(self.roster.len());
-        let with = self.roster.keys().nth(place).copied();
+    pub(super) fn exchange_with_random_node(&mut self) {
+        let place = self.random.index(self.member_list.len());
+        let with = self.member_list.keys().nth(place).copied();
         if let Some(with) = with {
-            let ours = self.everything();
-            let body = write(&Body::Ask {
+            let ours = self.full_state();
+            let body = write(&Body::Compare {
                 from: self.me.node,
                 fingerprint: fingerprint(&ours, [self.me.node, with]),
             });
@@ -84,31 +87,31 @@ impl Swim {
     /// Restarts the fast initial exchange schedule after a rejoin.
     pub(super) fn hurry_exchanges(&mut self, now: Instant) {
         self.exchanges = 0;
-        self.timers.remove(&Due::Exchange);
+        self.timers.remove(&TimerKind::Exchange);
         let wait = self
             .random
             .between(Duration::ZERO, self.profile.seek_period);
-        self.timers.add(now.after(wait), Due::Exchange);
+        self.timers.add(now.after(wait), TimerKind::Exchange);
     }
 
-    pub(super) fn on_asked(&mut self, now: Instant, ticket: u64, body: &[u8]) {
+    pub(super) fn on_sync_request(&mut self, now: Instant, ticket: u64, body: &[u8]) {
         let answer = match read(body) {
             // State built in isolation is about to be discarded, so neither send it nor merge into it.
-            Some(Body::Ask { .. } | Body::Tell(_)) if self.doubt.must_start_over() => {
+            Some(Body::Compare { .. } | Body::Push(_)) if self.health.must_rejoin() => {
                 Some(Body::Same)
             }
-            Some(Body::Ask {
+            Some(Body::Compare {
                 from,
                 fingerprint: theirs,
             }) => {
-                let ours = self.everything();
+                let ours = self.full_state();
                 if fingerprint(&ours, [self.me.node, from]) == theirs {
                     Some(Body::Same)
                 } else {
-                    Some(Body::Known(ours))
+                    Some(Body::FullState(ours))
                 }
             }
-            Some(Body::Tell(claims)) => {
+            Some(Body::Push(claims)) => {
                 self.merge(now, claims);
                 Some(Body::Same)
             }
@@ -125,14 +128,14 @@ impl Swim {
     pub(super) fn on_exchanged(&mut self, now: Instant, with: NodeId, answer: Option<Bytes>) {
         match answer.as_deref().map(read) {
             None | Some(Some(Body::Same)) => {}
-            Some(Some(Body::Known(_))) if self.doubt.must_start_over() => {}
-            Some(Some(Body::Known(theirs))) => {
+            Some(Some(Body::FullState(_))) if self.health.must_rejoin() => {}
+            Some(Some(Body::FullState(theirs))) => {
                 let both = [self.me.node, with];
                 let before = fingerprint(&theirs, both);
                 self.merge(now, theirs);
-                let ours = self.everything();
+                let ours = self.full_state();
                 if fingerprint(&ours, both) != before {
-                    let body = write(&Body::Tell(ours));
+                    let body = write(&Body::Push(ours));
                     self.outputs.push_back(Output::Exchange { with, body });
                 }
             }
@@ -146,7 +149,7 @@ impl Swim {
     }
 
     fn merge(&mut self, now: Instant, claims: Vec<Member<MemberId>>) {
-        let claims = self.sift(now, None, claims);
+        let claims = self.filter_claims(now, None, claims);
         let touched: Vec<NodeId> = claims.iter().map(|claim| claim.id().node).collect();
         self.drive(now, |engine, effects| {
             engine.apply_many(claims.into_iter(), true, effects)
@@ -155,10 +158,10 @@ impl Swim {
     }
 
     /// Returns this node's claims about all other listed nodes.
-    fn everything(&self) -> Vec<Member<MemberId>> {
+    fn full_state(&self) -> Vec<Member<MemberId>> {
         self.engine
             .iter_membership_state()
-            .filter(|member| self.roster.contains_key(&member.id().node))
+            .filter(|member| self.member_list.contains_key(&member.id().node))
             .cloned()
             .collect()
     }
@@ -185,10 +188,10 @@ fn fingerprint(claims: &[Member<MemberId>], except: [NodeId; 2]) -> u64 {
 pub(super) fn write(body: &Body) -> Bytes {
     let mut to = Writer::default();
     match body {
-        Body::Ask { from, fingerprint } => to.u8(ASK).put(from).put(fingerprint),
-        Body::Tell(claims) => to.u8(TELL).put(claims),
+        Body::Compare { from, fingerprint } => to.u8(COMPARE).put(from).put(fingerprint),
+        Body::Push(claims) => to.u8(PUSH).put(claims),
         Body::Same => to.u8(SAME),
-        Body::Known(claims) => to.u8(KNOWN).put(claims),
+        Body::FullState(claims) => to.u8(FULL_STATE).put(claims),
         Body::Message(message) => to.u8(MESSAGE).raw(message),
         Body::Messages(messages) => messages.iter().fold(to.u8(MESSAGES), |to, message| {
             let length = u16::try_from(message.len()).unwrap_or(u16::MAX);
@@ -201,13 +204,13 @@ pub(super) fn write(body: &Body) -> Bytes {
 fn read(bytes: &[u8]) -> Option<Body> {
     let mut from = Reader::new(bytes);
     let body = match from.u8().ok()? {
-        ASK => Body::Ask {
+        COMPARE => Body::Compare {
             from: from.get().ok()?,
             fingerprint: from.get().ok()?,
         },
-        TELL => Body::Tell(read_claims(&mut from)?),
+        PUSH => Body::Push(read_claims(&mut from)?),
         SAME => Body::Same,
-        KNOWN => Body::Known(read_claims(&mut from)?),
+        FULL_STATE => Body::FullState(read_claims(&mut from)?),
         MESSAGE => Body::Message(from.rest()),
         MESSAGES => Body::Messages(read_messages(&mut from)?),
         _ => return None,
@@ -260,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_knows_no_order_and_leaves_two_out() {
+    fn a_fingerprint_ignores_order_and_both_participants() {
         let of = |seeds: &[(u16, u8)]| fingerprint(&claims(seeds), [NodeId(8), NodeId(9)]);
         let here = of(&[(1, 0), (2, 1), (3, 2)]);
         assert_eq!(here, of(&[(3, 2), (1, 0), (2, 1)]));
@@ -276,8 +279,8 @@ mod tests {
     }
 
     #[test]
-    fn a_count_alone_takes_no_memory() {
-        let mut lie = vec![TELL];
+    fn a_forged_count_allocates_nothing() {
+        let mut lie = vec![PUSH];
         lie.put_u32(u32::MAX);
         assert_eq!(read(&lie), None);
         lie.truncate(1);
@@ -289,7 +292,7 @@ mod tests {
     proptest! {
         #[test]
         fn bodies_read_back(seeds in prop::collection::vec(any::<(u16, u8)>(), 0..30), fingerprint: u64, cut: prop::sample::Index) {
-            let bodies = [Body::Ask { from: NodeId(7), fingerprint }, Body::Same, Body::Tell(claims(&seeds)), Body::Known(claims(&seeds))];
+            let bodies = [Body::Compare { from: NodeId(7), fingerprint }, Body::Same, Body::Push(claims(&seeds)), Body::FullState(claims(&seeds))];
             for body in bodies {
                 let bytes = write(&body);
                 prop_assert_eq!(read(&bytes[..cut.index(bytes.len())]), None);
@@ -298,8 +301,8 @@ mod tests {
         }
 
         #[test]
-        fn a_changed_bit_is_refused_or_says_something_else(seeds in prop::collection::vec(any::<(u16, u8)>(), 0..30), place: prop::sample::Index, bit in 0_u8..8) {
-            for body in [Body::Ask { from: NodeId(7), fingerprint: 7 }, Body::Tell(claims(&seeds)), Body::Known(claims(&seeds))] {
+        fn a_flipped_bit_is_rejected_or_round_trips(seeds in prop::collection::vec(any::<(u16, u8)>(), 0..30), place: prop::sample::Index, bit in 0_u8..8) {
+            for body in [Body::Compare { from: NodeId(7), fingerprint: 7 }, Body::Push(claims(&seeds)), Body::FullState(claims(&seeds))] {
                 let mut bytes = write(&body).to_vec();
                 let place = place.index(bytes.len());
                 bytes[place] ^= 1 << bit;
@@ -310,7 +313,7 @@ mod tests {
         }
 
         #[test]
-        fn anything_may_arrive(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_are_handled(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = read(&bytes);
         }
     }

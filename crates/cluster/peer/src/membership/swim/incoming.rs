@@ -3,8 +3,8 @@
 use foca::{Header, Member, Message, State};
 use model::Instant;
 
-use super::timers::Due;
-use super::{Known, Listed, Swim};
+use super::timers::TimerKind;
+use super::{Listed, ListedNode, Swim};
 use crate::datagram::MESSAGE_BYTES_MAX;
 use crate::membership::MemberId;
 use crate::membership::codec::{self, Received};
@@ -29,10 +29,10 @@ impl Swim {
     ) {
         let from = header.src;
         if from.node == self.me.node {
-            return self.on_namesake(now, &from);
+            return self.on_own_node_id(now, &from);
         }
-        if !self.roster.contains_key(&from.node) {
-            self.counters.strangers += 1;
+        if !self.member_list.contains_key(&from.node) {
+            self.counters.unlisted += 1;
             return;
         }
         if !self.is_registered(&from) {
@@ -40,21 +40,21 @@ impl Swim {
         }
         if let Some(by) = self.successor(&from) {
             self.counters.superseded += 1;
-            self.put_out(&from, codec::write_superseded(&from, &by));
+            self.transmit(&from, codec::write_superseded(&from, &by));
             return;
         }
         self.hear(now, &header);
-        if self.doubt.must_start_over() {
-            self.start_over(now, from);
+        if self.health.must_rejoin() {
+            self.rejoin(now, from);
         } else {
-            self.speak_up(now);
+            self.gossip_withheld_suspicions(now);
         }
         if !self.readdress(&mut header) {
             return;
         }
         let is_known = self.is_active(&from);
         self.answer_limit = (!is_known).then_some((from.node, length));
-        let claims = self.sift(now, Some(&from), claims);
+        let claims = self.filter_claims(now, Some(&from), claims);
         let mut touched: Vec<_> = claims.iter().map(|claim| claim.id().node).collect();
         touched.push(from.node);
         let mut message = codec::write(&header, &claims);
@@ -78,7 +78,7 @@ impl Swim {
             .filter(|row| row.state == State::Suspect)
             .map(|row| row.counter)
         {
-            self.warn(*heard, counter);
+            self.notify_suspect(*heard, counter);
         }
     }
 
@@ -98,28 +98,31 @@ impl Swim {
     fn hear(&mut self, now: Instant, header: &Header<MemberId>) {
         let from = header.src;
         self.on_link(now, from.node, false);
-        self.note_way(header);
+        self.record_transport(header);
         let round_trip = match &header.message {
-            Message::Ack(number) => self.doubt.answered(now, &from, *number),
+            Message::Ack(number) => self.health.answered(now, &from, *number),
             Message::ForwardedAck {
                 origin,
                 probe_number,
             } => {
-                self.doubt.answered(now, origin, *probe_number);
+                self.health.answered(now, origin, *probe_number);
                 None
             }
             _ => None,
         };
-        self.doubt.heard(now);
+        self.health.heard(now);
         if let (Some(row), Some(_)) = (self.rows.get_mut(&from.node), round_trip) {
             row.round_trip = round_trip;
         }
     }
 
-    pub(super) fn on_roster(&mut self, now: Instant, roster: Vec<Listed>) {
-        let before = std::mem::take(&mut self.roster);
+    pub(super) fn on_member_list(&mut self, now: Instant, member_list: Vec<Listed>) {
+        let before = std::mem::take(&mut self.member_list);
         let mut awaited = Vec::new();
-        for listed in roster.iter().filter(|listed| listed.id != self.me.node) {
+        for listed in member_list
+            .iter()
+            .filter(|listed| listed.id != self.me.node)
+        {
             let known = before.get(&listed.id);
             self.changed |= known.is_none();
             let is_awaited = known.is_some_and(|known| known.is_awaited);
@@ -127,32 +130,32 @@ impl Swim {
             if let Some(address) = listed.address.filter(|_| is_awaited && has_come) {
                 awaited.push(MemberId::unknown(listed.id, address));
             }
-            self.roster.insert(
+            self.member_list.insert(
                 listed.id,
-                Known {
+                ListedNode {
                     address: listed.address,
                     process: listed.process,
                     is_awaited: is_awaited && !has_come,
                     listed_at: known.map_or(now, |known| known.listed_at),
                     link_suspected: known.is_some_and(|known| known.link_suspected),
-                    ways: known.map(|known| known.ways).unwrap_or_default(),
+                    transport: known.map(|known| known.transport).unwrap_or_default(),
                 },
             );
         }
         for gone in before.keys() {
-            if !self.roster.contains_key(gone) {
+            if !self.member_list.contains_key(gone) {
                 self.forget(now, *gone);
             }
         }
-        let config = self.profile.config(self.roster.len() + 1);
+        let config = self.profile.config(self.member_list.len() + 1);
         self.drive(now, |engine, _| engine.set_config(config));
         // Contact the processes whose messages were ignored before the catalog registered them.
         for member in awaited {
             self.announce(now, member);
         }
         if self.engine.num_members() == 0 {
-            self.timers.remove(&Due::Seek);
-            self.timers.add(now, Due::Seek);
+            self.timers.remove(&TimerKind::Seek);
+            self.timers.add(now, TimerKind::Seek);
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Row {
     /// The time of the last state change.
     pub(super) since: Instant,
     /// The time at which the current suspicion was gossiped; `None` while it is withheld.
-    pub(super) told: Option<Instant>,
+    pub(super) gossiped_at: Option<Instant>,
     pub(super) round_trip: Option<Duration>,
 }
 
@@ -28,7 +28,7 @@ impl Swim {
     /// Returns the UDP address of a process. Prefers the locally resolved registered address, because a host may
     /// resolve its own name to a loopback address such as 127.0.1.1.
     pub(super) fn address_of(&self, id: &MemberId) -> SocketAddr {
-        let known = self.roster.get(&id.node);
+        let known = self.member_list.get(&id.node);
         let registered = known.filter(|known| {
             id.process() == known.process || id.process() == MemberId::UNKNOWN_PROCESS
         });
@@ -49,7 +49,7 @@ impl Swim {
         }
         for member in self.engine.iter_membership_state() {
             let id = *member.id();
-            if !nodes.contains(&id.node) || !self.roster.contains_key(&id.node) {
+            if !nodes.contains(&id.node) || !self.member_list.contains_key(&id.node) {
                 continue;
             }
             let before = self.rows.get(&id.node).copied();
@@ -61,7 +61,9 @@ impl Swim {
                 state: member.state(),
                 counter: member.incarnation(),
                 since: before.filter(|_| is_same).map_or(now, |row| row.since),
-                told: before.filter(|_| is_same).map_or(Some(now), |row| row.told),
+                gossiped_at: before
+                    .filter(|_| is_same)
+                    .map_or(Some(now), |row| row.gossiped_at),
                 round_trip: before.and_then(|row| row.round_trip),
             };
             self.rows.insert(id.node, row);
@@ -79,7 +81,11 @@ impl Swim {
             is_link_suspected: false,
             are_datagrams_lost: false,
         };
-        let mut table: Vec<MemberRow> = self.roster.keys().map(|node| self.row(*node)).collect();
+        let mut table: Vec<MemberRow> = self
+            .member_list
+            .keys()
+            .map(|node| self.row(*node))
+            .collect();
         table.push(me);
         table.sort_by_key(|row| row.id);
         table
@@ -87,7 +93,7 @@ impl Swim {
 
     fn row(&self, node: NodeId) -> MemberRow {
         let row = self.rows.get(&node);
-        let known = self.roster.get(&node);
+        let known = self.member_list.get(&node);
         MemberRow {
             id: node,
             liveness: row.map_or(Liveness::NeverSeen, |row| match row.state {
@@ -105,7 +111,7 @@ impl Swim {
                 .or_else(|| known.and_then(|known| known.address)),
             round_trip: row.and_then(|row| row.round_trip),
             is_link_suspected: known.is_some_and(|known| known.link_suspected),
-            are_datagrams_lost: known.is_some_and(|known| known.ways.are_datagrams_lost()),
+            are_datagrams_lost: known.is_some_and(|known| known.transport.are_datagrams_lost()),
         }
     }
 }

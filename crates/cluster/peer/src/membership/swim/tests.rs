@@ -28,8 +28,8 @@ fn at(millis: u64) -> Instant {
 /// Creates node 0 of a five-node cluster.
 fn swim() -> Swim {
     let mut swim = Swim::new(at(0), id(0, 5), Profile::LAN, 1);
-    let roster = (0..5).map(|node| listed(id(node, 1)));
-    swim.handle(at(0), Input::Roster(roster.collect()));
+    let member_list = (0..5).map(|node| listed(id(node, 1)));
+    swim.handle(at(0), Input::MemberList(member_list.collect()));
     drain(&mut swim);
     swim
 }
@@ -94,7 +94,7 @@ fn meet(swim: &mut Swim, nodes: &[u16]) {
 }
 
 #[test]
-fn nobody_unknown_gets_a_longer_answer_than_the_question() {
+fn a_response_to_an_unknown_member_is_no_longer_than_the_request() {
     let mut swim = swim();
     meet(&mut swim, &[2, 3, 4]);
     let ping = message(id(1, 1), swim.me(), Message::Ping(1), &[]);
@@ -118,7 +118,7 @@ fn an_announce_is_as_long_as_the_longest_answer() {
         "{answers:?}"
     );
     let mut other = Swim::new(at(0), id(1, 1), Profile::LAN, 1);
-    other.handle(at(0), Input::Roster(vec![listed(id(0, 5))]));
+    other.handle(at(0), Input::MemberList(vec![listed(id(0, 5))]));
     let announce = drain(&mut other)
         .into_iter()
         .find_map(|output| match output {
@@ -137,8 +137,8 @@ fn an_announce_is_as_long_as_the_longest_answer() {
 #[test]
 fn longer_messages_of_earlier_releases_are_read_whole() {
     let mut swim = Swim::new(at(0), id(0, 5), Profile::LAN, 1);
-    let roster = (0..40).map(|node| listed(id(node, 1)));
-    swim.handle(at(0), Input::Roster(roster.collect()));
+    let member_list = (0..40).map(|node| listed(id(node, 1)));
+    swim.handle(at(0), Input::MemberList(member_list.collect()));
     drain(&mut swim);
     let claims: Vec<_> = (2..34).map(|node| Member::alive(id(node, 1))).collect();
     let ping = message(id(1, 1), swim.me(), Message::Ping(1), &claims);
@@ -150,7 +150,7 @@ fn longer_messages_of_earlier_releases_are_read_whole() {
 }
 
 #[test]
-fn strangers_and_garbage_get_no_answer() {
+fn unlisted_nodes_and_garbage_get_no_response() {
     let mut swim = swim();
     let ping = message(id(9, 1), swim.me(), Message::Ping(1), &[]);
     swim.handle(at(1), Input::Message(ping));
@@ -167,7 +167,7 @@ fn strangers_and_garbage_get_no_answer() {
             .all(|output| *output == Output::Changed)
     );
     assert_eq!(
-        (swim.counters().strangers, swim.counters().malformed),
+        (swim.counters().unlisted, swim.counters().malformed),
         (2, 1)
     );
     assert!(swim.rows().iter().all(|row| row.id.0 < 5));
@@ -186,7 +186,7 @@ fn a_claim_of_down_is_first_a_suspicion() {
     let warning = message(me, id(2, 1), Message::Gossip, &[suspected]);
     assert_eq!(told, [warning]);
     assert_eq!(liveness(&swim, 2), Liveness::Suspected);
-    assert_eq!(swim.counters().doubted, 1);
+    assert_eq!(swim.counters().down_claims_deferred, 1);
     // The suspect refutes, which also voids a repeat of the claim.
     let header = Header {
         src: id(2, 1),
@@ -204,7 +204,7 @@ fn a_claim_of_down_is_first_a_suspicion() {
 }
 
 #[test]
-fn a_claim_of_down_is_believed_of_who_had_time_to_object_and_of_oneself() {
+fn a_down_claim_is_accepted_after_a_suspicion_or_a_voluntary_leave() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2, 3]);
     let me = swim.me();
@@ -227,7 +227,7 @@ fn a_claim_of_down_is_believed_of_who_had_time_to_object_and_of_oneself() {
 }
 
 #[test]
-fn an_objection_voids_claims_made_before_it() {
+fn a_refutation_voids_earlier_claims() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2]);
     let me = swim.me();
@@ -244,7 +244,7 @@ fn an_objection_voids_claims_made_before_it() {
 }
 
 #[test]
-fn what_is_meant_for_an_earlier_name_is_heard() {
+fn messages_for_an_earlier_identity_are_accepted() {
     let mut swim = swim();
     meet(&mut swim, &[1]);
     let earlier = swim.me();
@@ -255,12 +255,12 @@ fn what_is_meant_for_an_earlier_name_is_heard() {
     let ping = message(id(1, 1), earlier, Message::Ping(1), &[]);
     assert!(!sent_to(&mut swim, at(3), 1, ping).is_empty());
     swim.handle(at(4), Input::Message(given_up()));
-    assert_eq!(swim.me().renewals, 1, "old news");
+    assert_eq!(swim.me().renewals, 1, "the stale notice is ignored");
 }
 
 /// Anyone who ever had the cluster key can forge this claim.
 #[test]
-fn a_node_said_to_have_been_replaced_goes_on_and_asks_a_member() {
+fn a_node_verifies_a_claim_that_it_was_replaced_and_keeps_running() {
     let ways: [fn(MemberId, MemberId) -> Bytes; 3] = [
         |me, other| message(other, me, Message::Ping(1), &[]),
         |me, other| message(id(1, 1), me, Message::Gossip, &[Member::alive(other)]),
@@ -286,13 +286,17 @@ fn a_node_said_to_have_been_replaced_goes_on_and_asks_a_member() {
             assert!(calls >= challenged);
             assert_eq!(swim.me(), me);
             let ping = message(id(1, 1), me, Message::Ping(1), &[]);
-            assert_eq!(sent_to(&mut swim, at(500), 1, ping).len(), 1, "it goes on");
+            assert_eq!(
+                sent_to(&mut swim, at(500), 1, ping).len(),
+                1,
+                "the node keeps running"
+            );
         }
     }
 }
 
 #[test]
-fn a_later_start_of_another_node_counts_once_the_catalog_has_it() {
+fn a_later_boot_of_another_node_counts_once_the_catalog_has_it() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2]);
     let (me, later) = (swim.me(), id(1, 2));
@@ -313,8 +317,8 @@ fn a_later_start_of_another_node_counts_once_the_catalog_has_it() {
         "heard as before"
     );
     // The process sent messages before it was registered, so this node now contacts it.
-    let roster = vec![listed(later), listed(id(2, 1))];
-    swim.handle(at(4), Input::Roster(roster));
+    let member_list = vec![listed(later), listed(id(2, 1))];
+    swim.handle(at(4), Input::MemberList(member_list));
     let greeted = |output: &Output| matches!(output, Output::Send { to, .. } if *to == NodeId(1));
     assert!(drain(&mut swim).iter().any(greeted));
     for word in words {
@@ -324,11 +328,11 @@ fn a_later_start_of_another_node_counts_once_the_catalog_has_it() {
 }
 
 #[test]
-fn a_superseded_process_is_told_by_whom() {
+fn a_superseded_process_learns_its_successor() {
     let mut swim = swim();
     meet(&mut swim, &[1]);
     let (earlier, later, me) = (id(1, 1), id(1, 2), swim.me());
-    swim.handle(at(2), Input::Roster(vec![listed(later)]));
+    swim.handle(at(2), Input::MemberList(vec![listed(later)]));
     swim.handle(
         at(2),
         Input::Message(message(later, me, Message::Gossip, &[])),
@@ -341,7 +345,7 @@ fn a_superseded_process_is_told_by_whom() {
 }
 
 #[test]
-fn late_timers_take_nobody_down() {
+fn late_timers_mark_no_member_down() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2]);
     // Run until a probe is pending.
@@ -364,7 +368,7 @@ fn late_timers_take_nobody_down() {
 }
 
 #[test]
-fn a_suspicion_kept_to_oneself_is_told_when_somebody_is_heard() {
+fn a_withheld_suspicion_is_gossiped_once_a_message_arrives() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2, 3, 4]);
     let is_suspected = |swim: &Swim, node| liveness(swim, node) == Liveness::Suspected;
@@ -384,7 +388,11 @@ fn a_suspicion_kept_to_oneself_is_told_when_somebody_is_heard() {
     let silent = loop {
         let now = swim.deadline().unwrap();
         swim.handle(now, Input::Tick);
-        assert_eq!(told_of_suspicion(drain(&mut swim)), [], "nobody is heard");
+        assert_eq!(
+            told_of_suspicion(drain(&mut swim)),
+            [],
+            "the node is isolated"
+        );
         if let Some(node) = (1..5).find(|node| is_suspected(&swim, *node)) {
             break node;
         }
@@ -397,6 +405,6 @@ fn a_suspicion_kept_to_oneself_is_told_when_somebody_is_heard() {
     assert_eq!(
         told,
         (1..5).map(NodeId).collect(),
-        "those others, and itself"
+        "three other members and the suspect"
     );
 }

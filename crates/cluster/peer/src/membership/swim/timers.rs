@@ -6,16 +6,16 @@ use std::time::Duration;
 use foca::Timer;
 use model::{Instant, NodeId};
 
-use super::claims::Case;
+use super::claims::Suspicion;
 use crate::membership::MemberId;
 
 /// The action to run when a timer fires.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Due {
+pub(super) enum TimerKind {
     /// A timer that foca requested.
     Engine(Timer<MemberId>),
     /// A suspicion times out.
-    Judge(Case),
+    SuspicionTimeout(Suspicion),
     /// Contact listed nodes that are not known to be alive.
     Seek,
     /// Start a full state exchange.
@@ -27,31 +27,31 @@ pub(super) enum Due {
 /// Pending timers, ordered by deadline and then by insertion.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    due: BTreeMap<(Instant, u64), Due>,
+    due: BTreeMap<(Instant, u64), TimerKind>,
     added: u64,
 }
 
 impl Timers {
-    pub(super) fn add(&mut self, at: Instant, due: Due) {
+    pub(super) fn add(&mut self, at: Instant, due: TimerKind) {
         self.added += 1;
         self.due.insert((at, self.added), due);
     }
 
-    pub(super) fn remove(&mut self, unwanted: &Due) {
+    pub(super) fn remove(&mut self, unwanted: &TimerKind) {
         self.due.retain(|_, due| due != unwanted);
     }
 
     /// Cancels the timers of an engine that was replaced.
     pub(super) fn forget_engine(&mut self) {
         self.due
-            .retain(|_, due| !matches!(due, Due::Engine(_) | Due::Judge(_)));
+            .retain(|_, due| !matches!(due, TimerKind::Engine(_) | TimerKind::SuspicionTimeout(_)));
     }
 
     pub(super) fn next(&self) -> Option<Instant> {
         self.due.keys().next().map(|(at, _)| *at)
     }
 
-    pub(super) fn pop(&mut self, now: Instant) -> Option<Due> {
+    pub(super) fn pop(&mut self, now: Instant) -> Option<TimerKind> {
         let first = self.due.first_entry()?;
         (first.key().0 <= now).then(|| first.remove())
     }

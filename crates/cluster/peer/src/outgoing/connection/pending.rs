@@ -13,7 +13,7 @@ use crate::protocol::Frame;
 
 /// The reason why a call ended without a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Ended {
+pub(super) enum CallFailure {
     /// The peer did not process the request.
     NotTaken(String),
     UnknownService,
@@ -23,7 +23,7 @@ pub(super) enum Ended {
     Lost(String),
 }
 
-type Answer = Result<Bytes, Ended>;
+type Answer = Result<Bytes, CallFailure>;
 
 /// The waiting callers, by call id.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl Pending {
         call: u64,
         ticket: &Arc<Ticket>,
         outbox: &'a Outbox,
-    ) -> Result<Waiting<'a>, CallError> {
+    ) -> Result<PendingCall<'a>, CallError> {
         let mut state = self.0.lock();
         if let Some(reason) = &state.closed {
             return Err(CallError::Lost {
@@ -67,7 +67,7 @@ impl Pending {
         let (sender, receiver) = oneshot::channel();
         state.waiting.insert(call, sender);
         state.calls_so_far += 1;
-        Ok(Waiting {
+        Ok(PendingCall {
             pending: self,
             outbox,
             ticket: Arc::clone(ticket),
@@ -111,13 +111,13 @@ impl Pending {
         };
         for sender in waiting.into_values() {
             // The caller may have just cancelled.
-            let _given_up = sender.send(Err(Ended::Lost(reason.to_owned())));
+            let _given_up = sender.send(Err(CallFailure::Lost(reason.to_owned())));
         }
     }
 }
 
 /// A pending call. Dropping it cancels the call, on the peer too.
-pub(super) struct Waiting<'a> {
+pub(super) struct PendingCall<'a> {
     pending: &'a Pending,
     outbox: &'a Outbox,
     ticket: Arc<Ticket>,
@@ -125,17 +125,17 @@ pub(super) struct Waiting<'a> {
     receiver: oneshot::Receiver<Answer>,
 }
 
-impl Waiting<'_> {
+impl PendingCall<'_> {
     pub(super) async fn answer(&mut self) -> Answer {
         let answer = (&mut self.receiver).await;
-        answer.unwrap_or_else(|_| Err(Ended::Lost("closed".to_owned())))
+        answer.unwrap_or_else(|_| Err(CallFailure::Lost("closed".to_owned())))
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
         let was_waiting = self.pending.0.lock().waiting.remove(&self.call).is_some();
-        if was_waiting && self.ticket.give_up() == Delivery::Unknown {
+        if was_waiting && self.ticket.cancel() == Delivery::Unknown {
             self.outbox.push(Frame::Cancel { call: self.call });
         }
     }

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 const RECENT: usize = 8;
 
 #[derive(Debug, Default)]
-pub(super) struct RoundTrip(Mutex<Measured>);
+pub(super) struct RoundTrip(Mutex<Samples>);
 
 #[derive(Debug, Default)]
-struct Measured {
+struct Samples {
     /// An exponentially weighted moving average with weight 1/8, as in TCP (RFC 6298).
     smoothed: Option<Duration>,
     recent: VecDeque<Duration>,
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_moves_the_mean_and_not_the_least() {
+    fn an_outlier_moves_the_mean_but_not_the_minimum() {
         let round_trip = RoundTrip::default();
         assert_eq!((round_trip.smoothed(), round_trip.least()), (None, None));
         for millis in [8, 800, 9] {

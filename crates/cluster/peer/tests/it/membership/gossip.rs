@@ -16,13 +16,13 @@ use peer::{ClusterKey, ClusterKeys};
 use test_support::eventually;
 use tokio::net::UdpSocket;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An in-process cluster. Datagrams use real sockets, and exchanges are direct function calls.
 #[derive(Default)]
 struct Cluster {
     calls: Calls,
-    roster: Vec<Registered>,
+    member_list: Vec<Registered>,
 }
 
 #[derive(Clone, Default)]
@@ -87,14 +87,14 @@ impl Cluster {
             .0
             .lock()
             .push((NodeId(node), Arc::clone(&gossip)));
-        self.roster.retain(|known| known.id != NodeId(node));
-        self.roster.push(Registered {
+        self.member_list.retain(|known| known.id != NodeId(node));
+        self.member_list.push(Registered {
             id: NodeId(node),
             address: me.address.to_string(),
             process: me.process(),
         });
         for (_, gossip) in self.calls.0.lock().iter() {
-            gossip.set_roster(self.roster.clone());
+            gossip.set_member_list(self.member_list.clone());
         }
         gossip
     }
@@ -118,7 +118,7 @@ async fn all_see(gossips: &[&Arc<Gossip>], node: u16, liveness: Liveness) {
     let gossips: Vec<Arc<Gossip>> = gossips.iter().map(|gossip| Arc::clone(gossip)).collect();
     let what = format!("node {node} {}", liveness.as_str());
     let wait = move || {
-        eventually(&what, PATIENCE, || {
+        eventually(&what, TIMEOUT, || {
             gossips
                 .iter()
                 .all(|gossip| gossip.view().liveness(NodeId(node)) == liveness)
@@ -148,7 +148,7 @@ async fn three_nodes_see_each_other_come_and_go() {
             .round_trip
             .is_some()
     };
-    eventually("a round trip", PATIENCE, measured);
+    eventually("a round trip", TIMEOUT, measured);
 
     // Node 2 crashes and restarts, then node 1 leaves.
     cluster.stop(third);
@@ -176,7 +176,7 @@ async fn keys_shut_others_out_and_can_be_changed() {
     let connected = std::mem::take(&mut *cluster.calls.0.lock());
     all_see(&[&first], 1, Liveness::Alive).await;
     all_see(&[&second], 0, Liveness::Alive).await;
-    eventually("shut out", PATIENCE, || {
+    eventually("shut out", TIMEOUT, || {
         first.counters().datagrams.unknown_key > 0
     });
     all_see(&[&first, &second], 2, Liveness::NeverSeen).await;
@@ -194,7 +194,7 @@ async fn keys_shut_others_out_and_can_be_changed() {
 
 /// A removed node still has the cluster key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_claim_of_a_later_start_ends_nobody() {
+async fn a_forged_claim_of_a_later_boot_has_no_effect() {
     let mut cluster = Cluster::default();
     let first = cluster.start(0, 1, keys(&[1])).await;
     let second = cluster.start(1, 1, keys(&[1])).await;
@@ -205,9 +205,9 @@ async fn a_claim_of_a_later_start_ends_nobody() {
         id: NodeId(id),
         ..known.clone()
     };
-    let [to_first, to_second] = [&cluster.roster[0], &cluster.roster[1]];
-    liar.set_roster(vec![as_node(0, to_first), as_node(2, to_second)]);
-    eventually("both have heard it", PATIENCE, || {
+    let [to_first, to_second] = [&cluster.member_list[0], &cluster.member_list[1]];
+    liar.set_member_list(vec![as_node(0, to_first), as_node(2, to_second)]);
+    eventually("both have heard it", TIMEOUT, || {
         let heard = [first.counters().swim, second.counters().swim];
         heard[0].unregistered > 0 && heard[1].challenged > 0
     });
@@ -221,15 +221,15 @@ async fn a_claim_of_a_later_start_ends_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_is_dropped_without_a_word() {
+async fn garbage_is_dropped_without_a_response() {
     let mut cluster = Cluster::default();
     let gossip = cluster.start(0, 1, keys(&[1])).await;
-    let address: SocketAddr = cluster.roster[0].address.parse().unwrap();
+    let address: SocketAddr = cluster.member_list[0].address.parse().unwrap();
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     for length in [0, 1, 7, 71, 1400, 1401, 9000] {
         socket.send_to(&vec![b'H'; length], address).await.unwrap();
     }
-    eventually("counted", PATIENCE, || {
+    eventually("counted", TIMEOUT, || {
         gossip.counters().datagrams.foreign >= 7
     });
     assert_eq!(gossip.answer(Bytes::from_static(b"garbage")).await, None);

@@ -18,7 +18,7 @@ pub(crate) type Process = usize;
 
 /// A liveness change of node `of`, observed by process `by`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Sight {
+pub(crate) struct Observation {
     pub(crate) at: Instant,
     pub(crate) by: Process,
     pub(crate) of: NodeId,
@@ -36,7 +36,7 @@ pub(crate) struct Traffic {
 pub(crate) struct Net {
     pub(crate) seed: u64,
     pub(crate) now: Instant,
-    pub(crate) sights: Vec<Sight>,
+    pub(crate) observations: Vec<Observation>,
     processes: Vec<Simulated>,
     queue: BTreeMap<(Instant, u64), Event>,
     queued: u64,
@@ -81,7 +81,7 @@ impl Net {
         let mut net = Self {
             seed,
             now: Instant::from_nanos(1_000_000_000),
-            sights: Vec::new(),
+            observations: Vec::new(),
             processes: Vec::new(),
             queue: BTreeMap::new(),
             queued: 0,
@@ -121,22 +121,22 @@ impl Net {
             waiting: Vec::new(),
             traffic: Traffic::default(),
         });
-        let roster = self.roster();
-        self.input(process, Input::Roster(roster));
+        let member_list = self.member_list();
+        self.input(process, Input::MemberList(member_list));
         process
     }
 
     /// Sends the current member list to every process.
-    pub(crate) fn spread_roster(&mut self) {
+    pub(crate) fn spread_member_list(&mut self) {
         for process in 0..self.processes.len() {
-            let roster = self.roster();
-            self.input(process, Input::Roster(roster));
+            let member_list = self.member_list();
+            self.input(process, Input::MemberList(member_list));
         }
     }
 
     pub(crate) fn set_nodes(&mut self, nodes: Vec<NodeId>) {
         self.nodes = nodes;
-        self.spread_roster();
+        self.spread_member_list();
     }
 
     /// Makes processes that start from now on advertise `address`.
@@ -266,14 +266,14 @@ impl Net {
         since: Instant,
         dead: &[NodeId],
         blind: &[Process],
-    ) -> Vec<Sight> {
-        let is_false = |sight: &&Sight| {
-            sight.at >= since
-                && sight.liveness == Liveness::Down
-                && !dead.contains(&sight.of)
-                && !blind.contains(&sight.by)
+    ) -> Vec<Observation> {
+        let is_false = |observation: &&Observation| {
+            observation.at >= since
+                && observation.liveness == Liveness::Down
+                && !dead.contains(&observation.of)
+                && !blind.contains(&observation.by)
         };
-        self.sights.iter().filter(is_false).copied().collect()
+        self.observations.iter().filter(is_false).copied().collect()
     }
 
     /// Asserts that [`Self::false_downs`] is empty.
@@ -301,7 +301,7 @@ impl Net {
 
     /// Returns all observations, one per line.
     pub(crate) fn trace(&self) -> String {
-        let line = |s: &Sight| {
+        let line = |s: &Observation| {
             format!(
                 "{} {} {} {}\n",
                 s.at.as_nanos(),
@@ -310,7 +310,7 @@ impl Net {
                 s.liveness.as_str()
             )
         };
-        self.sights.iter().map(line).collect()
+        self.observations.iter().map(line).collect()
     }
 
     fn picture(&self) -> String {
@@ -327,7 +327,7 @@ impl Net {
     }
 
     /// Returns the member list, with the latest process of each node.
-    fn roster(&self) -> Vec<Listed> {
+    fn member_list(&self) -> Vec<Listed> {
         let listed = |node: &NodeId| {
             // List a node that has not started yet under the identity that it will get.
             let next = (usize::from(node.0), Incarnation(1));

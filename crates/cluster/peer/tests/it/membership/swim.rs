@@ -122,7 +122,7 @@ fn a_restarted_node_is_known_by_its_new_incarnation() {
             net.kill(process.unwrap());
             net.run(wait);
             net.start(NodeId(4), Incarnation(incarnation));
-            net.spread_roster();
+            net.spread_member_list();
             net.run_until("known", secs(10), |net| {
                 net.running().iter().all(|p| {
                     let row = net
@@ -142,11 +142,11 @@ fn a_restarted_node_is_known_by_its_new_incarnation() {
 }
 
 #[test]
-fn of_two_processes_with_one_id_the_earlier_ends() {
+fn the_earlier_of_two_processes_with_one_id_is_refused() {
     for mut net in clusters_of_five() {
         let since = net.now;
         let later = net.start(NodeId(2), Incarnation(2));
-        net.spread_roster();
+        net.spread_member_list();
         let took = net.run_until("refused", secs(60), |net| net.is_refused(2));
         assert!(took < secs(5), "seed {}: {took:?}", net.seed);
         net.kill(2);
@@ -158,12 +158,12 @@ fn of_two_processes_with_one_id_the_earlier_ends() {
 }
 
 #[test]
-fn an_old_process_that_wakes_up_late_ends() {
+fn an_old_process_that_wakes_up_late_is_refused() {
     for mut net in clusters_of_five() {
         net.pause(2);
         net.run(secs(10));
         let later = net.start(NodeId(2), Incarnation(2));
-        net.spread_roster();
+        net.spread_member_list();
         net.run(secs(30));
         let since = net.now;
         net.resume(2);
@@ -176,11 +176,11 @@ fn an_old_process_that_wakes_up_late_ends() {
 }
 
 #[test]
-fn strangers_are_not_heard() {
+fn unlisted_nodes_are_ignored() {
     let mut net = formed(3, 1);
     net.set_nodes(vec![NodeId(0), NodeId(1)]);
     net.run(secs(20));
-    assert!(net.counters(0).strangers > 0);
+    assert!(net.counters(0).unlisted > 0);
     for process in [0, 1] {
         let ids: Vec<u16> = net
             .swim(process)

@@ -71,7 +71,7 @@ fn any_message() -> impl Strategy<Value = Bytes> {
 proptest! {
     /// For any input, the machine sends only valid messages that fit, only to members, and keeps one row per node.
     #[test]
-    fn no_message_breaks_it(messages in prop::collection::vec((any_message(), 0u64..900), 1..60)) {
+    fn arbitrary_messages_preserve_the_invariants(messages in prop::collection::vec((any_message(), 0u64..900), 1..60)) {
         let mut swim = swim();
         let mut now = 1;
         for (bytes, wait) in messages {
@@ -89,7 +89,7 @@ proptest! {
     }
 
     #[test]
-    fn no_body_breaks_it(bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..100), 1..20)) {
+    fn every_sync_request_gets_a_response(bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..100), 1..20)) {
         let mut swim = swim();
         for (ticket, body) in bodies.into_iter().enumerate() {
             let body = Bytes::from(body);

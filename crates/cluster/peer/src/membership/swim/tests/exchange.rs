@@ -4,7 +4,7 @@ use super::*;
 use crate::protocol::Writer;
 
 #[test]
-fn a_call_brings_nobody_back() {
+fn a_down_claim_in_an_exchange_triggers_no_rejoin() {
     let mut swim = swim();
     meet(&mut swim, &[1]);
     let mut tell = vec![2, 0, 0, 0, 1];
@@ -38,12 +38,12 @@ fn next_exchange(swim: &mut Swim, from: Instant) -> (Instant, NodeId, Bytes) {
 }
 
 #[test]
-fn an_exchange_tells_both_what_the_other_knows() {
+fn an_exchange_merges_the_state_in_both_directions() {
     let mut one = swim();
     meet(&mut one, &[2, 3]);
     let mut two = Swim::new(at(0), id(1, 1), Profile::LAN, 1);
-    let roster = (0..5).map(|node| listed(id(node, 1)));
-    two.handle(at(0), Input::Roster(roster.collect()));
+    let member_list = (0..5).map(|node| listed(id(node, 1)));
+    two.handle(at(0), Input::MemberList(member_list.collect()));
     let hello = message(id(4, 1), two.me(), Message::Gossip, &[]);
     two.handle(at(1), Input::Message(hello));
     let (now, with, ask) = next_exchange(&mut two, at(1));
@@ -66,7 +66,7 @@ fn an_exchange_tells_both_what_the_other_knows() {
     assert_eq!(
         liveness(&two, 0),
         Liveness::NeverSeen,
-        "a call alone makes nobody alive"
+        "an exchange alone does not mark its peer alive"
     );
     let (_, _, tell) = next_exchange(&mut two, now);
     answer_of(&mut one, tell);
@@ -75,7 +75,7 @@ fn an_exchange_tells_both_what_the_other_knows() {
 }
 
 #[test]
-fn exchanges_go_on_at_their_pace() {
+fn exchanges_repeat_at_the_configured_interval() {
     let mut swim = swim();
     let mut began = Vec::new();
     let mut now = at(1);
@@ -92,11 +92,11 @@ fn exchanges_go_on_at_their_pace() {
         "{late:?}"
     );
     let met: BTreeSet<NodeId> = began.iter().map(|(_, with)| *with).collect();
-    assert_eq!(met.len(), 4, "with everybody, heard or not");
+    assert_eq!(met.len(), 4, "with every listed node, alive or not");
 }
 
 #[test]
-fn one_that_believes_all_others_to_be_down_asks_on() {
+fn an_isolated_node_keeps_starting_exchanges() {
     let mut swim = swim();
     meet(&mut swim, &[1]);
     let mut now = at(1);

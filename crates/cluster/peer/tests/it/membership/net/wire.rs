@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::{Instant, NodeId};
 use peer::membership::{Input, Output};
 
-use super::{Net, Process, Sight, State};
+use super::{Net, Observation, Process, State};
 
 /// Bytes that sealing adds to a message.
 const SEALED: u64 = 71;
@@ -143,7 +143,7 @@ impl Net {
             let before = self.processes[by].seen.insert(row.id, row.liveness);
             if before != Some(row.liveness) {
                 let (at, of, liveness) = (self.now, row.id, row.liveness);
-                self.sights.push(Sight {
+                self.observations.push(Observation {
                     at,
                     by,
                     of,

@@ -1,0 +1,50 @@
+//! Fast failover when the leader's process is known to have exited.
+//!
+//! Voters normally refuse to elect a new leader until the old leader's lease expires. An exited process cannot use its
+//! lease, so each voter feeds itself a leadership transfer request in the old leader's name, which starts an election
+//! immediately.
+
+use catalog::RaftId;
+use model::NodeId;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
+
+use crate::Control;
+
+impl Control {
+    /// Reports that the process of `node` has exited. If it was the leader, the live voter with the highest id starts
+    /// an election now. Call this on every voter.
+    pub async fn has_ended(&self, node: NodeId) {
+        let Some(running) = self.inner.engine.get() else {
+            return;
+        };
+        let metrics = running.raft.metrics().borrow_watched().clone();
+        let leader = metrics.current_leader.map(|id| RaftId(id).node());
+        if leader != Some(node) {
+            return;
+        }
+        let members = self.inner.deps.liveness.members();
+        let is_alive = |id: NodeId| {
+            let mut members = members.iter();
+            id == RaftId(metrics.id).node() || members.any(|(member, is)| *member == id && is.alive)
+        };
+        let voters = metrics.membership_config.membership().voter_ids();
+        let candidates = voters.filter(|id| {
+            let id = RaftId(*id).node();
+            id != node && is_alive(id)
+        });
+        let Some(successor) = candidates.max_by_key(|id| RaftId(*id).node()) else {
+            return;
+        };
+        let request = TransferLeaderRequest::new(metrics.vote, successor, None);
+        let successor = RaftId(successor).node();
+        match running.raft.handle_transfer_leader(request).await {
+            Ok(Ok(())) => tracing::info!(
+                "the controller, node {node}, is gone; node {successor} stands for election"
+            ),
+            _ => tracing::info!(
+                "the controller, node {node}, is gone; the next election waits for its timeout"
+            ),
+        }
+    }
+}

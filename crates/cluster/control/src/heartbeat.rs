@@ -1,0 +1,82 @@
+//! Throttles heartbeats to learners.
+//!
+//! openraft sends heartbeats to every node, periodically and for each linearizable read. Voters need them to suppress
+//! elections. Learners do not, so an unchanged heartbeat is repeated only often enough for both sides to detect a
+//! failure.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use catalog::RaftId;
+use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
+use openraft::raft::AppendEntriesRequest;
+use openraft::type_config::alias::WatchReceiverOf;
+use tokio::time::Instant;
+
+use crate::raft_types::{Position, TypeConfig, Vote};
+
+/// A watch on openraft's current leader and membership.
+pub(crate) type ServerMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
+
+/// A view of the current Raft membership. Empty until Raft has started.
+#[derive(Clone, Default)]
+pub(crate) struct RaftMembers(Arc<OnceLock<ServerMetrics>>);
+
+impl RaftMembers {
+    pub(crate) fn set(&self, metrics: ServerMetrics) {
+        let _ = self.0.set(metrics);
+    }
+
+    fn is_learner(&self, node: RaftId) -> bool {
+        self.0.get().is_some_and(|metrics| {
+            let metrics = metrics.borrow_watched();
+            let mut learners = metrics.membership_config.membership().learner_ids();
+            learners.any(|learner| learner == node.0)
+        })
+    }
+}
+
+impl fmt::Debug for RaftMembers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("RaftMembers").finish_non_exhaustive()
+    }
+}
+
+/// The throttling state for the heartbeats to one node.
+#[derive(Debug, Default)]
+pub(crate) struct HeartbeatThrottle {
+    /// The last acknowledged heartbeat, and the time at which it was sent.
+    answered: Option<(Heartbeat, Instant)>,
+}
+
+/// The contents of a heartbeat: the leader's vote, the previous log id, and the committed log id.
+type Heartbeat = (Vote, Option<Position>, Option<Position>);
+
+impl HeartbeatThrottle {
+    /// Returns whether `to` is a learner that acknowledged an identical heartbeat less than `rest` ago.
+    pub(crate) fn is_redundant(
+        &self,
+        members: &RaftMembers,
+        to: RaftId,
+        request: &AppendEntriesRequest<TypeConfig>,
+        learner_interval: Duration,
+    ) -> bool {
+        let is_fresh = |(heartbeat, at): &(Heartbeat, Instant)| {
+            request.entries.is_empty()
+                && *heartbeat == heartbeat_of(request)
+                && at.elapsed() < learner_interval
+        };
+        self.answered.as_ref().is_some_and(is_fresh) && members.is_learner(to)
+    }
+
+    /// Records that the heartbeat sent at `at` was acknowledged.
+    pub(crate) fn note(&mut self, request: &AppendEntriesRequest<TypeConfig>, at: Instant) {
+        self.answered = Some((heartbeat_of(request), at));
+    }
+}
+
+fn heartbeat_of(request: &AppendEntriesRequest<TypeConfig>) -> Heartbeat {
+    (request.vote, request.prev_log_id, request.leader_commit)
+}

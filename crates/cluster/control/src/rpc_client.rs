@@ -1,0 +1,321 @@
+//! The client side of the Raft RPCs, on top of the [`Network`] trait.
+//!
+//! Replication passes through a gate that a leader without a quorum closes periodically. Otherwise a leader that can
+//! send but not receive would suppress elections with its heartbeats.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use catalog::RaftId;
+use model::limits;
+use openraft::errors::{
+    NetworkError as EngineNetworkError, RPCError, ReplicationClosed, StreamingError, Timeout,
+    Unreachable,
+};
+use openraft::impls::EmptyNode;
+use openraft::network::{RPCOption, RPCTypes};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use tokio::time::Instant;
+
+use crate::heartbeat::{HeartbeatThrottle, RaftMembers};
+use crate::raft_types::{Snapshot, TypeConfig, Vote};
+use crate::rpc::{Request, Response, SnapshotChunk};
+use crate::runtime::Scope;
+use crate::{Network, NetworkError, Timings};
+
+/// A switch that stops this node from sending heartbeats, entries and snapshots.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LeaderGate(Arc<AtomicBool>);
+
+impl LeaderGate {
+    /// Closes or opens the gate, and returns whether it was closed before.
+    pub(crate) fn close(&self, closed: bool) -> bool {
+        self.0.swap(closed, Ordering::Relaxed)
+    }
+
+    fn is_closed(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// The timeout for installing the largest snapshot, as a multiple of the call timeout.
+pub(crate) const INSTALL_TIMEOUT_FACTOR: u32 = 15;
+
+/// Creates openraft's client for each node.
+#[derive(Debug, Clone)]
+pub(crate) struct ClientFactory {
+    pub(crate) me: RaftId,
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) gate: LeaderGate,
+    /// The timings before scaling.
+    pub(crate) timings: Timings,
+    /// Provides the current time scale.
+    pub(crate) scope: Scope,
+    pub(crate) members: RaftMembers,
+}
+
+impl ClientFactory {
+    /// Returns the timeout for sending entries or a snapshot chunk.
+    fn timeout(&self) -> Duration {
+        self.timings.at(self.scope.time_scale()).call
+    }
+
+    /// Returns a timeout slightly below openraft's own timeout for the RPC.
+    fn wait(&self, option: &RPCOption) -> Duration {
+        self.scope.time_scale().timeout(option.soft_ttl())
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for ClientFactory {
+    type Network = RpcClient;
+
+    async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> RpcClient {
+        RpcClient {
+            to: RaftId(target),
+            factory: self.clone(),
+            throttle: None,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &EmptyNode) -> RpcClient {
+        RpcClient {
+            throttle: Some(HeartbeatThrottle::default()),
+            ..self.new_client(target, node).await
+        }
+    }
+}
+
+/// The Raft RPC client for one node.
+#[derive(Debug)]
+pub(crate) struct RpcClient {
+    to: RaftId,
+    factory: ClientFactory,
+    /// `Some` if this client sends only heartbeats.
+    throttle: Option<HeartbeatThrottle>,
+}
+
+impl RpcClient {
+    /// Sends a request, and maps failures to openraft's errors.
+    async fn send_request(
+        &self,
+        request: &Request,
+        action: RPCTypes,
+        deadline: Duration,
+    ) -> Result<Response, RPCError<TypeConfig>> {
+        let call = self
+            .factory
+            .network
+            .call(self.to, request.encode(), deadline);
+        let answer = match tokio::time::timeout(deadline, call).await {
+            Ok(answer) => answer,
+            Err(_) => Err(NetworkError::TimedOut),
+        };
+        let bytes = answer.map_err(|error| match error {
+            NetworkError::Unreachable(why) => RPCError::Unreachable(Unreachable::from_string(why)),
+            NetworkError::TimedOut => RPCError::Timeout(Timeout {
+                action,
+                id: self.factory.me.0,
+                target: self.to.0,
+                timeout: deadline,
+            }),
+        })?;
+        match Response::decode(bytes) {
+            Ok(Response::Failed(why)) => Err(failed(why)),
+            Ok(response) => Ok(response),
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    fn pass_gate(&self) -> Result<(), RPCError<TypeConfig>> {
+        if self.factory.gate.is_closed() {
+            let why = "this leader has paused replication to allow an election";
+            return Err(RPCError::Unreachable(Unreachable::from_string(why)));
+        }
+        Ok(())
+    }
+
+    /// Skips a redundant heartbeat to a learner. It is reported as undelivered, because only a real response may count
+    /// as an acknowledgement.
+    fn throttle_heartbeat(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<(), RPCError<TypeConfig>> {
+        let factory = &self.factory;
+        let learner_interval = factory
+            .timings
+            .at(factory.scope.time_scale())
+            .learner_interval();
+        let throttle = self.throttle.as_ref();
+        if throttle.is_some_and(|throttle| {
+            throttle.is_redundant(&factory.members, self.to, request, learner_interval)
+        }) {
+            let why = "skipped a redundant heartbeat to a learner";
+            return Err(RPCError::Unreachable(Unreachable::from_string(why)));
+        }
+        Ok(())
+    }
+
+    /// Sends a snapshot in chunks, at the offsets that the receiver requests, until it is installed.
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: &Snapshot,
+    ) -> Result<SnapshotResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let checksum = crc32c::crc32c(&snapshot.snapshot);
+        let mut offset = 0;
+        // Bound the attempts, with room for the receiver to start over once.
+        let parts = snapshot.snapshot.len() / limits::SNAPSHOT_CHUNK_BYTES;
+        for _ in 0..2 * parts + 8 {
+            self.pass_gate()?;
+            let bytes = chunk(&snapshot.snapshot, offset);
+            let length = snapshot.snapshot.len() as u64;
+            let timeout = match offset.saturating_add(bytes.len() as u64) >= length {
+                true => self.factory.timeout() * install_timeout_factor(snapshot.snapshot.len()),
+                false => self.factory.timeout(),
+            };
+            let request = Request::Snapshot(SnapshotChunk {
+                vote,
+                meta: snapshot.meta.clone(),
+                checksum,
+                length,
+                offset,
+                bytes,
+            });
+            match self
+                .send_request(&request, RPCTypes::InstallSnapshot, timeout)
+                .await?
+            {
+                Response::SnapshotNext(next) => offset = next,
+                Response::SnapshotInstalled(vote) => return Ok(SnapshotResponse::new(vote)),
+                other => return Err(unexpected(&other)),
+            }
+        }
+        Err(failed("the snapshot transfer makes no progress"))
+    }
+}
+
+/// Returns the timeout for the last chunk, as a multiple of the call timeout. Its response waits for the whole snapshot
+/// to be decoded and synced. The timeout grows with the size and no further, because a lost response stalls replication
+/// to that node.
+fn install_timeout_factor(length: usize) -> u32 {
+    let share = limits::SNAPSHOT_BYTES_MAX / INSTALL_TIMEOUT_FACTOR as usize;
+    let more = u32::try_from(length / share).unwrap_or(u32::MAX);
+    more.saturating_add(1).min(INSTALL_TIMEOUT_FACTOR)
+}
+
+/// Returns the chunk that starts at `offset`.
+fn chunk(contents: &Bytes, offset: u64) -> Bytes {
+    let start = usize::try_from(offset).map_or(contents.len(), |at| at.min(contents.len()));
+    let end = start.saturating_add(limits::SNAPSHOT_CHUNK_BYTES);
+    contents.slice(start..end.min(contents.len()))
+}
+
+impl RaftNetworkV2<TypeConfig> for RpcClient {
+    type SnapshotData = Bytes;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.pass_gate()?;
+        self.throttle_heartbeat(&request)?;
+        let begin = Instant::now();
+        // A late heartbeat is useless, whereas entries need time to reach the disk.
+        let deadline = if request.entries.is_empty() {
+            self.factory.wait(&option)
+        } else {
+            self.factory.timeout()
+        };
+        let asked = Request::Append(request.clone());
+        match self
+            .send_request(&asked, RPCTypes::AppendEntries, deadline)
+            .await?
+        {
+            Response::Appended(response) => {
+                if let (AppendEntriesResponse::Success, Some(throttle)) =
+                    (&response, &mut self.throttle)
+                {
+                    throttle.note(&request, begin);
+                }
+                Ok(response)
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let request = Request::Vote(request);
+        match self
+            .send_request(&request, RPCTypes::Vote, self.factory.wait(&option))
+            .await?
+        {
+            Response::Voted(response) => Ok(response),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let request = Request::PreVote(request);
+        match self
+            .send_request(&request, RPCTypes::Vote, self.factory.wait(&option))
+            .await?
+        {
+            Response::Voted(response) => Ok(response),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        tokio::select! {
+            biased;
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = self.send_snapshot(vote, &snapshot) => sent.map_err(StreamingError::from),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let request = Request::Transfer(request);
+        let deadline = self.factory.wait(&option);
+        match self
+            .send_request(&request, RPCTypes::TransferLeader, deadline)
+            .await?
+        {
+            Response::TransferAccepted => Ok(Ok(())),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+fn failed(why: impl ToString) -> RPCError<TypeConfig> {
+    RPCError::Network(EngineNetworkError::from_string(why))
+}
+
+fn unexpected(response: &Response) -> RPCError<TypeConfig> {
+    failed(format!("unexpected response: {response:?}"))
+}

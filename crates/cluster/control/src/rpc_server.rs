@@ -1,0 +1,313 @@
+//! Handles Raft RPCs and forwarded requests from other nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use catalog::{Command, RaftId, Registration};
+use model::{BootId, limits};
+use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
+use openraft::raft::AppendEntriesResponse;
+
+use crate::control::{Inner, RaftNode};
+use crate::install_snapshot::{ChunkOutcome, SnapshotReceiver};
+use crate::raft_types::{Proposal, Snapshot, Vote};
+use crate::rpc::{Request, Response, SnapshotChunk};
+use crate::rpc_client::INSTALL_TIMEOUT_FACTOR;
+use crate::runtime::compute;
+use crate::{Control, Status, snapshot};
+
+/// The base timeout for the current holder of a node id to show that it is alive.
+const BOOT_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Control {
+    /// Handles a request from another node. The caller must have authenticated `from` and `boot`.
+    pub async fn handle(&self, from: RaftId, boot: BootId, request: Bytes) -> Bytes {
+        let response = match Request::decode(request) {
+            Ok(request) => self.inner.answer(from, boot, request).await,
+            Err(error) => Response::Failed(error.to_string()),
+        };
+        response.encode()
+    }
+}
+
+impl Inner {
+    pub(crate) async fn answer(
+        self: &Arc<Self>,
+        from: RaftId,
+        boot: BootId,
+        request: Request,
+    ) -> Response {
+        match &request {
+            Request::GetBootId => return Response::BootId(self.boot),
+            Request::Status => return Response::Status(Box::new(Status::of(self))),
+            Request::Users => return self.users(),
+            _ => {}
+        }
+        let Some(running) = self.engine.get() else {
+            return Response::Failed("this node has not joined a cluster yet".to_owned());
+        };
+        if let Some(vote) = request.vote()
+            && let Some(refusal) = self.check_sender(running, from, boot, vote).await
+        {
+            tracing::error!(%refusal, from = from.0, "rejected a Raft request");
+            return Response::Failed(refusal);
+        }
+        self.scope.run(self.dispatch(running, from, request)).await
+    }
+
+    /// Returns the reason to reject a Raft message: its vote is implausible, or the sender or this process is a
+    /// duplicate.
+    async fn check_sender(
+        self: &Arc<Self>,
+        running: &RaftNode,
+        from: RaftId,
+        boot: BootId,
+        vote: &Vote,
+    ) -> Option<String> {
+        if let Some(implausible_vote) = implausible_vote(running, from, vote) {
+            return Some(implausible_vote);
+        }
+        let (theirs, ours) = futures_util::join!(
+            self.is_duplicate(from, boot),
+            self.is_duplicate(running.me, self.boot)
+        );
+        let duplicate = [(theirs, from), (ours, running.me)]
+            .into_iter()
+            .find_map(|(is_duplicate, node)| is_duplicate.then_some(node.node()))?;
+        Some(format!(
+            "node {duplicate} runs already, and this is another process on a copy of its data directory"
+        ))
+    }
+
+    async fn dispatch(&self, running: &RaftNode, from: RaftId, request: Request) -> Response {
+        let raft = &running.raft;
+        match request {
+            Request::Append(request) => {
+                let answer = raft.append_entries(request).await;
+                if matches!(&answer, Ok(answer) if !matches!(answer, AppendEntriesResponse::HigherVote(_)))
+                {
+                    self.record_leader_contact();
+                }
+                reply(answer, Response::Appended)
+            }
+            Request::Vote(request) => reply(raft.vote(request).await, Response::Voted),
+            Request::PreVote(request) => reply(raft.pre_vote(request).await, Response::Voted),
+            Request::Snapshot(chunk) => self.handle_snapshot_chunk(running, from, chunk).await,
+            Request::Transfer(request) => {
+                *self.transfer_seen.lock() = Some(self.deps.clock.now());
+                match raft.handle_transfer_leader(request).await {
+                    Ok(Ok(())) => Response::TransferAccepted,
+                    Ok(Err(error)) => Response::Failed(error.to_string()),
+                    Err(error) => Response::Failed(error.to_string()),
+                }
+            }
+            Request::Propose(proposal) => self.handle_proposal(running, proposal).await,
+            Request::Read => self.handle_read_index(running).await,
+            Request::GetBootId | Request::Status | Request::Users => {
+                Response::Failed("asked already".to_owned())
+            }
+        }
+    }
+
+    async fn handle_snapshot_chunk(
+        &self,
+        running: &RaftNode,
+        from: RaftId,
+        chunk: SnapshotChunk,
+    ) -> Response {
+        let vote = running.raft.server_metrics().borrow_watched().vote;
+        if chunk.vote < vote {
+            // Tell a deposed leader now, not after the last chunk.
+            return Response::SnapshotInstalled(vote);
+        }
+        self.record_leader_contact();
+        let now = self.deps.clock.now();
+        let progress =
+            SnapshotReceiver::accept(&mut self.snapshot_receiver.lock(), now, from, &chunk);
+        let contents = match progress {
+            ChunkOutcome::Next(offset) => return Response::SnapshotNext(offset),
+            ChunkOutcome::Damaged => return Response::Failed("the snapshot is damaged".to_owned()),
+            ChunkOutcome::Complete(contents) => contents,
+        };
+        let read = compute(|| snapshot::decode_contents(contents.clone()));
+        if let Err(error) = read {
+            return Response::Failed(format!("the snapshot cannot be read: {error}"));
+        }
+        let last = chunk.meta.last_log_id;
+        let snapshot = Snapshot {
+            meta: chunk.meta,
+            snapshot: contents,
+        };
+        let installed = running.raft.install_full_snapshot(chunk.vote, snapshot);
+        match (installed.await, last) {
+            (Ok(response), Some(last)) if response.vote == chunk.vote => {
+                let durable = self.wait_durable(last.index).await;
+                reply(durable, |()| Response::SnapshotInstalled(response.vote))
+            }
+            (outcome, _) => reply(outcome, |it| Response::SnapshotInstalled(it.vote)),
+        }
+    }
+
+    /// Waits until the state at `index` is on disk. openraft acknowledges a snapshot at once if this node knows its
+    /// entries to be committed, even if their write is still queued.
+    async fn wait_durable(&self, index: u64) -> Result<(), String> {
+        let timeout = self.timings().call.saturating_mul(INSTALL_TIMEOUT_FACTOR);
+        // Entries and snapshots are queued for writing before they are applied, and the writer preserves their order.
+        if !self.wait_applied(index, timeout).await {
+            return Err(format!("entry {index} is not applied yet"));
+        }
+        match tokio::time::timeout(timeout, self.writer.write(Vec::new())).await {
+            Ok(written) => written.map_err(|error| error.to_string()),
+            Err(_) => Err(format!("entry {index} is not on disk yet")),
+        }
+    }
+
+    async fn handle_proposal(&self, running: &RaftNode, proposal: Proposal) -> Response {
+        if leader_of(running) != Some(running.me) {
+            return Response::NotLeader(leader_of(running));
+        }
+        let proposal = match self.prepare_proposal(running, proposal).await {
+            Ok(proposal) => proposal,
+            Err(answer) => return answer,
+        };
+        let write = running.raft.client_write(proposal);
+        let Ok(written) = tokio::time::timeout(self.timings().call, write).await else {
+            let why = if self.writer.is_full() {
+                "its disk is full, and control.db waits for room"
+            } else {
+                "no quorum in time"
+            };
+            return Response::Failed(why.to_owned());
+        };
+        match written {
+            Ok(response) => match response.data {
+                Some(result) => Response::Proposed(response.log_id.index, result),
+                None => Response::Failed("the entry carried no command".to_owned()),
+            },
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
+                Response::NotLeader(forward.leader_id.map(RaftId))
+            }
+            Err(error) => Response::Failed(error.to_string()),
+        }
+    }
+
+    /// Validates a proposal, and fills in the fields of a registration that only the leader can determine. Returns
+    /// `Err` with the response if the proposal must not enter the log.
+    async fn prepare_proposal(
+        &self,
+        running: &RaftNode,
+        proposal: Proposal,
+    ) -> Result<Proposal, Response> {
+        let Ok(command) = Command::decode(&proposal.command) else {
+            return Err(Response::Failed("the command cannot be read".to_owned()));
+        };
+        if let Some(refusal) = self.check_removal(running, &command) {
+            // Index 0, because a refused proposal has no entry to wait for.
+            return Err(Response::Proposed(0, Err(refusal)));
+        }
+        let Command::Register(mut registration) = command else {
+            return Ok(proposal);
+        };
+        let is_alive = self.holder_is_alive(running.me, &registration).await;
+        registration.holder_is_alive = is_alive.map_err(Response::Failed)?;
+        registration.at = self.deps.clock.wall();
+        Ok(Proposal {
+            command: Command::Register(registration).encode().into(),
+            ..proposal
+        })
+    }
+
+    /// Returns whether the process that holds the requested id, or the same disk, is still running.
+    ///
+    /// A holder that responds is alive, whatever gossip says. For a silent holder, gossip decides. Until it has, this
+    /// returns an error and the new process retries.
+    async fn holder_is_alive(
+        &self,
+        me: RaftId,
+        registration: &Registration,
+    ) -> Result<bool, String> {
+        let catalog = self.views.catalog.borrow().clone();
+        let of_disk = || {
+            catalog
+                .nodes()
+                .find(|node| node.storage == registration.storage)
+        };
+        let holder = match registration.id {
+            Some(id) => catalog.node(id),
+            None => of_disk(),
+        };
+        let Some(holder) = holder.filter(|holder| holder.boot != registration.boot) else {
+            return Ok(false);
+        };
+        if holder.raft_id() == me {
+            return Ok(registration.boot != self.boot);
+        }
+        let timeout = self.timeout(holder.raft_id(), BOOT_CHECK_TIMEOUT);
+        let asked = self.send_request(holder.raft_id(), &Request::GetBootId, timeout);
+        if let Ok(Response::BootId(boot)) = asked.await {
+            return Ok(boot == holder.boot);
+        }
+        let members = self.deps.liveness.members();
+        let seen = members.iter().find(|(id, _)| *id == holder.id);
+        // Shortly after a start, gossip may not know the holder. In that case rely on its fence in the catalog.
+        match seen {
+            Some((_, is)) if !is.alive => Ok(false),
+            None if holder.fenced => Ok(false),
+            _ => Err(format!(
+                "whether node {} at {} still runs is not known yet",
+                holder.id, holder.addresses.peer
+            )),
+        }
+    }
+
+    /// Returns the index that a linearizable read must wait for, after a quorum has confirmed this leader
+    /// (`ReadIndex`).
+    async fn handle_read_index(&self, running: &RaftNode) -> Response {
+        if leader_of(running) != Some(running.me) {
+            return Response::NotLeader(leader_of(running));
+        }
+        let read = running.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let Ok(read) = tokio::time::timeout(self.timings().call, read).await else {
+            return Response::Failed("no quorum in time".to_owned());
+        };
+        match read {
+            Ok(linearizer) => Response::ReadIndex(linearizer.read_log_id().index()),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
+                Response::NotLeader(forward.leader_id.map(RaftId))
+            }
+            Err(error) => Response::Failed(error.to_string()),
+        }
+    }
+}
+
+/// Returns the reason why a correct node cannot have sent `vote`, if there is one.
+fn implausible_vote(running: &RaftNode, from: RaftId, vote: &Vote) -> Option<String> {
+    let named = vote.leader_id.node_id;
+    if named != from.0 {
+        return Some(format!("node {} speaks for {named}", from.0));
+    }
+    let term = running.raft.metrics().borrow_watched().current_term;
+    let asked = vote.leader_id.term;
+    (asked > term.saturating_add(limits::TERM_AHEAD_MAX))
+        .then(|| format!("term {asked} is impossibly far ahead of {term}"))
+}
+
+/// Returns the current leader, as far as this node knows.
+pub(crate) fn leader_of(running: &RaftNode) -> Option<RaftId> {
+    let metrics = running.raft.server_metrics();
+    let leader = metrics.borrow_watched().current_leader;
+    leader.map(RaftId)
+}
+
+fn reply<T, E: std::fmt::Display>(
+    outcome: Result<T, E>,
+    respond: impl FnOnce(T) -> Response,
+) -> Response {
+    match outcome {
+        Ok(answer) => respond(answer),
+        Err(error) => Response::Failed(error.to_string()),
+    }
+}
