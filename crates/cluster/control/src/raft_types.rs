@@ -82,5 +82,5 @@ pub(crate) fn config(timings: &Timings, snapshot_after: Option<u64>) -> Result<C
     };
     config
         .validate()
-        .map_err(|error| OpenError::TypeConfig(error.to_string()))
+        .map_err(|error| OpenError::Engine(error.to_string()))
 }

@@ -151,7 +151,7 @@ impl From<Rejection> for Frame {
 pub struct FrameHeader {
     pub call: u64,
     pub kind: FrameKind,
-    /// Depends on the kind.
+    /// The service, failure type or rejection code, depending on `kind`.
     pub detail: u8,
     /// The body length: at most [`limits::PEER_FRAME_BYTES_MAX`] minus the header.
     pub body_bytes: usize,

@@ -20,7 +20,7 @@ use crate::{CallError, Dispatch, Lane, Service};
 const HEAD_START: Duration = Duration::from_millis(100);
 /// The time allowed for a direct response after an indirect one arrived. TCP retransmits a lost packet after 200 ms.
 const GRACE: Duration = Duration::from_millis(400);
-/// The steps in which the grace period is counted.
+/// The number of timer steps that the grace period is divided into, so that a local stall costs only one.
 const GRACE_STEPS: u32 = 16;
 /// The timeout for a response over any route.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
