@@ -222,7 +222,7 @@ impl Inner {
         self.base.at(self.scope.time_scale())
     }
 
-    /// Returns the timeout for a call to `node`: `near` plus two round trips.
+    /// Returns the timeout for a call to `node`: `base` plus two round trips.
     pub(crate) fn timeout(&self, node: RaftId, base: Duration) -> Duration {
         let round_trip = self.deps.network.round_trip(node);
         base + round_trip.unwrap_or_default() * 2

@@ -38,7 +38,7 @@ struct BootCheck {
 }
 
 impl Inner {
-    /// Returns whether `speaker` is an unregistered boot of `node` while the registered boot still runs. Returns
+    /// Returns whether `sender_boot` is an unregistered boot of `node` while the registered boot still runs. Returns
     /// immediately for the registered boot, and otherwise within [`BOOT_CHECK_TIMEOUT`] plus two round trips.
     pub(crate) async fn is_duplicate(self: &Arc<Self>, node: RaftId, sender_boot: BootId) -> bool {
         let registered = {

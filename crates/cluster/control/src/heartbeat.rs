@@ -55,7 +55,7 @@ pub(crate) struct HeartbeatThrottle {
 type Heartbeat = (Vote, Option<Position>, Option<Position>);
 
 impl HeartbeatThrottle {
-    /// Returns whether `to` is a learner that acknowledged an identical heartbeat less than `rest` ago.
+    /// Returns whether `to` is a learner that acknowledged an identical heartbeat less than `learner_interval` ago.
     pub(crate) fn is_redundant(
         &self,
         members: &RaftMembers,

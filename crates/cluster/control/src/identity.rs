@@ -98,7 +98,7 @@ impl Identity {
         self.tried.clear();
     }
 
-    /// Moves the identity to a recovered cluster, whose catalog may know the node by any of `starts` (oldest first).
+    /// Moves the identity to a recovered cluster, whose catalog may know the node by any of `boots` (oldest first).
     /// Keeps as many of the newest as fit.
     pub(crate) fn moved_to(
         mut self,
