@@ -30,7 +30,7 @@ use crate::{Status, controller};
 /// The timeout for each phase of a graceful shutdown.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node counts as leaderless after this multiple of `Timings::quorum_timeout` without a leader, which is long enough for an
+/// A node is leaderless after this multiple of `Timings::quorum_timeout` without a leader, which is long enough for an
 /// election.
 const LEADERLESS_FACTOR: u32 = 3;
 

@@ -56,8 +56,8 @@ pub(crate) enum ReadError {
     Frame(#[from] FrameError),
 }
 
-/// Returns a stream of frames that ends after the first error. With `read_limits`, a frame acquires its budget before its
-/// body is buffered.
+/// Returns a stream of frames that ends after the first error. With `read_limits`, a frame acquires its budget
+/// before its body is buffered.
 ///
 /// Poll the stream continuously: the semaphores are fair, so a stalled waiter blocks other connections.
 pub(crate) fn frames<R>(
