@@ -1,4 +1,4 @@
-//! What a node holds of the agreement: who it is, the engine once it is a member, the catalog.
+//! [`Control`]: a node's identity, its Raft instance, and its replica of the catalog.
 
 mod loaded;
 
@@ -13,148 +13,148 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use self::loaded::{Loaded, Observer};
-use crate::duplicate::Duplicates;
-use crate::engine::{self, Raft};
+use crate::duplicate::DuplicateChecks;
+use crate::heartbeat::RaftMembers;
 use crate::identity::{Identity, Member};
-use crate::incoming::Incoming;
+use crate::install_snapshot::SnapshotReceiver;
 use crate::log::LogStore;
-use crate::machine::{Machine, Views};
-use crate::network::{Gate, Ways};
-use crate::pace::Pace;
-use crate::quiet::Roster;
+use crate::raft_types::{self, Raft};
+use crate::rpc_client::{ClientFactory, LeaderGate};
 use crate::runtime::Scope;
+use crate::state_machine::{StateMachine, Views};
+use crate::time_scale::TimeScale;
 use crate::writer::Writer;
-use crate::{Entropy, OpenError, Seams, Store, StoreError, Timings};
+use crate::{ControlDeps, Entropy, OpenError, Store, StoreError, Timings};
 use crate::{Status, controller};
 
-/// How long a node that closes waits for what is under way.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for each phase of a graceful shutdown.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How many times as long as a leader may be deaf a node may be without one, and count as led. An election is over by then.
-const LEADERLESS: u32 = 3;
+/// A node is leaderless after this multiple of `Timings::quorum_timeout` without a leader, which is long enough for an
+/// election.
+const LEADERLESS_FACTOR: u32 = 3;
 
-/// A node's part in the agreement on the catalog. Clones are the same.
+/// A handle to this node's member of the Raft group that replicates the catalog. Clones share the state.
 ///
-/// A life goes [`Control::open`]; then, on a new data directory, [`Control::found`] or, after another
-/// node has taken [`Control::registration`], [`Control::joined`]; on one that is a member already
-/// [`Control::register`]; and [`Control::close`].
+/// After [`Control::open`], a node does one of three things:
+/// - it starts a new cluster with [`Control::found`];
+/// - it joins one, by sending [`Control::registration`] to a member and passing the outcome to [`Control::joined`];
+/// - if it is already a member, it calls [`Control::register`].
+///
+/// [`Control::close`] shuts it down.
 #[derive(Debug, Clone)]
 pub struct Control {
     pub(crate) inner: Arc<Inner>,
 }
 
-/// How control is opened.
 #[derive(Debug, Clone)]
 pub struct ControlOptions {
-    /// Where it keeps what must survive.
     pub store: Arc<dyn Store>,
-    /// How long things take.
     pub timings: Timings,
-    /// Entries of the log between two snapshots; the default when not given.
+    /// The number of log entries between snapshots, or `None` for the default.
     pub snapshot_after: Option<u64>,
 }
 
 pub(crate) struct Inner {
-    /// Among nodes in one place. See [`Inner::timings`].
-    near: Timings,
-    pub(crate) seams: Seams,
+    /// The timings before scaling for network distance. See [`Inner::timings`].
+    base: Timings,
+    pub(crate) deps: ControlDeps,
     pub(crate) scope: Scope,
-    /// This start.
+    /// The id of this process's boot.
     pub(crate) boot: BootId,
     pub(crate) views: Views,
-    pub(crate) gate: Gate,
-    pub(crate) engine: OnceLock<Running>,
-    pub(crate) incoming: Mutex<Option<Incoming>>,
-    pub(crate) duplicates: Duplicates,
-    /// When a leader last said that it hands over.
+    pub(crate) gate: LeaderGate,
+    pub(crate) engine: OnceLock<RaftNode>,
+    pub(crate) snapshot_receiver: Mutex<Option<SnapshotReceiver>>,
+    pub(crate) duplicates: DuplicateChecks,
+    /// The time at which the last leadership transfer request arrived.
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
-    /// When this node last led a quorum, or heard a controller.
-    led: Mutex<tokio::time::Instant>,
+    /// The last time that this node led a quorum or received a message from the leader.
+    leader_contact: Mutex<tokio::time::Instant>,
     pub(crate) identity: Arc<Mutex<Identity>>,
     snapshot_after: Option<u64>,
     pub(crate) writer: Writer,
     pub(crate) log: LogStore,
-    /// The writer's.
+    /// Used only to close the store. The writer task owns it.
     store: Weak<dyn Store>,
-    /// Until the engine takes it.
-    machine: Mutex<Option<Machine>>,
-    /// One step of a node's life at a time.
-    pub(crate) life: tokio::sync::Mutex<()>,
+    /// The state machine, until Raft starts and takes it.
+    machine: Mutex<Option<StateMachine>>,
+    /// Serializes founding, joining and registering.
+    pub(crate) registration_lock: tokio::sync::Mutex<()>,
 }
 
-/// The engine of a member.
+/// The running Raft instance of a cluster member.
 #[derive(Clone)]
-pub(crate) struct Running {
+pub(crate) struct RaftNode {
     pub(crate) raft: Raft,
     pub(crate) me: RaftId,
 }
 
 impl Control {
-    /// Opens what the store holds. A member takes part in the agreement from here on.
-    pub async fn open(options: ControlOptions, seams: Seams) -> Result<Self, OpenError> {
-        let loaded = Self::load(options, &*seams.entropy).await?;
-        loaded.start(seams).await
+    /// Loads the store, and starts Raft if this node is already a member.
+    pub async fn open(options: ControlOptions, deps: ControlDeps) -> Result<Self, OpenError> {
+        let loaded = Self::load(options, &*deps.entropy).await?;
+        loaded.start(deps).await
     }
 
-    /// Who this node is.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.inner.identity.lock().clone()
     }
 
-    /// This start of it.
+    /// Returns the id of this process's boot.
     #[must_use]
     pub fn boot(&self) -> BootId {
         self.inner.boot
     }
 
-    /// What this process says of itself to those it talks to.
+    /// Returns the identity that this process presents in handshakes.
     #[must_use]
     pub fn claim(&self) -> Claim {
         self.inner.identity.lock().claim(self.inner.boot)
     }
 
-    /// The newest catalog that this node has applied.
+    /// Returns the latest catalog that this node has applied. It may be stale; see [`Self::fresh`].
     #[must_use]
     pub fn view(&self) -> Arc<Catalog> {
         self.inner.views.catalog.borrow().clone()
     }
 
-    /// The same, and a notification of the next.
+    /// Subscribes to catalog changes.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<Catalog>> {
         self.inner.views.catalog.subscribe()
     }
 
-    /// What this node knows of the agreement.
+    /// Returns this node's Raft status.
     #[must_use]
     pub fn status(&self) -> Status {
         Status::of(&self.inner)
     }
 
-    /// Whether this node is the controller, or has heard one lately. Without one it learns nothing new, and nothing can be
-    /// agreed on from here.
+    /// Returns whether this node is the leader or has recently heard from one. Without a leader, the catalog may be
+    /// stale and proposals fail.
     #[must_use]
     pub fn is_led(&self) -> bool {
-        self.inner.led.lock().elapsed() < self.inner.timings().deaf * LEADERLESS
+        self.inner.leader_contact.lock().elapsed()
+            < self.inner.timings().quorum_timeout * LEADERLESS_FACTOR
     }
 
-    /// Takes no part any more and leaves everything on disk.
+    /// Shuts down Raft, and flushes and closes the store.
     ///
-    /// After 5 s it ends everything where it stands, as a loss of power would. What is given up then was
-    /// acknowledged to nobody: a write that is under way may yet reach the disk or not, and the position up
-    /// to which the log is agreed on may be an older one, which costs the next start one message.
+    /// After 5 s it aborts all tasks, which is as safe as a power failure: a pending write was never acknowledged, and
+    /// a stale commit index is corrected by the leader's next message.
     pub async fn close(&self) {
-        if tokio::time::timeout(CLOSE_PATIENCE, self.end())
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.end())
             .await
             .is_err()
         {
-            tracing::warn!("control did not end in time and is ended where it stands");
+            tracing::warn!("Raft did not end in time; aborting its tasks");
         }
         let store = self.inner.store.upgrade();
         self.inner.scope.end();
         if let Some(store) = store
-            && tokio::time::timeout(CLOSE_PATIENCE, store.close())
+            && tokio::time::timeout(CLOSE_TIMEOUT, store.close())
                 .await
                 .is_err()
         {
@@ -167,18 +167,18 @@ impl Control {
             let _ = running.raft.shutdown().await;
         }
         if let Err(error) = self.inner.log.flush().await {
-            tracing::warn!(%error, "the last agreed position is not written down");
+            tracing::warn!(%error, "cannot persist the Raft commit index");
         }
     }
 
-    /// Ends everything where it stands, as a loss of power would.
+    /// Aborts all tasks, to simulate a power failure.
     #[cfg(any(test, feature = "testing"))]
     pub fn crash(&self) {
         self.inner.scope.end();
     }
 
-    /// What stops everything that this node does by itself for a while, as `SIGSTOP` does with a process.
-    /// A task that calls its methods meanwhile must be stopped by another one.
+    /// Returns a switch that freezes this node's tasks, like `SIGSTOP`. Tasks that call into this node are not
+    /// affected, and need their own [`Pause`](crate::testing::Pause).
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
     pub fn pause(&self) -> crate::testing::Pause {
@@ -191,72 +191,75 @@ impl Control {
             return Ok(());
         };
         let me = member.raft_id;
-        let config = engine::config(&inner.near, inner.snapshot_after)?;
-        let roster = Roster::default();
-        let ways = Ways {
-            roster: roster.clone(),
-            timings: inner.near.clone(),
+        let config = raft_types::config(&inner.base, inner.snapshot_after)?;
+        let members = RaftMembers::default();
+        let factory = ClientFactory {
+            members: members.clone(),
+            timings: inner.base.clone(),
             scope: inner.scope.clone(),
             me,
-            network: inner.seams.network.clone(),
+            network: inner.deps.network.clone(),
             gate: inner.gate.clone(),
         };
-        let raft = Raft::new(me.0, Arc::new(config), ways, inner.log.clone(), machine);
+        let raft = Raft::new(me.0, Arc::new(config), factory, inner.log.clone(), machine);
         let raft = inner.scope.run(raft).await;
         let raft = raft.map_err(|error| OpenError::Engine(error.to_string()))?;
-        roster.set(raft.server_metrics());
-        let _ = inner.engine.set(Running { raft, me });
+        members.set(raft.server_metrics());
+        let _ = inner.engine.set(RaftNode { raft, me });
         inner.scope.spawn(controller::run(Arc::downgrade(inner)));
         Ok(())
     }
 }
 
 impl Inner {
-    /// There is a controller just now.
-    pub(crate) fn note_led(&self) {
-        *self.led.lock() = tokio::time::Instant::now();
+    /// Records that the cluster has a working leader now.
+    pub(crate) fn record_leader_contact(&self) {
+        *self.leader_contact.lock() = tokio::time::Instant::now();
     }
 
-    /// How long things take, as far apart as the nodes are.
+    /// Returns the timings, scaled for the measured round-trip times.
     pub(crate) fn timings(&self) -> Timings {
-        self.near.at(self.scope.pace())
+        self.base.at(self.scope.time_scale())
     }
 
-    /// How long an answer of this node is waited for that would have `near` to come from one in the same place.
-    pub(crate) fn patience(&self, node: RaftId, near: Duration) -> Duration {
-        let round_trip = self.seams.network.round_trip(node);
-        near + round_trip.unwrap_or_default() * 2
+    /// Returns the timeout for a call to `node`: `base` plus two round trips.
+    pub(crate) fn timeout(&self, node: RaftId, base: Duration) -> Duration {
+        let round_trip = self.deps.network.round_trip(node);
+        base + round_trip.unwrap_or_default() * 2
     }
 
-    /// Takes the pace that suits the distances to the others.
-    pub(crate) fn keep_pace(&self, voters: &BTreeSet<RaftId>, learners: &BTreeSet<RaftId>) {
+    /// Adapts the time scale to the longest round-trip times to voters and learners.
+    pub(crate) fn update_time_scale(&self, voters: &BTreeSet<RaftId>, learners: &BTreeSet<RaftId>) {
         let farthest = |nodes: &BTreeSet<RaftId>| {
             let round_trips = nodes.iter();
-            let round_trips = round_trips.filter_map(|node| self.seams.network.round_trip(*node));
+            let round_trips = round_trips.filter_map(|node| self.deps.network.round_trip(*node));
             round_trips.max().unwrap_or_default()
         };
-        let pace = Pace::of(&self.near, farthest(voters), farthest(learners));
-        if self.scope.set_pace(pace) != pace {
-            let heartbeat_ms = pace.stretch(self.near.heartbeat).as_millis();
-            tracing::debug!(heartbeat_ms, "the consensus adapts to the round-trip times");
+        let time_scale = TimeScale::of(&self.base, farthest(voters), farthest(learners));
+        if self.scope.set_time_scale(time_scale) != time_scale {
+            let heartbeat_ms = time_scale.stretch(self.base.heartbeat).as_millis();
+            tracing::debug!(
+                heartbeat_ms,
+                "scaled the Raft timeouts to the round-trip times"
+            );
         }
     }
 
-    /// Why nothing is written any more, if so.
+    /// Returns the error that stopped all writes to the store, if any.
     pub(crate) fn store_failure(&self) -> Option<StoreError> {
         self.writer.failure()
     }
 
-    /// Random bytes from the seam.
+    /// Returns random bytes from the injected [`Entropy`].
     pub(crate) fn draw<const N: usize>(&self) -> [u8; N] {
-        draw(&*self.seams.entropy)
+        draw(&*self.deps.entropy)
     }
 
-    /// Waits until the catalog of this node holds everything up to `index`.
-    pub(crate) async fn wait_applied(&self, index: u64, patience: Duration) -> bool {
+    /// Waits until this node has applied the log up to `index`. Returns `false` on timeout.
+    pub(crate) async fn wait_applied(&self, index: u64, timeout: Duration) -> bool {
         let mut applied = self.views.applied.subscribe();
         let arrival = applied.wait_for(|applied| applied.is_some_and(|applied| applied >= index));
-        let arrival = tokio::time::timeout(patience, arrival).await;
+        let arrival = tokio::time::timeout(timeout, arrival).await;
         matches!(arrival, Ok(Ok(_)))
     }
 }

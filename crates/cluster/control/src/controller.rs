@@ -1,5 +1,4 @@
-//! The control loop: on every node it watches whether the leader must fall silent, and on the
-//! controller it does what [`decide`] says.
+//! The controller loop. It runs on every node, and on the Raft leader it executes the actions that [`decide`] returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -11,27 +10,25 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::impls::EmptyNode;
 use tokio::task::JoinHandle;
 
-use crate::control::{Inner, Running};
+use crate::control::{Inner, RaftNode};
 use crate::decide::{Action, Facts, Leading, Memory, NodeFacts, decide};
-use crate::incoming::Incoming;
-use crate::network::INSTALL_PATIENCE;
+use crate::install_snapshot::SnapshotReceiver;
+use crate::rpc_client::INSTALL_TIMEOUT_FACTOR;
 use crate::status::{heard, is_half_done, is_stable, quorum_heard};
 use crate::{Control, ProposeError};
 
-/// Everything that the loop wakes for.
 enum Event {
-    /// It is time to look again.
-    Look,
-    /// The actions that were under way are done.
+    Tick,
+    /// The running actions have all succeeded.
     Done,
-    /// One of them failed, and the rest was given up.
+    /// An action failed, and the remaining ones were skipped.
     Failed,
 }
 
-/// The longest that one change of the voters may take.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for one action, such as a membership change.
+const ACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Looks after the cluster until the node is gone.
+/// Runs until the [`Control`] is dropped or Raft stops.
 pub(crate) async fn run(inner: Weak<Inner>) {
     let mut memory = Memory::default();
     let mut work: Option<JoinHandle<bool>> = None;
@@ -40,11 +37,11 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             return;
         };
         match next(&mut work, look).await {
-            Event::Look => {}
+            Event::Tick => {}
             Event::Done => work = None,
             Event::Failed => {
                 work = None;
-                // What the engine refuses at once, it would refuse again at once, forever.
+                // Wait for the next tick, or an action that fails immediately would be retried in a busy loop.
                 continue;
             }
         }
@@ -52,15 +49,15 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             return;
         };
         inner.forget_stale_snapshot();
-        // A node that starts again without a majority knows what it had written down.
+        // Persist the commit index, so that a restart without a quorum still applies the committed entries.
         inner.log.flush_soon();
         let Some(facts) = inner.facts() else {
             return;
         };
-        inner.keep_pace(&facts.voters, &facts.learners);
+        inner.update_time_scale(&facts.voters, &facts.learners);
         let heard = facts.leading.as_ref().and_then(|it| it.quorum_heard);
         if heard.is_some_and(|heard| heard < inner.timings().election_max) {
-            inner.note_led();
+            inner.record_leader_contact();
         }
         let actions = decide(&mut memory, &inner.timings(), &facts, work.is_some());
         let actions = inner.silence(actions);
@@ -73,17 +70,17 @@ pub(crate) async fn run(inner: Weak<Inner>) {
 async fn next(work: &mut Option<JoinHandle<bool>>, look: Duration) -> Event {
     let Some(work) = work else {
         tokio::time::sleep(look).await;
-        return Event::Look;
+        return Event::Tick;
     };
     tokio::select! {
         biased;
         done = work => if done.unwrap_or(false) { Event::Done } else { Event::Failed },
-        () = tokio::time::sleep(look) => Event::Look,
+        () = tokio::time::sleep(look) => Event::Tick,
     }
 }
 
 impl Inner {
-    /// What is seen from here; nothing once the engine has stopped.
+    /// Collects the input for [`decide`]. Returns `None` once Raft has stopped.
     fn facts(&self) -> Option<Facts> {
         let running = self.engine.get()?;
         let metrics = running.raft.metrics().borrow_watched().clone();
@@ -97,11 +94,11 @@ impl Inner {
             heard: heard(&metrics),
         });
         Some(Facts {
-            now: self.seams.clock.now(),
+            now: self.deps.clock.now(),
             me: running.me,
             leading,
             nodes: self.node_facts(),
-            members: self.seams.liveness.members().into_iter().collect(),
+            members: self.deps.liveness.members().into_iter().collect(),
             voters: membership.voter_ids().map(RaftId).collect(),
             learners: membership.learner_ids().map(RaftId).collect(),
             stable: is_stable(&metrics),
@@ -124,21 +121,27 @@ impl Inner {
         facts.collect()
     }
 
-    /// Frees what came of a snapshot whose sender is gone.
+    /// Drops a partly received snapshot whose sender has stopped sending.
     fn forget_stale_snapshot(&self) {
-        let patience = self.timings().call.saturating_mul(INSTALL_PATIENCE);
-        Incoming::forget_stale(&mut self.incoming.lock(), self.seams.clock.now(), patience);
+        let timeout = self.timings().call.saturating_mul(INSTALL_TIMEOUT_FACTOR);
+        SnapshotReceiver::forget_stale(
+            &mut self.snapshot_receiver.lock(),
+            self.deps.clock.now(),
+            timeout,
+        );
     }
 
-    /// Opens or closes the leader's gate at once, and gives back what takes time.
+    /// Applies `Silence` actions immediately, and returns the remaining, asynchronous ones.
     fn silence(&self, mut actions: Vec<Action>) -> Vec<Action> {
         actions.retain(|action| match action {
             Action::Silence(silent) => {
                 let before = self.gate.close(*silent);
                 match (before, *silent) {
-                    // Again and again, for as long as there is no majority.
-                    (false, true) => tracing::debug!("this leader cannot lead and falls silent"),
-                    (true, false) => tracing::debug!("this node's leader speaks again"),
+                    // Debug level, because this repeats for as long as there is no quorum.
+                    (false, true) => tracing::debug!(
+                        "the Raft leader pauses its heartbeats to allow an election"
+                    ),
+                    (true, false) => tracing::debug!("the Raft leader resumes its heartbeats"),
                     _ => {}
                 }
                 false
@@ -150,7 +153,7 @@ impl Inner {
 }
 
 fn matched(
-    replication: Option<&BTreeMap<u64, Option<crate::engine::Position>>>,
+    replication: Option<&BTreeMap<u64, Option<crate::raft_types::Position>>>,
 ) -> BTreeMap<RaftId, u64> {
     let known = replication.into_iter().flatten();
     known
@@ -158,8 +161,8 @@ fn matched(
         .collect()
 }
 
-/// Does these things one after the other, up to the first that fails: without a quorum each of the others
-/// would only take its time to fail. What is left is decided again at the next look. Whether all were done.
+/// Performs the actions in order, and returns whether all succeeded. Stops at the first failure, because without a
+/// quorum the rest would only time out too. A later tick decides them again.
 async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
     for action in actions {
         let Some(inner) = inner.upgrade() else {
@@ -169,7 +172,7 @@ async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
             return false;
         };
         tracing::info!("the controller {action}");
-        let done = tokio::time::timeout(CHANGE_PATIENCE, perform(inner, &running, action)).await;
+        let done = tokio::time::timeout(ACTION_TIMEOUT, perform(inner, &running, action)).await;
         match done {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
@@ -177,7 +180,7 @@ async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
                 return false;
             }
             Err(_) => {
-                tracing::warn!("the controller's action takes too long");
+                tracing::warn!("the controller's action timed out");
                 return false;
             }
         }
@@ -185,7 +188,7 @@ async fn act(inner: Weak<Inner>, actions: Vec<Action>) -> bool {
     true
 }
 
-async fn perform(inner: Arc<Inner>, running: &Running, action: Action) -> Result<(), String> {
+async fn perform(inner: Arc<Inner>, running: &RaftNode, action: Action) -> Result<(), String> {
     let changes = match action {
         Action::Silence(_) => return Ok(()),
         Action::Fence {
@@ -199,7 +202,7 @@ async fn perform(inner: Arc<Inner>, running: &Running, action: Action) -> Result
                 fenced,
             };
             return match (Control { inner }).propose(command).await {
-                // It was decided on what has changed since; the others have not.
+                // This action was based on stale state, but the remaining actions are still valid.
                 Ok(_) | Err(ProposeError::Refused(_)) => Ok(()),
                 Err(error @ ProposeError::Unavailable(_)) => Err(error.to_string()),
             };
@@ -214,7 +217,7 @@ async fn perform(inner: Arc<Inner>, running: &Running, action: Action) -> Result
         }
         Action::Forget(nodes) => ChangeMembers::RemoveNodes(numbers(nodes)),
         Action::Vote(voters) => ChangeMembers::ReplaceAllVoters(numbers(voters)),
-        // A change of nothing: the engine goes on to the newer of the two sets.
+        // An empty change makes openraft leave the joint configuration.
         Action::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
     };
     let changed = running.raft.change_membership(changes, true).await;

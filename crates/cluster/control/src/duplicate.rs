@@ -1,10 +1,9 @@
-//! Whether a process that speaks for a node is the one that the cluster means by it.
+//! Detects a second process that runs on a copy of a live node's data directory.
 //!
-//! A copy of a live voter's directory knows the registered start just as the node itself does when it
-//! starts again, so no claim tells the two apart; and the engine runs before a start is registered, for
-//! a cluster that starts again as a whole could register nobody otherwise. What tells them apart is
-//! whether the registered start still answers where it was registered. It is asked only while a process
-//! of another start speaks, which is for the moment between a start and its registration.
+//! Such a process presents the same history as the node would after a restart. Raft cannot wait for it to register,
+//! because a cluster that restarts as a whole needs Raft in order to register anyone. So when a Raft message comes from
+//! an unregistered boot, the receiver checks whether the registered boot still responds at its address. Normally that
+//! happens only briefly, between a restart and its registration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,28 +19,28 @@ use crate::BoxFuture;
 use crate::control::Inner;
 use crate::rpc::{Request, Response};
 
-/// How long the registered start has to answer, if it is near. Less than a candidate waits for a vote.
-const WHO_PATIENCE: Duration = Duration::from_millis(300);
-/// How long an answer, or none, counts. More than an election takes, so that who was let in can win.
-const OUTCOME_LASTS: Duration = Duration::from_secs(2);
+/// The base timeout for the registered boot to respond. Shorter than a candidate's vote timeout.
+const BOOT_CHECK_TIMEOUT: Duration = Duration::from_millis(300);
+/// The time for which a check's result is cached. Longer than an election, so that an accepted candidate can win.
+const RESULT_TTL: Duration = Duration::from_secs(2);
 
-/// What was found out lately. One inquiry for each node at most, and only for those of the catalog.
+/// The latest check for each node. Bounded, because only nodes in the catalog are checked.
 #[derive(Debug, Default)]
-pub(crate) struct Duplicates(Mutex<BTreeMap<RaftId, Inquiry>>);
+pub(crate) struct DuplicateChecks(Mutex<BTreeMap<RaftId, BootCheck>>);
 
-/// Whether the registered start of a node runs beside another one.
+/// A pending or cached check of whether the `registered` boot is still running.
 #[derive(Debug)]
-struct Inquiry {
-    speaker: BootId,
+struct BootCheck {
+    sender_boot: BootId,
     registered: BootId,
     begun: Instant,
     outcome: Shared<BoxFuture<'static, bool>>,
 }
 
 impl Inner {
-    /// Whether the start `speaker` of a node takes part beside the one that is registered, as far as can
-    /// be seen from here. Takes [`WHO_PATIENCE`] at most, and no time for the registered start itself.
-    pub(crate) async fn is_duplicate(self: &Arc<Self>, node: RaftId, speaker: BootId) -> bool {
+    /// Returns whether `sender_boot` is an unregistered boot of `node` while the registered boot still runs. Returns
+    /// immediately for the registered boot, and otherwise within [`BOOT_CHECK_TIMEOUT`] plus two round trips.
+    pub(crate) async fn is_duplicate(self: &Arc<Self>, node: RaftId, sender_boot: BootId) -> bool {
         let registered = {
             let catalog = self.views.catalog.borrow();
             let known = catalog.node(node.node());
@@ -49,42 +48,42 @@ impl Inner {
             known.map(|known| known.boot)
         };
         match registered {
-            Some(registered) if registered != speaker => {
-                self.inquire(node, speaker, registered).await
+            Some(registered) if registered != sender_boot => {
+                self.check_boot(node, sender_boot, registered).await
             }
             _ => false,
         }
     }
 
-    /// The inquiry that is under way or has just ended, or a new one.
-    fn inquire(
+    /// Returns the pending or cached check, or starts one.
+    fn check_boot(
         self: &Arc<Self>,
         node: RaftId,
-        speaker: BootId,
+        sender_boot: BootId,
         registered: BootId,
     ) -> Shared<BoxFuture<'static, bool>> {
-        let now = self.seams.clock.now();
-        let mut inquiries = self.duplicates.0.lock();
-        let known = inquiries.get(&node).filter(|known| {
-            (known.speaker, known.registered) == (speaker, registered)
-                && now.since(known.begun) < OUTCOME_LASTS
+        let now = self.deps.clock.now();
+        let mut checks = self.duplicates.0.lock();
+        let known = checks.get(&node).filter(|known| {
+            (known.sender_boot, known.registered) == (sender_boot, registered)
+                && now.since(known.begun) < RESULT_TTL
         });
         if let Some(known) = known {
             return known.outcome.clone();
         }
         let outcome = self.runs(node, registered);
-        let inquiry = Inquiry {
-            speaker,
+        let check = BootCheck {
+            sender_boot,
             registered,
             begun: now,
             outcome: outcome.clone(),
         };
-        inquiries.insert(node, inquiry);
+        checks.insert(node, check);
         outcome
     }
 
-    /// Asks in a task of its own: the caller may give up before it is there, and comes
-    /// back for it.
+    /// Checks whether the `registered` boot responds. Spawned, so that a caller that times out finds the result on its
+    /// retry.
     fn runs(
         self: &Arc<Self>,
         node: RaftId,
@@ -92,11 +91,11 @@ impl Inner {
     ) -> Shared<BoxFuture<'static, bool>> {
         let inner = Arc::clone(self);
         let asking = self.scope.spawn(async move {
-            let patience = inner.patience(node, WHO_PATIENCE);
-            let answer = inner.ask(node, &Request::Who, patience).await;
-            matches!(answer, Ok(Response::ItIs(boot)) if boot == registered)
+            let timeout = inner.timeout(node, BOOT_CHECK_TIMEOUT);
+            let answer = inner.send_request(node, &Request::GetBootId, timeout).await;
+            matches!(answer, Ok(Response::BootId(boot)) if boot == registered)
         });
-        // It is lost only with this node itself, which says yes to nobody any more.
+        // The task is cancelled only when this node shuts down, and rejecting is then safe.
         let outcome = async move { asking.await.unwrap_or(true) };
         outcome.boxed().shared()
     }

@@ -19,7 +19,7 @@ impl Control {
             return false;
         }
         let (me, timeout) = (self.identity().node(), self.inner.timings().call);
-        // A node that joined meanwhile is not in this catalog, and most likely has its first disk.
+        // A node that joined while this one was down is not in this catalog, and most likely has its first disk.
         let raft_id = |id| {
             catalog
                 .node(id)
@@ -28,7 +28,10 @@ impl Control {
         let requests: Vec<_> = peers
             .into_iter()
             .filter(|id| Some(*id) != me)
-            .map(|id| self.inner.ask(raft_id(id), &Request::Users, timeout))
+            .map(|id| {
+                self.inner
+                    .send_request(raft_id(id), &Request::Users, timeout)
+            })
             .collect();
         join_all(requests).await.iter().any(|answer| {
             matches!(answer, Ok(Response::Users(revision, true)) if *revision > catalog.revision())
@@ -37,7 +40,7 @@ impl Control {
 }
 
 impl Inner {
-    /// Answers [`Request::Users`].
+    /// Handles [`Request::Users`].
     pub(crate) fn users(&self) -> Response {
         let catalog = self.views.catalog.borrow().clone();
         let has_users = catalog.users().next().is_some();

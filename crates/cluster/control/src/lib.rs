@@ -1,58 +1,58 @@
-//! Agreement on the catalog: every node holds the same one, changed by the same commands in the same
-//! order. The only crate that knows which consensus engine does it.
+//! Replicates the catalog to every node with Raft (Ongaro and Ousterhout, 2014). This is the only crate that depends on
+//! openraft.
 //!
-//! A node that stands alone is a cluster of one and takes the same path as any other.
+//! A standalone node is a cluster of one and runs the same code.
 //!
-//! Where to start: [`Control`] is what a node holds; [`seams`] is what it takes from the world;
-//! `controller` is the loop that, on the controller, keeps voters, fences and leadership in order, after
-//! the pure rules in `decide`.
+//! Start with [`Control`], the node's handle. [`traits`] defines its dependencies. The Raft leader is also the
+//! cluster's *controller*: `controller` manages voters, fences and leadership according to the pure rules in
+//! [`decide`].
 //!
-//! **Invariant**: nothing here knows a socket, a wall clock or a random source but through [`seams`].
-//! With the store of [`testing`] there is no thread either, so that a simulator can run it from a seed.
+//! **Invariant**: sockets, the wall clock and randomness are reached only through [`traits`]. With the in-memory store
+//! of [`testing`] there are no threads either, so a simulator can replay a run from a seed.
 
 mod codec;
 mod control;
 mod controller;
 pub mod decide;
+mod dedup;
 mod duplicate;
-mod engine;
 mod error;
+mod failover;
 mod first_user;
-mod hand_over;
-mod handle;
+mod heartbeat;
 mod identity;
-mod incoming;
+mod install_snapshot;
 mod join;
-mod life;
+mod leader_transfer;
 mod log;
-mod machine;
-mod network;
-mod pace;
 mod propose;
-mod quiet;
-mod recent;
+mod raft_types;
 mod recover;
+mod registration;
 mod removal;
 mod rpc;
+mod rpc_client;
+mod rpc_server;
 mod runtime;
-pub mod seams;
 mod snapshot;
+mod state_machine;
 mod status;
 mod store;
-mod succeed;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod time_scale;
 mod timings;
+pub mod traits;
 mod writer;
 
 pub use control::{Control, ControlOptions, Loaded, Observer};
 pub use error::{ControlError, OpenError, ProposeError};
 pub use identity::{Confirmed, Identity, Member};
 pub use join::{Joined, Newcomer, NotJoined};
-pub use life::Introduction;
 pub use model::{Clock, Entropy};
 pub use recover::{LastEntry, RecoverError, Survivor};
-pub use seams::{BoxFuture, Liveliness, Liveness, Network, NetworkError, Seams};
+pub use registration::Introduction;
 pub use status::{Role, Status};
 pub use store::{Change, Key, Saved, SqliteStore, Store, StoreError};
 pub use timings::Timings;
+pub use traits::{BoxFuture, ControlDeps, Liveliness, Liveness, Network, NetworkError};

@@ -1,30 +1,30 @@
-//! What the controls of two nodes say to each other: one request, one answer.
+//! The requests and responses of the control service: Raft RPCs, and requests forwarded to the leader.
 //!
-//! The first byte is the kind; then, with the encodings of `codec`:
+//! The first byte is the kind. The fields that follow use the encodings in `codec`.
 //!
 //! | kind | request | |
 //! |---|---|---|
-//! | 1 | append | vote, previous position (optional), agreed position (optional), count `u32`, entries |
-//! | 2, 3 | vote, pre-vote | vote, last position (optional), by transfer `u8` |
+//! | 1 | append | vote, previous position (optional), committed position (optional), count `u32`, entries |
+//! | 2, 3 | vote, pre-vote | vote, last position (optional), is leadership transfer `u8` |
 //! | 4 | snapshot | vote, position (optional) and membership, CRC-32C of all contents `u32`, their length `u64`, offset `u64`, `bytes` |
 //! | 5 | transfer | vote, to node `u64`, last position (optional) |
 //! | 6 | propose | proposal id 16 bytes, command `bytes` |
-//! | 7 | read | |
-//! | 8 | who | |
+//! | 7 | read index | |
+//! | 8 | boot id | |
 //! | 9 | status | |
 //! | 10 | users | |
 //!
-//! | kind | answer | |
+//! | kind | response | |
 //! |---|---|---|
 //! | 0 | failed | reason `bytes` |
-//! | 1 | appended | 0 all; 1 part: position (optional); 2 conflict; 3 higher vote: vote |
+//! | 1 | appended | 0 success; 1 partial: position (optional); 2 conflict; 3 higher vote: vote |
 //! | 2 | voted | vote, granted `u8`, last position (optional) |
-//! | 3 | snapshot goes on | next offset `u64` |
+//! | 3 | next snapshot chunk | offset `u64` |
 //! | 4 | snapshot installed | vote |
-//! | 5 | taken note | |
+//! | 5 | transfer accepted | |
 //! | 6 | proposed | index `u64`, result `bytes` |
-//! | 7 | read from | index `u64` |
-//! | 8 | it is I | boot id 16 bytes |
+//! | 7 | read index | index `u64` |
+//! | 8 | boot id | 16 bytes |
 //! | 9 | status | see `status` |
 //! | 10 | not the leader | leader `u64` (optional) |
 //! | 11 | users | revision of the catalog `u64`, whether it has users `u8` |
@@ -38,29 +38,27 @@ use openraft::raft::{
 use wire::codec::{Coded, DecodeError};
 
 use crate::Status;
-use crate::codec::{Consensus, Reader, Writer};
-use crate::engine::{Engine, Proposal, SnapshotMeta, Vote};
+use crate::codec::{RaftFormat, Reader, Writer};
+use crate::raft_types::{Proposal, SnapshotMeta, TypeConfig, Vote};
 
-/// What one node asks of another.
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
-    Append(AppendEntriesRequest<Engine>),
-    Vote(VoteRequest<Engine>),
-    PreVote(VoteRequest<Engine>),
+    Append(AppendEntriesRequest<TypeConfig>),
+    Vote(VoteRequest<TypeConfig>),
+    PreVote(VoteRequest<TypeConfig>),
     Snapshot(SnapshotChunk),
-    Transfer(TransferLeaderRequest<Engine>),
-    /// Get a command into the log.
+    Transfer(TransferLeaderRequest<TypeConfig>),
+    /// A proposal forwarded to the leader.
     Propose(Proposal),
-    /// From which position on a read sees everything that was acknowledged before it.
+    /// Requests the index that a linearizable read must wait for (`ReadIndex`).
     Read,
-    /// Which start of the node is it that answers.
-    Who,
+    /// Requests the receiver's boot id.
+    GetBootId,
     Status,
-    /// Whether the catalog of the receiver has users. Releases before version 10 answer with a failure.
+    /// Asks whether the receiver's catalog has users. Releases before version 10 respond with a failure.
     Users,
 }
 
-/// A part of a snapshot on its way.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SnapshotChunk {
     pub(crate) vote: Vote,
@@ -69,23 +67,22 @@ pub(crate) struct SnapshotChunk {
     pub(crate) checksum: u32,
     /// Length of the whole contents.
     pub(crate) length: u64,
-    /// Where these bytes belong.
+    /// The offset of `bytes` in the contents.
     pub(crate) offset: u64,
     pub(crate) bytes: Bytes,
 }
 
-/// What is answered.
 #[derive(Debug, Clone)]
 pub(crate) enum Response {
     Failed(String),
-    Appended(AppendEntriesResponse<Engine>),
-    Voted(VoteResponse<Engine>),
+    Appended(AppendEntriesResponse<TypeConfig>),
+    Voted(VoteResponse<TypeConfig>),
     SnapshotNext(u64),
     SnapshotInstalled(Vote),
-    Noted,
+    TransferAccepted,
     Proposed(u64, Result<Outcome, Refusal>),
-    ReadFrom(u64),
-    ItIs(BootId),
+    ReadIndex(u64),
+    BootId(BootId),
     Status(Box<Status>),
     NotLeader(Option<RaftId>),
     /// The revision of the catalog, and whether it has users.
@@ -93,14 +90,14 @@ pub(crate) enum Response {
 }
 
 impl Request {
-    /// The vote under which it is made, when it is one of the engine's.
+    /// Returns the sender's vote if this is a Raft RPC.
     pub(crate) fn vote(&self) -> Option<&Vote> {
         match self {
             Self::Append(request) => Some(&request.vote),
             Self::Vote(request) | Self::PreVote(request) => Some(&request.vote),
             Self::Snapshot(chunk) => Some(&chunk.vote),
             Self::Transfer(request) => Some(request.from_leader()),
-            Self::Propose(_) | Self::Read | Self::Who | Self::Status | Self::Users => None,
+            Self::Propose(_) | Self::Read | Self::GetBootId | Self::Status | Self::Users => None,
         }
     }
 
@@ -123,7 +120,7 @@ impl Response {
     }
 }
 
-wire::coded! { Consensus:
+wire::coded! { RaftFormat:
     enum Request {
         1 => Append(request),
         2 => Vote(request),
@@ -132,7 +129,7 @@ wire::coded! { Consensus:
         5 => Transfer(request),
         6 => Propose(proposal),
         7 => Read,
-        8 => Who,
+        8 => GetBootId,
         9 => Status,
         10 => Users,
     }
@@ -142,27 +139,27 @@ wire::coded! { Consensus:
         2 => Voted(response),
         3 => SnapshotNext(offset),
         4 => SnapshotInstalled(vote),
-        5 => Noted,
+        5 => TransferAccepted,
         6 => Proposed(index, result),
-        7 => ReadFrom(index),
-        8 => ItIs(boot),
+        7 => ReadIndex(index),
+        8 => BootId(boot),
         9 => Status(status),
         10 => NotLeader(leader),
         11 => Users(revision, has_users),
     }
-    struct AppendEntriesRequest<Engine> { vote, prev_log_id, leader_commit, entries => is_consecutive }
-    enum AppendEntriesResponse<Engine> {
+    struct AppendEntriesRequest<TypeConfig> { vote, prev_log_id, leader_commit, entries => is_consecutive }
+    enum AppendEntriesResponse<TypeConfig> {
         0 => Success,
         1 => PartialSuccess(position),
         2 => Conflict,
         3 => HigherVote(vote),
     }
-    struct VoteRequest<Engine> { vote, last_log_id, leadership_transfer }
-    struct VoteResponse<Engine> { vote, vote_granted, last_log_id }
+    struct VoteRequest<TypeConfig> { vote, last_log_id, leadership_transfer }
+    struct VoteResponse<TypeConfig> { vote, vote_granted, last_log_id }
     struct SnapshotChunk { vote, meta, checksum, length, offset, bytes => is_within_limits }
 }
 
-impl Coded<Consensus> for TransferLeaderRequest<Engine> {
+impl Coded<RaftFormat> for TransferLeaderRequest<TypeConfig> {
     fn write(&self, to: &mut Writer) {
         to.put(self.from_leader())
             .put(self.to_node_id())
@@ -174,8 +171,8 @@ impl Coded<Consensus> for TransferLeaderRequest<Engine> {
     }
 }
 
-/// As `bytes` in the catalog's own format.
-impl Coded<Consensus> for Result<Outcome, Refusal> {
+/// Encoded as `bytes` in the catalog's format.
+impl Coded<RaftFormat> for Result<Outcome, Refusal> {
     fn write(&self, to: &mut Writer) {
         to.sized(&catalog::encode_result(self));
     }
@@ -185,7 +182,7 @@ impl Coded<Consensus> for Result<Outcome, Refusal> {
     }
 }
 
-fn is_consecutive(request: &AppendEntriesRequest<Engine>) -> bool {
+fn is_consecutive(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     let positions = request
         .prev_log_id
         .iter()

@@ -1,8 +1,8 @@
-//! What membership costs and how soon it sees a death, on a simulated network:
-//! `cargo run --release -p peer --example membership`.
+//! Measures the traffic and the failure detection time of membership on a simulated network: `cargo run --release -p
+//! peer --example membership`.
 //!
-//! It takes some minutes, most of them for the thousand nodes. Times and bytes are those of the simulation;
-//! bytes are of datagrams and calls, without the headers of UDP, TCP and IP.
+//! Takes several minutes, mostly for the 1,000-node case. Times are simulated. Byte counts cover datagrams and calls,
+//! without UDP, TCP and IP headers.
 
 #[path = "../tests/it/membership/net.rs"]
 #[expect(
@@ -46,7 +46,7 @@ fn main() {
     }
 }
 
-/// What one run showed; per second and node, or in seconds.
+/// The results of one run: rates per second and node, and durations in seconds.
 struct Run {
     forming: f64,
     datagrams: f64,
@@ -83,12 +83,14 @@ fn run(nodes: u16, seed: u64) -> Run {
     let (dead, died_at) = (NodeId(nodes / 2), net.now);
     net.kill(usize::from(dead.0));
     let all = run_until(&mut net, |net| net.all_see(dead, Liveness::Down));
-    let is_down = |sight: &&net::Sight| sight.of == dead && sight.liveness == Liveness::Down;
+    let is_down = |observation: &&net::Observation| {
+        observation.of == dead && observation.liveness == Liveness::Down
+    };
     let first = net
-        .sights
+        .observations
         .iter()
         .find(is_down)
-        .map(|sight| sight.at.since(died_at));
+        .map(|observation| observation.at.since(died_at));
     net.run(Duration::from_secs(10));
     Run {
         forming: forming.as_secs_f64(),
@@ -102,7 +104,7 @@ fn run(nodes: u16, seed: u64) -> Run {
     }
 }
 
-/// To a tenth of a second: in a large cluster the question costs more than the answer changes.
+/// Checks `condition` only every 100 ms of simulated time, because the check is expensive in a large cluster.
 fn run_until(net: &mut Net, condition: impl Fn(&Net) -> bool) -> Duration {
     let started = net.now;
     while !condition(net) {

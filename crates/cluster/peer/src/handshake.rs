@@ -1,4 +1,4 @@
-//! Who is there: the first messages on a connection, before any frame.
+//! The handshake that authenticates both nodes before any frame is sent.
 //!
 //! ```text
 //! dialler                          answerer
@@ -8,9 +8,15 @@
 //!                              <-  welcome
 //! ```
 //!
-//! Either may send a refusal in place of any of these but the first, and closes. Each checks, in this
-//! order: a version that both speak; the cluster key; that the certificate allows the claimed id; the
-//! dialler, that it is the id that was dialled; that not each belongs to another cluster; its [`Admission`].
+//! Any message but the first may be replaced by a refusal, after which its sender closes the connection. Each side
+//! checks, in this order:
+//!
+//! 1. that there is a common protocol version;
+//! 2. the cluster key;
+//! 3. that the certificate covers the claimed node id;
+//! 4. that the peer is the expected node (dialler only);
+//! 5. that the cluster ids do not conflict;
+//! 6. its [`Admission`].
 
 mod proof;
 
@@ -25,7 +31,7 @@ use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use self::proof::{Part, Transcript};
+use self::proof::{Role, Transcript};
 use crate::error::{Rejection, RejectionCode};
 use crate::protocol::{
     Hello, MESSAGE_HEADER_BYTES, Message, MessageError, NEWEST_VERSION, NONCE_BYTES, PROOF_BYTES,
@@ -33,38 +39,35 @@ use crate::protocol::{
 };
 use crate::{Admission, ClusterKeys, Lane, Release, security};
 
-/// How long somebody who was refused has to read why.
-const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for a rejected peer to read the reason before the socket is closed.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Bytes in both directions.
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Duplex for S {}
 
-/// What one side brings to a handshake.
+/// This node's inputs to a handshake.
 #[derive(Clone, Copy)]
-pub(crate) struct Local<'a> {
+pub(crate) struct LocalSide<'a> {
     pub(crate) admission: &'a dyn Admission,
     pub(crate) keys: Option<&'a ClusterKeys>,
-    /// What the other side showed to TLS.
     pub(crate) their_certificate: Option<&'a CertificateDer<'static>>,
-    /// Names the TLS connection, the same on both sides; zeros without.
+    /// The TLS channel binding, equal on both sides. Zeros without TLS.
     pub(crate) binding: [u8; 32],
 }
 
-/// Both sides want each other.
+/// The result of a successful handshake.
 #[derive(Debug)]
-pub(crate) struct Met {
-    /// What this side said.
+pub(crate) struct Session {
+    /// The identity that this node presented.
     pub(crate) we: Claim,
-    /// What the other side said.
+    /// The identity that the peer presented.
     pub(crate) they: Claim,
-    /// Which program the other side runs, if it says so.
+    /// The peer's release, if it reports one.
     pub(crate) release: Option<Release>,
     pub(crate) lane: Lane,
 }
 
-/// There will be no connection.
 #[derive(Debug, Error)]
 pub(crate) enum HandshakeError {
     #[error(transparent)]
@@ -73,50 +76,50 @@ pub(crate) enum HandshakeError {
     Io(#[from] io::Error),
 }
 
-/// The part of the one who dials. With an expectation, only that node will do.
+/// Runs the client side of the handshake. Rejects any node but `expected`, if given.
 pub(crate) async fn dial<S: Duplex>(
     stream: &mut S,
-    local: Local<'_>,
+    local: LocalSide<'_>,
     lane: Lane,
     expected: Option<NodeId>,
-) -> Result<Met, HandshakeError> {
-    let met = greet(stream, local, lane, expected).await;
-    tell(stream, met).await
+) -> Result<Session, HandshakeError> {
+    let outcome = run_client(stream, local, lane, expected).await;
+    send_refusal(stream, outcome).await
 }
 
-/// The part of the one who was dialled.
+/// Runs the server side of the handshake.
 pub(crate) async fn answer<S: Duplex>(
     stream: &mut S,
-    local: Local<'_>,
-) -> Result<Met, HandshakeError> {
-    let met = meet(stream, local).await;
-    tell(stream, met).await
+    local: LocalSide<'_>,
+) -> Result<Session, HandshakeError> {
+    let outcome = run_server(stream, local).await;
+    send_refusal(stream, outcome).await
 }
 
-async fn greet<S: Duplex>(
+async fn run_client<S: Duplex>(
     stream: &mut S,
-    local: Local<'_>,
+    local: LocalSide<'_>,
     lane: Lane,
     expected: Option<NodeId>,
-) -> Result<Met, HandshakeError> {
+) -> Result<Session, HandshakeError> {
     let (we, our_hello) = local.hello(lane)?;
     stream.write_all(&our_hello).await?;
     stream.flush().await?;
-    let (their_hello, they) = read_hello(stream).await.map_err(of_anybody)?;
+    let (their_hello, they) = read_hello(stream).await.map_err(distrust_refusal)?;
     let transcript = Transcript {
         binding: local.binding,
         dialler: &our_hello,
         answerer: &their_hello,
     };
-    let proof = read_proof(stream).await.map_err(of_anybody)?;
-    transcript.check(Part::Answerer, local.keys, they.has_key, proof)?;
+    let proof = read_proof(stream).await.map_err(distrust_refusal)?;
+    transcript.check(Role::Answerer, local.keys, they.has_key, proof)?;
     local.check_certificate(&they.claim)?;
     check_expected(expected, they.claim.id)?;
     local.admit(&we, &they.claim)?;
-    let proof = transcript.prove(Part::Dialler, local.keys)?;
+    let proof = transcript.prove(Role::Dialler, local.keys)?;
     send(stream, &Message::Proof(proof)).await?;
     match read(stream).await?.1 {
-        Message::Welcome { version: VERSION } => Ok(Met {
+        Message::Welcome { version: VERSION } => Ok(Session {
             we,
             they: they.claim,
             release: they.release,
@@ -126,7 +129,10 @@ async fn greet<S: Duplex>(
     }
 }
 
-async fn meet<S: Duplex>(stream: &mut S, local: Local<'_>) -> Result<Met, HandshakeError> {
+async fn run_server<S: Duplex>(
+    stream: &mut S,
+    local: LocalSide<'_>,
+) -> Result<Session, HandshakeError> {
     let (their_hello, they) = read_hello(stream).await?;
     let (we, our_hello) = local.hello(they.lane)?;
     let transcript = Transcript {
@@ -134,16 +140,16 @@ async fn meet<S: Duplex>(stream: &mut S, local: Local<'_>) -> Result<Met, Handsh
         dialler: &their_hello,
         answerer: &our_hello,
     };
-    let proof = transcript.prove(Part::Answerer, local.keys)?;
+    let proof = transcript.prove(Role::Answerer, local.keys)?;
     let reply = [our_hello.clone(), Message::Proof(proof).encode()].concat();
     stream.write_all(&reply).await?;
     stream.flush().await?;
     let proof = read_proof(stream).await?;
-    transcript.check(Part::Dialler, local.keys, they.has_key, proof)?;
+    transcript.check(Role::Dialler, local.keys, they.has_key, proof)?;
     local.check_certificate(&they.claim)?;
     local.admit(&we, &they.claim)?;
     send(stream, &Message::Welcome { version: VERSION }).await?;
-    Ok(Met {
+    Ok(Session {
         we,
         they: they.claim,
         release: they.release,
@@ -151,7 +157,7 @@ async fn meet<S: Duplex>(stream: &mut S, local: Local<'_>) -> Result<Met, Handsh
     })
 }
 
-impl Local<'_> {
+impl LocalSide<'_> {
     fn hello(&self, lane: Lane) -> Result<(Claim, Bytes), HandshakeError> {
         let claim = self.admission.claim();
         let hello = Hello {
@@ -182,7 +188,7 @@ impl Local<'_> {
         Err(Rejection::ours(RejectionCode::Certificate, reason))
     }
 
-    /// The clusters are compared here as well: an [`Admission`] that knows nothing yet admits everybody.
+    /// Also compares the cluster ids, because an [`Admission`] with an empty catalog admits every node.
     fn admit(&self, we: &Claim, they: &Claim) -> Result<(), Rejection> {
         check_clusters(we, they)?;
         self.admission.admit(they)?;
@@ -190,9 +196,9 @@ impl Local<'_> {
     }
 }
 
-/// A refusal by somebody who has not proved yet to be a member. What only the catalog can know is not believed: a node
-/// ends when a member says that it was removed or replaced.
-fn of_anybody(error: HandshakeError) -> HandshakeError {
+/// Downgrades a refusal from a peer that has not authenticated yet. Codes such as `Removed` make this node exit, so
+/// only a proven member may send them.
+fn distrust_refusal(error: HandshakeError) -> HandshakeError {
     use RejectionCode::{Certificate, Closing, Key, Protocol, Transport, Version};
     match error {
         HandshakeError::Rejected(rejection) => {
@@ -247,7 +253,7 @@ async fn read_proof<S: Duplex>(
     }
 }
 
-/// The next message and its bytes; a refusal is an error.
+/// Reads the next message, and returns it with its raw bytes. A refusal becomes an error.
 async fn read<S: Duplex>(stream: &mut S) -> Result<(Bytes, Message), HandshakeError> {
     let header = read_header(stream).await?;
     let mut bytes = vec![0; MESSAGE_HEADER_BYTES + body_bytes(&header).map_err(malformed)?];
@@ -267,7 +273,7 @@ async fn read_header<S: Duplex>(
     let mut unfilled = header.as_mut_slice();
     while !unfilled.is_empty() {
         if stream.read_buf(&mut unfilled).await? == 0 {
-            // An alert of TLS is shorter than a header.
+            // A TLS alert is shorter than a message header.
             return Err(match body_bytes(&header) {
                 Err(MessageError::Tls) => malformed(MessageError::Tls).into(),
                 _ => io::Error::from(io::ErrorKind::UnexpectedEof).into(),
@@ -282,35 +288,35 @@ async fn send<S: Duplex>(stream: &mut S, message: &Message) -> io::Result<()> {
     stream.flush().await
 }
 
-/// Tells the other side why this one does not want it.
-async fn tell<S: Duplex>(
+/// Sends a refusal to the peer if this node rejected it, and returns `outcome` unchanged.
+async fn send_refusal<S: Duplex>(
     stream: &mut S,
-    met: Result<Met, HandshakeError>,
-) -> Result<Met, HandshakeError> {
-    if let Err(HandshakeError::Rejected(rejection)) = &met
+    outcome: Result<Session, HandshakeError>,
+) -> Result<Session, HandshakeError> {
+    if let Err(HandshakeError::Rejected(rejection)) = &outcome
         && rejection.by == crate::Side::Us
     {
         let refusal = Message::Refusal {
             code: rejection.code,
             reason: rejection.reason.clone(),
         };
-        // It is refused either way.
+        // Best effort: the handshake has failed either way.
         let _unread = send(stream, &refusal).await;
-        farewell(stream).await;
+        close_gracefully(stream).await;
     }
-    met
+    outcome
 }
 
-/// Closes so that what was written last is still read: a socket that is closed with bytes unread in it
-/// takes back what the other side has not read.
-pub(crate) async fn farewell<S: Duplex>(stream: &mut S) {
+/// Shuts down the write side and drains the input. Closing a socket with unread input sends a TCP reset, which can
+/// discard our last message before the peer reads it.
+pub(crate) async fn close_gracefully<S: Duplex>(stream: &mut S) {
     let close = async {
         stream.shutdown().await?;
         let mut rest = stream.take(limits::PEER_HANDSHAKE_BYTES_MAX as u64);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
-    // A peer that does not read in time misses it.
-    let _late = timeout(FAREWELL_TIMEOUT, close).await;
+    // Best effort: a slow peer may miss the last message.
+    let _late = timeout(LINGER_TIMEOUT, close).await;
 }
 
 fn malformed(error: MessageError) -> Rejection {

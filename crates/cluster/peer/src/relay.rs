@@ -32,19 +32,19 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 pub use self::message::{Passed, Relayed};
-use self::message::{answered, failed, opened};
+use self::message::{decode_response, encode_failure, encode_response};
 use self::path::{InFlight, Path, Route};
-use crate::service::NO_SUCH_SERVICE;
 use crate::{Admission, CallError, Caller, Delivery, Dispatch, Lane, Service, Services};
 
-/// A direct call that fails sooner was refused by the target's machine, so the process has ended.
+/// A direct call that fails sooner than this was refused by the target's host, so the process has exited.
 const REFUSED_WITHIN: Duration = Duration::from_millis(100);
 /// The most routes that one call tries.
 const ATTEMPTS_MAX: usize = 3;
 
 /// The direct connections to other nodes.
 pub trait Direct: Clone + Send + Sync + 'static {
-    /// Calls a node on this lane without a relay, and notes in `dispatch` whether the request may have left.
+    /// Calls a node on the given lane without a relay, and records in `dispatch` whether the request may have been
+    /// sent.
     fn call<'a>(
         &'a self,
         to: NodeId,
@@ -67,7 +67,7 @@ pub trait Direct: Clone + Send + Sync + 'static {
     fn disconnect(&self, to: NodeId);
 }
 
-/// The routes from this node to the others. Clones share them.
+/// The routes from this node to all other nodes. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Routes(Arc<Inner>);
 
@@ -127,7 +127,7 @@ impl Routes {
                 Err(error) if blames_route(&error, relay) => error,
                 answer => return answer,
             };
-            // Failover depends on learning at once that a process has ended.
+            // Fast failover depends on reporting an exited process without waiting for a probe.
             let may_have_ended = relay.is_none()
                 && (error.delivery() == Delivery::Unknown || started.elapsed() < REFUSED_WITHIN);
             let path = in_flight.path();
@@ -168,7 +168,7 @@ impl Routes {
 
     /// Handles the service Relay: forwards a call of the node `from`.
     pub async fn pass_on(&self, direct: &impl Direct, from: Claim, body: Bytes) -> Bytes {
-        let refused = |why: &str| failed(Delivery::NotSent, why);
+        let refused = |why: &str| encode_failure(Delivery::NotSent, why);
         let Some(relayed) = Relayed::decode(body) else {
             return refused("a call that cannot be passed on");
         };
@@ -188,19 +188,19 @@ impl Routes {
             to,
             service: Service::Passed,
             body: passed.encode(),
-            deadline: Instant::now() + relayed.patience,
+            deadline: Instant::now() + relayed.timeout,
         };
         let lane = service.lane();
         let answer = match service {
-            // A probe must start no probes: those for a dead node would keep each other going.
+            // A relayed ping must not start probes, or the probes for a dead node would trigger each other endlessly.
             Service::Ping => call.send(direct, lane, &Dispatch::default()).await,
             _ => call_directly(direct, &mut self.track(direct, to), lane, call).await,
         };
-        answer.unwrap_or_else(|error| failed(error.delivery(), &error.to_string()))
+        answer.unwrap_or_else(|error| encode_failure(error.delivery(), &error.to_string()))
     }
 
-    /// Calls through a relay, until another relay is chosen or the link to this one fails. The return of the direct
-    /// link ends no call.
+    /// Calls through a relay. Aborts if another relay is chosen or the link to this relay fails, but not if the direct
+    /// link recovers.
     async fn call_via(
         &self,
         direct: &impl Direct,
@@ -232,23 +232,21 @@ impl Routes {
         let relayed = Relayed {
             to: call.to,
             service: call.service,
-            patience: call.time_left(),
+            timeout: call.time_left(),
             body: call.body.clone(),
         };
         let on = (call.service.lane(), Service::Relay);
-        let sent = direct.call(relay, on, relayed.encode(), relayed.patience, dispatch);
+        let sent = direct.call(relay, on, relayed.encode(), relayed.timeout, dispatch);
         let answer = sent.await;
         match &answer {
             Ok(_) => self.path(relay).mark_reachable(),
-            Err(CallError::NotTaken(why)) if why == NO_SUCH_SERVICE => {
-                self.path(relay).mark_unable_to_relay();
-            }
+            Err(CallError::UnknownService) => self.path(relay).mark_unable_to_relay(),
             Err(_) => {}
         }
-        opened(relay, call.to, answer?)
+        decode_response(relay, call.to, answer?)
     }
 
-    /// Counts a call to a node, and starts the monitor of its link if none runs.
+    /// Registers a call in flight, and starts the link's monitor if it is not running.
     fn track(&self, direct: &impl Direct, to: NodeId) -> InFlight {
         let (in_flight, needs_monitor) = InFlight::new(self.path(to));
         if needs_monitor {
@@ -286,23 +284,23 @@ pub async fn answer_passed(
     body: Bytes,
 ) -> Bytes {
     let Some(passed) = Passed::decode(body) else {
-        return failed(Delivery::NotSent, "a call that cannot be read");
+        return encode_failure(Delivery::NotSent, "a call that cannot be read");
     };
     if let Err(refusal) = admission.admit(&passed.from) {
-        return failed(Delivery::NotSent, &refusal.to_string());
+        return encode_failure(Delivery::NotSent, &refusal.to_string());
     }
     if passed.service == Service::Ping {
-        return answered(&passed.body);
+        return encode_response(&passed.body);
     }
     let from = Caller {
         claim: passed.from,
         release: None,
         ..by
     };
-    answered(&services.handle(from, passed.service, passed.body).await)
+    encode_response(&services.handle(from, passed.service, passed.body).await)
 }
 
-/// Calls on the direct link, until a relay is chosen in its place.
+/// Calls on the direct link. Aborts if the route switches to a relay.
 async fn call_directly(
     direct: &impl Direct,
     in_flight: &mut InFlight,
@@ -321,11 +319,13 @@ async fn call_directly(
     answer
 }
 
-/// Returns whether another route might have worked. Timeouts do not count: the monitor notices silence by itself.
+/// Returns whether another route might have worked. Timeouts do not count, because the monitor detects silence.
 fn blames_route(error: &CallError, relay: Option<NodeId>) -> bool {
     match error {
         CallError::Unreachable { .. } | CallError::Lost { .. } => true,
-        CallError::Refused(_) | CallError::NotTaken(_) => relay.is_some(),
+        CallError::Refused(_) | CallError::NotTaken(_) | CallError::UnknownService => {
+            relay.is_some()
+        }
         _ => false,
     }
 }

@@ -1,4 +1,4 @@
-//! Where connections come from, and where nodes were met.
+//! Source addresses of connections, for the limits on handshakes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,8 +7,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use model::limits::PEER_ADDRESSES_KNOWN_MAX;
 use parking_lot::Mutex;
 
-/// Where a connection comes from. Of an IPv6 address only the network counts: a machine has as many
-/// addresses in its own as it likes.
+/// An IPv4 address or an IPv6 /64 prefix. One host can use any number of addresses in its prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Source(IpAddr);
 
@@ -31,33 +30,33 @@ impl fmt::Display for Source {
     }
 }
 
-/// Where nodes were met, in either direction. An address alone proves nothing; it only tells who is served
-/// first when there are too many.
+/// An LRU set of the sources of authenticated nodes. It grants no access, only priority when handshakes are at their
+/// limit.
 #[derive(Debug, Default)]
-pub(crate) struct Acquaintances(Mutex<Met>);
+pub(crate) struct KnownSources(Mutex<SourceLru>);
 
 #[derive(Debug, Default)]
-struct Met {
-    /// When each was met last, in meetings.
+struct SourceLru {
+    /// The logical time of each source's latest handshake.
     last: BTreeMap<Source, u64>,
-    meetings: u64,
+    clock: u64,
 }
 
-impl Acquaintances {
+impl KnownSources {
     pub(crate) fn has(&self, source: Source) -> bool {
         self.0.lock().last.contains_key(&source)
     }
 
-    /// A node was met there. Of too many addresses, the one where the last meeting is longest ago is forgotten.
+    /// Records a successful handshake, and evicts the least recent source if the set is full.
     pub(crate) fn add(&self, source: Source) {
-        let mut met = self.0.lock();
-        met.meetings += 1;
-        let meetings = met.meetings;
-        met.last.insert(source, meetings);
-        if met.last.len() > PEER_ADDRESSES_KNOWN_MAX {
-            let oldest = met.last.iter().min_by_key(|(_, last)| **last);
+        let mut lru = self.0.lock();
+        lru.clock += 1;
+        let clock = lru.clock;
+        lru.last.insert(source, clock);
+        if lru.last.len() > PEER_ADDRESSES_KNOWN_MAX {
+            let oldest = lru.last.iter().min_by_key(|(_, last)| **last);
             if let Some(oldest) = oldest.map(|(source, _)| *source) {
-                met.last.remove(&oldest);
+                lru.last.remove(&oldest);
             }
         }
     }
@@ -85,14 +84,14 @@ mod tests {
     }
 
     #[test]
-    fn the_meeting_longest_ago_is_forgotten() {
-        let met = Acquaintances::default();
+    fn the_least_recent_source_is_evicted() {
+        let lru = KnownSources::default();
         let number = |n: usize| Source::of(Ipv6Addr::from_bits((n as u128) << 64).into());
-        (0..PEER_ADDRESSES_KNOWN_MAX).for_each(|n| met.add(number(n)));
-        met.add(number(0));
-        met.add(number(PEER_ADDRESSES_KNOWN_MAX));
-        assert!(met.has(number(0)) && met.has(number(PEER_ADDRESSES_KNOWN_MAX)));
-        assert!(!met.has(number(1)), "forgotten");
-        assert!(met.has(number(2)));
+        (0..PEER_ADDRESSES_KNOWN_MAX).for_each(|n| lru.add(number(n)));
+        lru.add(number(0));
+        lru.add(number(PEER_ADDRESSES_KNOWN_MAX));
+        assert!(lru.has(number(0)) && lru.has(number(PEER_ADDRESSES_KNOWN_MAX)));
+        assert!(!lru.has(number(1)), "forgotten");
+        assert!(lru.has(number(2)));
     }
 }

@@ -1,4 +1,4 @@
-//! Control between reading its store and taking part in the consensus.
+//! The startup phase between loading the store and starting Raft.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
@@ -9,26 +9,28 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
-    Control, ControlOptions, Duplicates, Gate, Inner, LogStore, Machine, Scope, Views, Writer, draw,
+    Control, ControlOptions, DuplicateChecks, Inner, LeaderGate, LogStore, Scope, StateMachine,
+    Views, Writer, draw,
 };
 use crate::{
-    Change, Entropy, Identity, Key, Member, OpenError, Saved, Seams, Store, StoreError, Timings,
+    Change, ControlDeps, Entropy, Identity, Key, Member, OpenError, Saved, Store, StoreError,
+    Timings,
 };
 
-/// What the store holds. It calls nobody before [`Self::start`].
+/// The state loaded from the store. It sends no messages before [`Self::start`].
 pub struct Loaded {
     observer: Observer,
     timings: Timings,
     snapshot_after: Option<u64>,
     log: LogStore,
-    machine: Machine,
+    machine: StateMachine,
     store: Weak<dyn Store>,
     scope: Scope,
     views: Views,
     writer: Writer,
 }
 
-/// The current identity and catalog of a node. It does not keep control alive.
+/// A read-only handle to a node's identity and catalog. It does not keep [`Control`] alive.
 #[derive(Debug, Clone)]
 pub struct Observer {
     identity: Arc<Mutex<Identity>>,
@@ -37,7 +39,8 @@ pub struct Observer {
 }
 
 impl Control {
-    /// The first half of [`Self::open`], for a network that needs the identity and the catalog before it can call.
+    /// Runs the first half of [`Self::open`]. The network layer needs the identity and the catalog before Raft can use
+    /// it.
     pub async fn load(options: ControlOptions, entropy: &dyn Entropy) -> Result<Loaded, OpenError> {
         let scope = Scope::new(u64::from_be_bytes(draw(entropy)));
         let saved = options.store.load().await?;
@@ -54,7 +57,7 @@ impl Control {
             timings: options.timings,
             snapshot_after: options.snapshot_after,
             log: LogStore::new(&saved, writer.clone())?,
-            machine: Machine::new(&saved, views.clone(), writer.clone())?,
+            machine: StateMachine::new(&saved, views.clone(), writer.clone())?,
             store,
             scope,
             views,
@@ -64,30 +67,30 @@ impl Control {
 }
 
 impl Loaded {
-    /// Stays current after the start.
+    /// Returns a handle that stays current after [`Self::start`].
     #[must_use]
     pub fn observer(&self) -> Observer {
         self.observer.clone()
     }
 
-    /// A member takes part in the consensus from here on.
-    pub async fn start(self, seams: Seams) -> Result<Control, OpenError> {
+    /// Creates the [`Control`], and starts Raft if this node is already a member.
+    pub async fn start(self, deps: ControlDeps) -> Result<Control, OpenError> {
         let inner = Inner {
-            near: self.timings,
+            base: self.timings,
             boot: self.observer.boot,
-            gate: Gate::default(),
+            gate: LeaderGate::default(),
             engine: OnceLock::new(),
-            incoming: Mutex::default(),
-            duplicates: Duplicates::default(),
+            snapshot_receiver: Mutex::default(),
+            duplicates: DuplicateChecks::default(),
             transfer_seen: Mutex::default(),
-            led: Mutex::new(tokio::time::Instant::now()),
+            leader_contact: Mutex::new(tokio::time::Instant::now()),
             snapshot_after: self.snapshot_after,
             log: self.log,
             machine: Mutex::new(Some(self.machine)),
-            life: tokio::sync::Mutex::default(),
+            registration_lock: tokio::sync::Mutex::default(),
             identity: self.observer.identity,
             store: self.store,
-            seams,
+            deps,
             scope: self.scope,
             views: self.views,
             writer: self.writer,
@@ -109,7 +112,7 @@ impl fmt::Debug for Loaded {
 }
 
 impl Observer {
-    /// Its cluster and its id there, once it has them.
+    /// Returns the node's cluster and Raft id, once it has joined.
     #[must_use]
     pub fn member(&self) -> Option<Member> {
         self.identity.lock().member

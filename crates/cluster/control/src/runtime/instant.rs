@@ -1,21 +1,20 @@
-//! The engine's time. Its clock goes as slowly as the [`Pace`](crate::pace::Pace) of the node says.
+//! openraft's clock, slowed down by the node's [`TimeScale`](crate::time_scale::Pace).
 //!
-//! A moment is a moment of tokio's clock. What the engine adds to it, or finds between two of them, is counted in the
-//! time of the engine: so a change of the pace also counts for what is under way.
+//! An instant is a plain tokio instant. Only durations are scaled, when they are added or computed, so a new scale also
+//! applies to timeouts that are already running.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::Duration;
 
 use openraft::async_runtime;
 
-use super::pace;
+use super::time_scale;
 
-/// A moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Instant(pub(super) tokio::time::Instant);
 
 impl Instant {
-    /// How long ago it was, by everybody's clock.
+    /// Returns the elapsed real (unscaled) time.
     pub(crate) fn age(&self) -> Duration {
         self.0.elapsed()
     }
@@ -31,7 +30,7 @@ impl Add<Duration> for Instant {
     type Output = Self;
 
     fn add(self, duration: Duration) -> Self {
-        Self(self.0 + pace().stretch(duration))
+        Self(self.0 + time_scale().stretch(duration))
     }
 }
 
@@ -39,7 +38,7 @@ impl Sub<Duration> for Instant {
     type Output = Self;
 
     fn sub(self, duration: Duration) -> Self {
-        Self(self.0 - pace().stretch(duration))
+        Self(self.0 - time_scale().stretch(duration))
     }
 }
 
@@ -47,7 +46,7 @@ impl Sub for Instant {
     type Output = Duration;
 
     fn sub(self, earlier: Self) -> Duration {
-        pace().shrink(self.0 - earlier.0)
+        time_scale().shrink(self.0 - earlier.0)
     }
 }
 

@@ -1,5 +1,4 @@
-//! Nodes that die, links that break, disks that are slow: what was acknowledged stays, and nothing
-//! happens twice.
+//! Random crashes, cut links and slow disks. Acknowledged commands must survive, and none may apply twice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use crate::world::{World, first_of, topic};
 
 const NODES: u16 = 6;
 
-/// A sequence of numbers that follows from its seed.
+/// A seeded random generator.
 struct Dice(Rng);
 
 impl Dice {
@@ -25,9 +24,9 @@ impl Dice {
     }
 }
 
-/// What clients were told.
+/// The results that were acknowledged to clients.
 #[derive(Default)]
-struct Told {
+struct Acknowledged {
     topics: BTreeSet<u32>,
     ids: BTreeSet<u64>,
 }
@@ -42,10 +41,10 @@ async fn run(seed: u64) {
         world.nodes[&id].disk.set_sync_time(sync);
     }
     world.converge(NODES.into()).await;
-    let mut told = Told::default();
+    let mut acknowledged = Acknowledged::default();
     for n in 0..60 {
         disturb(&mut world, &mut dice).await;
-        ask(&world, &mut dice, n, &mut told).await;
+        ask(&world, &mut dice, n, &mut acknowledged).await;
         check_leaders(&world);
         tokio::time::sleep(Duration::from_millis(dice.roll(800))).await;
     }
@@ -58,7 +57,7 @@ async fn run(seed: u64) {
     }
     world.converge(NODES.into()).await;
     let view = world.control(1).view();
-    for n in &told.topics {
+    for n in &acknowledged.topics {
         let name = format!("t{n}");
         assert!(
             view.topics().any(|topic| topic.name.as_str() == name),
@@ -84,7 +83,7 @@ async fn disturb(world: &mut World, dice: &mut Dice) {
     }
 }
 
-async fn ask(world: &World, dice: &mut Dice, n: u32, told: &mut Told) {
+async fn ask(world: &World, dice: &mut Dice, n: u32, acknowledged: &mut Acknowledged) {
     let id = dice.node();
     let Some(control) = world.nodes[&id].control.clone() else {
         return;
@@ -98,7 +97,7 @@ async fn ask(world: &World, dice: &mut Dice, n: u32, told: &mut Told) {
         control.propose(change).await.ok();
     } else if what < 5 {
         if control.propose(topic(n)).await.is_ok() {
-            told.topics.insert(n);
+            acknowledged.topics.insert(n);
             let view = control.view();
             let name = format!("t{n}");
             assert!(view.topics().any(|topic| topic.name.as_str() == name));
@@ -106,13 +105,13 @@ async fn ask(world: &World, dice: &mut Dice, n: u32, told: &mut Told) {
     } else if let Ok(taken) = control.propose(Command::TakeProducerIds { count: 2 }).await {
         let first = first_of(&taken);
         assert!(
-            told.ids.insert(first) && told.ids.insert(first + 1),
+            acknowledged.ids.insert(first) && acknowledged.ids.insert(first + 1),
             "{first} given twice"
         );
     }
 }
 
-/// Of one term there is one leader at most: with our ids, of one term and node.
+/// Asserts at most one leader per leader id, which in openraft is the pair of term and node.
 fn check_leaders(world: &World) {
     let mut seen = BTreeSet::new();
     for control in world.running() {
@@ -130,7 +129,7 @@ async fn heal(world: &mut World) {
     for id in 1..=NODES {
         (1..=NODES).for_each(|other| world.cut(id, other, false));
     }
-    // All at once: those that are down may be the majority of the voters.
+    // Open all stopped nodes before registering any, because they may be a majority of the voters.
     let down = |id: &u16| world.nodes[id].control.is_none();
     let down: Vec<u16> = (1..=NODES).filter(down).collect();
     for id in &down {
@@ -144,7 +143,7 @@ async fn heal(world: &mut World) {
 }
 
 #[test]
-fn what_was_acknowledged_stays_whatever_happens() {
+fn acknowledged_commands_survive_random_faults() {
     let first = std::env::var("CONTROL_SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());

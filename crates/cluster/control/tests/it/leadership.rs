@@ -1,4 +1,4 @@
-//! Who leads, and how leadership moves.
+//! Elections and leadership transfers.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ async fn the_highest_live_voter_leads_once_it_is_steady() {
         .until("3 leads", 10, || world.leader() == Some(3))
         .await;
     let transferred = tokio::time::Instant::now();
-    // Two more come, and vote: the higher waits until a minute has gone by since the last transfer.
+    // Two more voters join. Node 5 gets leadership only a minute after the last transfer.
     world.start(4).await.unwrap();
     world.start(5).await.unwrap();
     world.converge(5).await;
@@ -47,7 +47,7 @@ async fn the_highest_live_voter_leads_once_it_is_steady() {
     world
         .until("5 leads", 10, || world.leader() == Some(5))
         .await;
-    // It dies, and leads again after it came back: the quickest node is elected in between.
+    // Node 5 crashes, any other voter takes over, and node 5 regains leadership once it is steady.
     world.kill(5);
     world.until_leader(3).await;
     world.start(5).await.unwrap();
@@ -62,7 +62,7 @@ async fn the_highest_live_voter_leads_once_it_is_steady() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn commands_go_on_while_leadership_moves() {
+async fn commands_commit_while_leadership_moves() {
     let world = World::of(3).await;
     let mut slowest = Duration::ZERO;
     for n in 0..400 {
@@ -110,7 +110,7 @@ async fn a_leader_whose_successor_never_takes_over_does_not_block_the_cluster() 
     let world = World::of(3).await;
     assert_eq!(world.leader(), Some(1));
     seconds(27).await;
-    // Membership still believes that 3 lives, and it is caught up: it is asked to lead, in vain.
+    // Gossip still sees node 3 and it is caught up, so the leader starts a transfer that cannot complete.
     for other in [1, 2] {
         world.cut(3, other, true);
         world.cut(other, 3, true);
@@ -127,7 +127,7 @@ async fn a_leader_whose_successor_never_takes_over_does_not_block_the_cluster() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_controller_that_leaves_in_good_order_is_replaced_at_once() {
+async fn a_graceful_shutdown_transfers_leadership_at_once() {
     let mut world = World::of(3).await;
     let leader = world.leader().unwrap();
     let begin = tokio::time::Instant::now();
@@ -143,11 +143,11 @@ async fn a_controller_that_leaves_in_good_order_is_replaced_at_once() {
         "{:?}",
         begin.elapsed()
     );
-    // A node that does not lead has nothing to hand over.
+    // On a follower, the call returns immediately.
     let follower = (1..=3).find(|id| *id != leader && *id != next).unwrap();
     let begin = tokio::time::Instant::now();
-    let patience = Duration::from_secs(5);
-    world.control(follower).hand_over(patience).await;
+    let timeout = Duration::from_secs(5);
+    world.control(follower).hand_over(timeout).await;
     assert_eq!(
         (begin.elapsed(), world.leader()),
         (Duration::ZERO, Some(next))
@@ -155,7 +155,7 @@ async fn a_controller_that_leaves_in_good_order_is_replaced_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_cut_off_disturbs_nobody_when_it_is_back() {
+async fn pre_vote_keeps_a_returning_node_from_deposing_the_leader() {
     let world = World::of(3).await;
     let term = world.control(1).status().term;
     for other in [1, 3] {
@@ -202,11 +202,11 @@ async fn a_leader_that_is_cut_off_is_replaced_and_follows_when_it_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_controller_that_leaves_hands_over_to_who_answers_and_has_the_most() {
+async fn leadership_moves_to_the_most_up_to_date_responsive_voter() {
     for with_commands in [false, true] {
         let world = World::of(3).await;
         assert_eq!(world.leader(), Some(1));
-        // Membership sees the one that cannot be reached, and not the one that can.
+        // Gossip sees the unreachable node 3. In the case with commands, it also misses the reachable node 2.
         for (from, to) in [(1, 3), (3, 1)] {
             world.cut(from, to, true);
         }

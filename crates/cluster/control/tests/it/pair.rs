@@ -1,4 +1,4 @@
-//! Two nodes: one of them votes, and leads.
+//! Two-node clusters, in which one node is the sole voter and the leader.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ fn only(id: u16) -> BTreeSet<RaftId> {
 }
 
 impl World {
-    /// Waits until this one leads, alone with a vote.
+    /// Waits until node `id` is the leader and the sole voter.
     async fn until_alone(&self, id: u16, seconds: u64) {
         self.until("it votes alone, and leads", seconds, || {
             let status = self.control(id).status();
@@ -25,7 +25,7 @@ impl World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_one_that_does_not_vote_may_die_and_the_other_goes_on() {
+async fn the_voter_tolerates_the_loss_of_the_learner() {
     let mut world = World::of(2).await;
     assert_eq!(world.control(1).status().voters, only(1));
     world.kill(2);
@@ -35,7 +35,7 @@ async fn the_one_that_does_not_vote_may_die_and_the_other_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_higher_gets_the_vote_once_it_is_steady_and_commands_go_on() {
+async fn the_vote_moves_to_the_higher_node_without_blocking_commands() {
     let world = World::of(2).await;
     let begin = tokio::time::Instant::now();
     let mut slowest = Duration::ZERO;
@@ -51,7 +51,7 @@ async fn the_higher_gets_the_vote_once_it_is_steady_and_commands_go_on() {
     }
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     world.until_alone(2, 1).await;
-    // It stays there.
+    // The vote does not move back.
     tokio::time::sleep(Duration::from_secs(200)).await;
     world.until_alone(2, 1).await;
     world.until_equal().await;
@@ -88,7 +88,7 @@ async fn the_only_voter_cannot_be_removed_before_it_has_given_its_vote_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_only_voter_gives_its_vote_away_when_it_stops_in_good_order() {
+async fn a_graceful_shutdown_moves_the_only_vote() {
     let mut world = World::of(2).await;
     let begin = tokio::time::Instant::now();
     world.control(1).hand_over(Duration::from_secs(5)).await;
@@ -99,21 +99,21 @@ async fn the_only_voter_gives_its_vote_away_when_it_stops_in_good_order() {
     assert!(took < Duration::from_secs(1), "{took:?}");
     world.start(1).await.unwrap();
     world.until_equal().await;
-    // One that is drained gets no vote.
+    // A draining node does not get the vote.
     let drain = Command::SetNodeState {
         id: NodeId(1),
         state: NodeState::Draining,
     };
     world.control(2).propose(drain).await.unwrap();
-    let patience = Duration::from_secs(5);
-    world.control(2).hand_over(patience).await;
+    let timeout = Duration::from_secs(5);
+    world.control(2).hand_over(timeout).await;
     assert_eq!(world.control(2).status().voters, only(2));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_only_voter_keeps_its_vote_while_the_other_does_not_answer() {
     let mut world = World::of(2).await;
-    // Membership sees it all the time.
+    // Cut the link while gossip still sees node 2.
     for (from, to) in [(1, 2), (2, 1)] {
         world.cut(from, to, true);
     }
@@ -125,14 +125,14 @@ async fn the_only_voter_keeps_its_vote_while_the_other_does_not_answer() {
     let begin = tokio::time::Instant::now();
     world.control(1).hand_over(Duration::from_secs(5)).await;
     assert_eq!(begin.elapsed(), Duration::ZERO);
-    // It can be started again without the other one.
+    // The voter can restart without the other node.
     world.kill(1);
     world.start(1).await.unwrap();
     world.control(1).propose(topic(2)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vote_that_was_half_given_away_is_given_when_both_are_there() {
+async fn an_interrupted_move_of_the_vote_settles_once_both_nodes_run() {
     for moment in 0..12 {
         let mut world = World::of(2).await;
         let giving = world.control(1).clone();

@@ -1,4 +1,4 @@
-//! Whether a datagram came before.
+//! Replay detection with a sliding window per sender.
 
 use std::collections::BTreeMap;
 
@@ -8,42 +8,43 @@ use model::limits::DATAGRAM_SENDERS_MAX;
 const WORDS: usize = 16;
 const WINDOW: u64 = WORDS as u64 * 64;
 
-/// The numbers that were seen, of each sender.
+/// The replay window of each sender.
 #[derive(Debug, Default)]
-pub(super) struct Senders {
+pub(super) struct ReplayFilter {
     windows: BTreeMap<BootId, Window>,
-    /// Counts what was heard, to find who has been silent longest.
-    turn: u64,
+    /// A logical clock for evicting the least recently seen sender.
+    clock: u64,
 }
 
-/// The last numbers of one sender: bit `n % WINDOW` stands for number n, for the `WINDOW` numbers up to
-/// `highest`.
+/// A bitmap of one sender's last `WINDOW` sequence numbers, up to `highest`. Number `n` is bit `n % WINDOW`.
 #[derive(Debug)]
 struct Window {
     highest: u64,
     seen: [u64; WORDS],
-    heard: u64,
+    last_seen: u64,
 }
 
-impl Senders {
-    /// Whether this number of this sender comes for the first time. Numbers too far behind the highest are
-    /// not new: nobody can tell any more.
+impl ReplayFilter {
+    /// Records a sequence number and returns whether it is new. Numbers older than the window count as replays.
     pub(super) fn is_new(&mut self, sender: BootId, sequence: u64) -> bool {
-        self.turn += 1;
+        self.clock += 1;
         if !self.windows.contains_key(&sender) && self.windows.len() >= DATAGRAM_SENDERS_MAX {
-            self.forget_one();
+            self.evict_oldest();
         }
         let window = self.windows.entry(sender).or_insert(Window {
             highest: 0,
             seen: [0; WORDS],
-            heard: 0,
+            last_seen: 0,
         });
-        window.heard = self.turn;
+        window.last_seen = self.clock;
         window.is_new(sequence)
     }
 
-    fn forget_one(&mut self) {
-        let silent = self.windows.iter().min_by_key(|(_, window)| window.heard);
+    fn evict_oldest(&mut self) {
+        let silent = self
+            .windows
+            .iter()
+            .min_by_key(|(_, window)| window.last_seen);
         if let Some(sender) = silent.map(|(sender, _)| *sender) {
             self.windows.remove(&sender);
         }
@@ -67,7 +68,7 @@ impl Window {
         is_new
     }
 
-    /// Clears the places of the numbers between the old highest and the new one.
+    /// Slides the window up to `sequence`, clearing the bits that are reused.
     fn advance(&mut self, sequence: u64) {
         if sequence - self.highest >= WINDOW {
             self.seen = [0; WORDS];
@@ -97,10 +98,10 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Against the plain meaning: a set of all numbers, and the highest.
+        /// Compares the window with a model that keeps every number in a set.
         #[test]
-        fn a_window_is_a_set_with_a_horizon(steps in prop::collection::vec((0u64..1500, any::<bool>()), 1..400)) {
-            let mut window = Window { highest: 0, seen: [0; WORDS], heard: 0 };
+        fn the_window_matches_a_set_model(steps in prop::collection::vec((0u64..1500, any::<bool>()), 1..400)) {
+            let mut window = Window { highest: 0, seen: [0; WORDS], last_seen: 0 };
             let mut seen = BTreeSet::new();
             let mut highest = 0u64;
             for (distance, ahead) in steps {
@@ -116,8 +117,8 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_number_is_no_trap() {
-        let mut senders = Senders::default();
+    fn the_largest_sequence_number_does_not_overflow() {
+        let mut senders = ReplayFilter::default();
         let sender = BootId::from_bytes([1; 16]);
         assert!(senders.is_new(sender, u64::MAX));
         assert!(!senders.is_new(sender, u64::MAX));
@@ -126,8 +127,8 @@ mod tests {
     }
 
     #[test]
-    fn the_one_silent_longest_is_forgotten() {
-        let mut senders = Senders::default();
+    fn the_least_recently_seen_sender_is_evicted() {
+        let mut senders = ReplayFilter::default();
         let name = |n: usize| BootId::from_bytes((n as u128).to_be_bytes());
         for n in 0..DATAGRAM_SENDERS_MAX {
             assert!(senders.is_new(name(n), 1));

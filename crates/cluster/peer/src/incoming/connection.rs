@@ -1,4 +1,4 @@
-//! One connection from another node: requests in, answers out, in any order.
+//! Serves one incoming connection: reads requests, and writes responses in any order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,25 +11,23 @@ use tokio::task::{Id, JoinError};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
 use super::calls::{CallPermit, Calls};
-use super::{Door, stopping};
+use super::{Server, stopping};
 use crate::activity::Activity;
 use crate::error::Rejection;
-use crate::handshake::Met;
+use crate::handshake::Session;
 use crate::outbox::{Outbox, Writer};
 use crate::protocol::{Frame, FrameError};
-use crate::reader::{self, Held, Intake, ReadError, Received};
-use crate::service::NO_SUCH_SERVICE;
+use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, Received};
 use crate::transport::Transport;
 use crate::{Caller, Lane, Service};
 
-/// The state of a connection.
 pub(super) struct Connection<'a> {
-    door: &'a Door,
+    server: &'a Server,
     caller: Caller,
     lane: Lane,
     outbox: Outbox,
     calls: Calls,
-    /// Once this side closes: when to look again whether it still has to wait.
+    /// The next time to check whether the connection has drained. Set once shutdown begins.
     closing: Option<Instant>,
 }
 
@@ -39,44 +37,48 @@ enum Event {
     Tick,
     WriterEnded(String),
     Closing,
-    FarewellOver,
+    DrainCheck,
 }
 
-/// How long the other side has to close after the last answer, so that whatever it had sent before it
-/// heard that this side closes is still turned away in words.
-const FAREWELL: Duration = Duration::from_secs(1);
+/// Time for the peer to close after our goodbye frame. Requests that crossed the goodbye on the wire are rejected
+/// explicitly during this time, so the peer knows that they are safe to retry.
+const DRAIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// However short the silence that is borne.
+/// The lower bound of the tick interval, for very short silence timeouts.
 const TICK_MIN: Duration = Duration::from_millis(1);
 
-/// Whether a connection goes on, or how it ends.
-type Course = Result<(), String>;
+/// `Ok` to continue, or the reason for closing the connection.
+type LoopResult = Result<(), String>;
 
 impl<'a> Connection<'a> {
-    /// Answers until the connection ends; how it did.
-    pub(super) async fn serve(door: &'a Door, met: Met, transport: Transport) -> String {
+    /// Serves requests until the connection closes, and returns the reason.
+    pub(super) async fn serve(
+        server: &'a Server,
+        session: Session,
+        transport: Transport,
+    ) -> String {
         let activity = Activity::new();
-        let (outbox, lines) = Outbox::new();
+        let (outbox, receiver) = Outbox::new();
         let (read, write) = transport.stream.into_halves();
-        let silence = door.shared.timings.silence;
-        let mut writer = lines.spawn(write, Arc::clone(&activity), silence);
-        let intake = intake(door, &met, outbox.clone());
+        let silence = server.shared.timings.silence;
+        let mut writer = receiver.spawn(write, Arc::clone(&activity), silence);
+        let read_limits = read_limits(server, &session, outbox.clone());
         let connection = Self {
-            door,
+            server,
             caller: Caller {
-                claim: met.they,
-                release: met.release,
+                claim: session.they,
+                release: session.release,
                 address: transport.address,
                 certificate: transport.certificate,
             },
-            lane: met.lane,
+            lane: session.lane,
             outbox,
             calls: Calls::default(),
             closing: None,
         };
-        let frames = reader::frames(read, Some(intake), Arc::clone(&activity));
+        let frames = reader::frames(read, Some(read_limits), Arc::clone(&activity));
         let end = connection.run(frames, &activity, &mut writer).await;
-        // With the connection, its outbox is gone; only what was queued is still written.
+        // `run` has dropped the outbox, so the writer exits after flushing the queued frames.
         if !writer.has_ended() {
             let _closed = timeout(silence, writer.ended()).await;
         }
@@ -90,22 +92,22 @@ impl<'a> Connection<'a> {
         writer: &mut Writer,
     ) -> String {
         let mut frames = std::pin::pin!(frames);
-        let mut closing = self.door.closing.clone();
+        let mut closing = self.server.closing.clone();
         let begin = Instant::now();
-        let mut ticks = interval((self.door.shared.timings.silence / 4).max(TICK_MIN));
+        let mut ticks = interval((self.server.shared.timings.silence / 4).max(TICK_MIN));
         loop {
-            let look_again = self.closing;
+            let drain_check = self.closing;
             let event = tokio::select! {
                 received = frames.next() => Event::Received(received),
                 Some(done) = self.calls.next_done() => Event::Done(done),
                 _ = ticks.tick() => Event::Tick,
                 ended = writer.ended() => Event::WriterEnded(ended),
-                _ = closing.wait_for(|closing| *closing), if look_again.is_none() => Event::Closing,
-                () = sleep_until(look_again.unwrap_or(begin)), if look_again.is_some() => {
-                    Event::FarewellOver
+                _ = closing.wait_for(|closing| *closing), if drain_check.is_none() => Event::Closing,
+                () = sleep_until(drain_check.unwrap_or(begin)), if drain_check.is_some() => {
+                    Event::DrainCheck
                 }
             };
-            let course = match event {
+            let result = match event {
                 Event::Received(Some(Ok(received))) => self.on_frame(received),
                 Event::Received(Some(Err(error))) => Err(error.to_string()),
                 Event::Received(None) => Err("closed".to_owned()),
@@ -114,18 +116,18 @@ impl<'a> Connection<'a> {
                 Event::WriterEnded(how) => Err(how),
                 Event::Closing => {
                     self.outbox.push(stopping().into());
-                    self.wait_for_farewell()
+                    self.schedule_drain_check()
                 }
-                Event::FarewellOver if self.calls.is_empty() => Err(stopping().reason),
-                Event::FarewellOver => self.wait_for_farewell(),
+                Event::DrainCheck if self.calls.is_empty() => Err(stopping().reason),
+                Event::DrainCheck => self.schedule_drain_check(),
             };
-            if let Err(end) = course {
+            if let Err(end) = result {
                 return end;
             }
         }
     }
 
-    fn on_frame(&mut self, received: Received) -> Course {
+    fn on_frame(&mut self, received: Received) -> LoopResult {
         match received.frame {
             Frame::Request {
                 call,
@@ -136,16 +138,24 @@ impl<'a> Connection<'a> {
                 self.calls.cancel(call);
                 Ok(())
             }
-            Frame::Answer { .. } | Frame::Failure { .. } | Frame::Goodbye { .. } | Frame::Busy => {
-                Err(FrameError::Unexpected.to_string())
-            }
+            Frame::Answer { .. }
+            | Frame::Failure { .. }
+            | Frame::UnknownService { .. }
+            | Frame::Goodbye { .. }
+            | Frame::Busy => Err(FrameError::Unexpected.to_string()),
         }
     }
 
-    fn on_request(&mut self, call: u64, service: u8, body: Bytes, held: Option<Held>) -> Course {
-        if let Err(refusal) = self.door.shared.admission.admit(&self.caller.claim) {
+    fn on_request(
+        &mut self,
+        call: u64,
+        service: u8,
+        body: Bytes,
+        held: Option<BudgetPermits>,
+    ) -> LoopResult {
+        if let Err(refusal) = self.server.shared.admission.admit(&self.caller.claim) {
             let rejection = Rejection::from(refusal);
-            // In this order: a caller that hears that the request was not taken finds the connection closed.
+            // Send the goodbye first, so that the caller's retry does not reuse this connection.
             self.outbox.push(rejection.clone().into());
             self.not_taken(call, &rejection.reason);
             return Err(format!("not admitted any more: {}", rejection.reason));
@@ -154,32 +164,31 @@ impl<'a> Connection<'a> {
             self.not_taken(call, &stopping().reason);
             return Ok(());
         }
-        match self.service(service) {
-            Ok(Service::Ping) => put_in_line(&self.outbox, call, body),
-            Ok(service) => return self.begin(call, service, body, held),
-            Err(reason) => self.not_taken(call, reason),
+        let has_joined = self.caller.claim.id.is_some();
+        match Service::from_number(service).filter(|service| service.travels_on(self.lane)) {
+            None => self.outbox.push(Frame::UnknownService { call }),
+            Some(service) if !has_joined && !service.is_open_before_join() => {
+                self.not_taken(call, "only a node that has joined may ask this");
+            }
+            Some(Service::Ping) => queue_response(&self.outbox, call, body),
+            Some(service) => return self.begin(call, service, body, held),
         }
         Ok(())
     }
 
-    /// The service of this number, if this caller may ask it on this connection.
-    fn service(&self, number: u8) -> Result<Service, &'static str> {
-        let service = Service::from_number(number)
-            .filter(|service| service.travels_on(self.lane))
-            .ok_or(NO_SUCH_SERVICE)?;
-        if self.caller.claim.id.is_none() && !service.is_open_to_strangers() {
-            return Err("only a node that has joined may ask this");
-        }
-        Ok(service)
-    }
-
-    fn begin(&mut self, call: u64, service: Service, body: Bytes, held: Option<Held>) -> Course {
-        let services = Arc::clone(&self.door.services);
+    fn begin(
+        &mut self,
+        call: u64,
+        service: Service,
+        body: Bytes,
+        held: Option<BudgetPermits>,
+    ) -> LoopResult {
+        let services = Arc::clone(&self.server.services);
         let outbox = self.outbox.clone();
         let caller = self.caller.clone();
         let answer = async move {
             let body = services.handle(caller, service, body).await;
-            put_in_line(&outbox, call, body);
+            queue_response(&outbox, call, body);
             drop(held);
         };
         match self.calls.begin(call, answer) {
@@ -192,14 +201,14 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn on_done(&mut self, done: Result<Id, JoinError>) -> Course {
+    fn on_done(&mut self, done: Result<Id, JoinError>) -> LoopResult {
         let (id, panic) = match done {
             Ok(id) => (id, None),
             Err(error) => (error.id(), error.is_panic().then_some(error)),
         };
         let call = self.calls.end(id);
         if let (Some(call), Some(panic)) = (call, panic) {
-            tracing::error!(%panic, "a call of another node has failed");
+            tracing::error!(%panic, "the handler of a call from another node panicked");
             self.outbox.push(Frame::Failure {
                 call,
                 taken: true,
@@ -209,21 +218,21 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    fn on_tick(&self, activity: &Activity) -> Course {
-        let silence = self.door.shared.timings.silence;
+    fn on_tick(&self, activity: &Activity) -> LoopResult {
+        let silence = self.server.shared.timings.silence;
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }
-        // Whatever is queued says as much.
+        // Keep the connection alive while reads are paused. Queued frames have the same effect.
         if activity.is_paused() && !self.outbox.is_congested() {
             self.outbox.push(Frame::Busy);
         }
         Ok(())
     }
 
-    /// The other side closes when it has all its answers.
-    fn wait_for_farewell(&mut self) -> Course {
-        self.closing = Some(Instant::now() + FAREWELL);
+    /// Gives the peer more time. It closes the connection once it has received all responses.
+    fn schedule_drain_check(&mut self) -> LoopResult {
+        self.closing = Some(Instant::now() + DRAIN_INTERVAL);
         Ok(())
     }
 
@@ -236,21 +245,21 @@ impl<'a> Connection<'a> {
     }
 }
 
-/// What this connection may take in.
-fn intake(door: &Door, met: &Met, outbox: Outbox) -> Intake {
+/// Returns the read limits for a connection.
+fn read_limits(server: &Server, session: &Session, outbox: Outbox) -> ReadLimits {
     let own = Semaphore::new(limits::PEER_REQUEST_BYTES_PER_CONNECTION_MAX);
-    Intake {
+    ReadLimits {
         own: Arc::new(own),
-        shared: door.budget(met.lane),
+        shared: server.budget(session.lane),
         outbox,
-        frame_bytes_max: match met.they.id {
+        frame_bytes_max: match session.they.id {
             Some(_) => limits::PEER_FRAME_BYTES_MAX,
             None => limits::PEER_GUEST_FRAME_BYTES_MAX,
         },
     }
 }
 
-fn put_in_line(outbox: &Outbox, call: u64, body: Bytes) {
+fn queue_response(outbox: &Outbox, call: u64, body: Bytes) {
     let answer = Frame::Answer { call, body };
     let bytes = answer.wire_bytes();
     let reason = if bytes > limits::PEER_FRAME_BYTES_MAX {

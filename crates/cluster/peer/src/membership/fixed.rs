@@ -1,4 +1,4 @@
-//! A membership that says what it is told.
+//! A manually controlled [`Membership`] for tests.
 
 use std::sync::Arc;
 
@@ -7,14 +7,13 @@ use tokio::sync::watch;
 
 use super::{Liveness, MemberRow, MemberView, Membership, Registered};
 
-/// A fixed list, for tests: every node of it is alive until it is said not to be.
+/// A membership in which every listed node is alive until [`Self::set`] changes that.
 #[derive(Debug)]
 pub struct Fixed {
     view: watch::Sender<Arc<MemberView>>,
 }
 
 impl Fixed {
-    /// These nodes, all alive.
     #[must_use]
     pub fn new(nodes: &[NodeId]) -> Self {
         let fixed = Self {
@@ -24,7 +23,7 @@ impl Fixed {
         fixed
     }
 
-    /// Says of a node of the list what it is from `now` on.
+    /// Sets the liveness of a listed node as of `now`.
     pub fn set(&self, node: NodeId, liveness: Liveness, now: Instant) {
         let mut rows = self.rows();
         for row in rows.iter_mut().filter(|row| row.id == node) {
@@ -80,8 +79,8 @@ impl Membership for Fixed {
         self.view.subscribe()
     }
 
-    fn set_roster(&self, roster: Vec<Registered>) {
-        let nodes: Vec<NodeId> = roster.into_iter().map(|node| node.id).collect();
+    fn set_member_list(&self, member_list: Vec<Registered>) {
+        let nodes: Vec<NodeId> = member_list.into_iter().map(|node| node.id).collect();
         self.set_nodes(&nodes);
     }
 
@@ -101,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_it_is_told() {
+    fn the_view_reflects_every_update() {
         let fixed = Fixed::new(&[NodeId(2), NodeId(1)]);
         let mut changes = fixed.watch();
         assert_eq!(fixed.view().liveness(NodeId(1)), Liveness::Alive);
@@ -117,7 +116,7 @@ mod tests {
             address: String::new(),
             process: (Incarnation(1), BootId::from_bytes([1; 16])),
         };
-        fixed.set_roster(vec![listed(1), listed(3)]);
+        fixed.set_member_list(vec![listed(1), listed(3)]);
         assert_eq!(fixed.view().liveness(NodeId(1)), Liveness::Down);
         assert_eq!(fixed.view().liveness(NodeId(2)), Liveness::NeverSeen);
         fixed.report_link(NodeId(3), false);

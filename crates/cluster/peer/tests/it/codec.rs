@@ -1,4 +1,4 @@
-//! Frames and messages as bytes: what is written is read, and nothing else is.
+//! Round trips and invalid input for frames and handshake messages.
 
 use bytes::Bytes;
 use catalog::Claim;
@@ -34,6 +34,26 @@ fn a_request_byte_by_byte() {
 }
 
 #[test]
+fn an_unknown_service_is_reported_with_the_released_bytes() {
+    let released = b"\0\0\0\x2a\0\0\0\0\0\0\0\x07\x03\x01this version has no such service";
+    let frame = Frame::UnknownService { call: 7 };
+    let (header, body) = frame.clone().into_parts();
+    assert_eq!([&header, body.as_ref()].concat(), released);
+
+    let header = FrameHeader::decode(released).unwrap().unwrap();
+    assert_eq!(Frame::from_parts(header, body.clone()), Ok(frame));
+    // A failure of a request that was processed must never look safe to retry.
+    let processed = Frame::from_parts(
+        FrameHeader {
+            detail: 2,
+            ..header
+        },
+        body,
+    );
+    assert!(matches!(processed, Ok(Frame::Failure { taken: true, .. })));
+}
+
+#[test]
 fn a_hello_byte_by_byte() {
     let mut claim = claim(3);
     claim.known_boots = vec![BootId::from_bytes([0xB0; 16])];
@@ -64,9 +84,9 @@ fn a_reason_is_cut_at_a_character() {
     assert!(reason.as_bytes().starts_with(&body));
 }
 
-/// Before there is memory for it.
+/// The check must happen before the body is allocated.
 #[test]
-fn a_header_alone_tells_what_is_too_long_for_its_kind() {
+fn an_oversized_body_is_rejected_from_the_header_alone() {
     let reason = u32::try_from(PEER_REASON_BYTES_MAX).unwrap();
     let longest = u32::try_from(PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES).unwrap();
     let cases = [
@@ -122,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn messages_that_were_cut_or_changed_are_refused_or_others(
+    fn corrupt_messages_are_rejected_or_round_trip(
         message in messages(),
         place in any::<prop::sample::Index>(),
         bit in 0..8_u8,
@@ -132,7 +152,7 @@ proptest! {
         prop_assert_eq!(read(&bytes[..cut]), None);
         let mut changed = bytes.to_vec();
         changed[cut] ^= 1_u8 << bit;
-        // What is still a message is written as a message again.
+        // A corrupted message that still decodes must round-trip.
         if let Some(other) = read(&changed) {
             prop_assert_eq!(read(&other.encode()), Some(other));
         }
@@ -166,6 +186,7 @@ fn frames() -> impl Strategy<Value = Frame> {
         }),
         any::<u64>().prop_map(|call| Frame::Cancel { call }),
         (codes(), ".{0,99}").prop_map(|(code, reason)| Frame::Goodbye { code, reason }),
+        any::<u64>().prop_map(|call| Frame::UnknownService { call }),
         Just(Frame::Busy),
     ]
 }

@@ -1,4 +1,4 @@
-//! Memberships against a simulated network, and over real sockets.
+//! Membership tests, on a simulated network and over real sockets.
 
 #![expect(
     clippy::unwrap_used,
@@ -7,7 +7,7 @@
 )]
 
 mod clusters;
+mod faults;
 mod gossip;
 mod net;
 mod swim;
-mod trouble;

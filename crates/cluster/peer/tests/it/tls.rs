@@ -1,4 +1,4 @@
-//! Certificates: whose, for whom, from whom; and the files they are in.
+//! Certificate checks in the handshake, and the certificate files.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use tempfile::tempdir;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::node::{Node, PATIENCE, assert_rejected, claim, stranger};
+use crate::node::{Node, TIMEOUT, assert_rejected, claim, unjoined};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_with_what_init_made_talk_to_each_other() {
+async fn nodes_connect_with_the_files_from_init() {
     let dir = tempdir().unwrap();
     let holders = [
         Holder::Node(NodeId(1)),
@@ -29,10 +29,10 @@ async fn nodes_with_what_init_made_talk_to_each_other() {
     assert!(made.authority_is_new);
     let load = |id| Security::load(dir.path(), Some(NodeId(id))).unwrap();
     let one = Node::start(claim(1), load(1)).await;
-    // Its own directory, as it would lie on its machine.
+    // Load from the node's own directory, as after copying it to the node's host.
     let security = Security::load(&dir.path().join("node-2"), None).unwrap();
     let two = Node::start(claim(2), security).await;
-    // There is none for node 3: it takes the one that is good for any.
+    // Node 3 has no directory, so it falls back to `node-any`.
     let three = Node::start(claim(3), load(3)).await;
     for from in [&one, &two, &three] {
         for to in [&one, &two, &three] {
@@ -43,7 +43,7 @@ async fn nodes_with_what_init_made_talk_to_each_other() {
     let target = two.target();
     let answer = one
         .peers
-        .call(&target, peer::Service::Broker, large.clone(), PATIENCE);
+        .call(&target, peer::Service::Broker, large.clone(), TIMEOUT);
     assert!(answer.await.unwrap() == large);
 
     let more = pki::make(dir.path(), &[Holder::Node(NodeId(4))]).unwrap();
@@ -67,9 +67,9 @@ async fn the_certificate_must_be_that_of_the_claimed_id() {
         RejectionCode::Certificate,
         Side::Us,
     );
-    // Before it has an id, any certificate of the authority will do.
-    let fresh = Node::start(stranger(), tls(&authority, Holder::Node(NodeId(7)))).await;
-    assert_eq!(fresh.peers.who(&one.target(), PATIENCE).await, Ok(claim(1)));
+    // A process without an id may use any node certificate from the CA.
+    let fresh = Node::start(unjoined(), tls(&authority, Holder::Node(NodeId(7)))).await;
+    assert_eq!(fresh.peers.who(&one.target(), TIMEOUT).await, Ok(claim(1)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -82,7 +82,7 @@ async fn another_authority_is_not_trusted_by_either_side() {
         RejectionCode::Certificate,
         Side::Us,
     );
-    // It trusts us, and we do not trust it: what it dials, it learns from the one who answers.
+    // Node 3 trusts our CA, but we do not trust its CA, so the rejection comes from the server.
     let both = [ours.certificate(), theirs.certificate()].concat();
     let trusting = security(&both, &theirs.issue(Holder::Any).unwrap());
     let three = Node::start(claim(3), trusting).await;
@@ -93,9 +93,9 @@ async fn another_authority_is_not_trusted_by_either_side() {
     );
 }
 
-/// The dialling node learns it from its own certificate, for the other side says little.
+/// The dialling node inspects its own certificate, because the TLS alert has no date.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_outside_of_its_time_is_named_with_the_day() {
+async fn an_expired_or_future_certificate_is_reported_with_its_date() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
     let cases = [
@@ -118,7 +118,7 @@ async fn a_certificate_outside_of_its_time_is_named_with_the_day() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_shows_no_certificate_gets_no_word() {
+async fn a_client_without_a_certificate_gets_no_data() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
     let mut roots = RootCertStore::empty();
@@ -146,7 +146,7 @@ async fn who_shows_no_certificate_gets_no_word() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handshake_of_tls_that_does_not_go_on_is_cut_off() {
+async fn a_stalled_tls_handshake_times_out() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
     let two = Node::start(claim(2), tls(&authority, Holder::Any)).await;
@@ -187,8 +187,8 @@ async fn certificates_alone_do_not_make_a_member_of_a_cluster_with_a_key() {
     let other = Node::start(claim(3), keyed(2)).await;
     let none = Node::start(claim(4), tls(&authority, Holder::Any)).await;
     assert_eq!(same.ask(&one, "hello").await.unwrap(), "hello");
-    for stranger in [&other, &none] {
-        let outcome = stranger.ask(&one, "x").await;
+    for unjoined in [&other, &none] {
+        let outcome = unjoined.ask(&one, "x").await;
         assert!(
             matches!(&outcome, Err(CallError::Refused(why)) if why.code == RejectionCode::Key),
             "{outcome:?}"
@@ -197,7 +197,7 @@ async fn certificates_alone_do_not_make_a_member_of_a_cluster_with_a_key() {
 }
 
 #[test]
-fn what_init_writes_is_its_owners_alone_and_never_written_over() {
+fn init_writes_private_secrets_and_never_overwrites() {
     let dir = tempdir().unwrap();
     let root = dir.path().join("cluster");
     let made = pki::make(&root, &[Holder::Node(NodeId(0)), Holder::Any]).unwrap();
@@ -238,8 +238,8 @@ fn an_authority_whose_key_was_taken_away_is_not_replaced() {
 }
 
 #[test]
-fn what_a_full_disk_has_stopped_can_be_done_again() {
-    // What is left of the files, by an earlier release too: nothing, an empty file, or all.
+fn init_can_be_repeated_after_a_full_disk() {
+    // Each case lists the files left empty and the files left missing, including states from earlier releases.
     let cases: [(&str, &[&str], &[&str]); 5] = [
         ("the first file", &["cluster.key"], &["ca.crt", "ca.key"]),
         ("the certificate", &["ca.crt"], &["ca.key"]),
@@ -265,7 +265,7 @@ fn what_a_full_disk_has_stopped_can_be_done_again() {
 fn nodes_are_made_all_or_none() {
     let dir = tempdir().unwrap();
     let holders = [0, 1, 2].map(|id| Holder::Node(NodeId(id)));
-    // Where the second one is to be written.
+    // A file blocks the draft directory of the second node.
     let in_the_way = dir.path().join("node-1.new");
     std::fs::write(&in_the_way, "").unwrap();
     pki::make(dir.path(), &holders).unwrap_err();
@@ -398,15 +398,15 @@ fn a_key_that_does_not_fit_its_certificate_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_caller_may_be_whom_its_certificate_names() {
+async fn a_caller_may_use_only_the_id_in_its_certificate() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, Holder::Any)).await;
-    let fresh = Node::start(stranger(), tls(&authority, Holder::Node(NodeId(7)))).await;
+    let fresh = Node::start(unjoined(), tls(&authority, Holder::Node(NodeId(7)))).await;
     for (words, expected) in [("maybe 7", "true"), ("maybe 8", "false")] {
         let target = Target::anybody(&one.address);
         let answer = fresh
             .peers
-            .call(&target, peer::Service::Join, words.into(), PATIENCE);
+            .call(&target, peer::Service::Join, words.into(), TIMEOUT);
         assert_eq!(answer.await.unwrap(), expected, "{words}");
     }
 }

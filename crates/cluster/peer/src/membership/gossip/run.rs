@@ -1,4 +1,4 @@
-//! The task that lets the machine run: one loop over everything that can happen.
+//! The event loop that drives the SWIM state machine.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,25 +15,23 @@ use tokio::task::JoinSet;
 
 use super::{Clock, Exchange, GossipCounters, GossipOptions, Request};
 use crate::datagram::{NONCE_BYTES, Sealer};
+use crate::log_limiter::LogRateLimiter;
 use crate::membership::{Input, MemberRow, MemberView, Output, Swim};
-use crate::sparing::Sparing;
 
-/// How old a round trip in the published view may get.
-const FRESHNESS: Duration = Duration::from_secs(1);
-/// Exchanges that wait for their answers at once. Without datagrams, every message is one.
+/// The interval at which round-trip times and counters are republished.
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
+/// The limit on concurrent `MemberSync` calls. If UDP is blocked, every message needs one.
 const EXCHANGES_MAX: usize = 32;
-/// How long an answer is waited for.
-const EXCHANGE_PATIENCE: Duration = Duration::from_secs(5);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the task shares with those who look at it.
-pub(super) struct Shared {
+/// The task's outputs and dependencies.
+pub(super) struct TaskContext {
     pub(super) publish: watch::Sender<Arc<MemberView>>,
     pub(super) counters: Arc<Mutex<GossipCounters>>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) exchange: Arc<dyn Exchange>,
 }
 
-/// Everything that can happen.
 enum Event {
     Datagram(usize, SocketAddr),
     Request(Option<Request>),
@@ -41,55 +39,55 @@ enum Event {
     Time,
 }
 
-struct Run {
+struct GossipTask {
     swim: Swim,
     sealer: Sealer,
     socket: UdpSocket,
-    /// Without keys, only this machine is listened to.
+    /// True if the cluster has no key. Only loopback senders are accepted then.
     is_keyless: bool,
-    shared: Shared,
+    shared: TaskContext,
     counters: GossipCounters,
-    answers: Answers,
+    answers: PendingResponses,
     exchanges: JoinSet<(NodeId, Option<Bytes>)>,
     published_at: Instant,
-    challenges: Sparing,
-    /// Nodes that datagrams do not get through to, as was logged.
+    challenges: LogRateLimiter,
+    /// Nodes for which the warning about blocked UDP has been logged.
     without_datagrams: BTreeSet<NodeId>,
     ended: bool,
 }
 
-/// Who waits for which answer.
+/// Incoming `MemberSync` calls that await a response, by ticket.
 #[derive(Default)]
-struct Answers {
+struct PendingResponses {
     waiting: Vec<(u64, oneshot::Sender<Option<Bytes>>)>,
     given: u64,
 }
 
-/// Runs until the node leaves, or nobody holds the other end.
+/// Runs until the node leaves or the request channel closes.
 pub(super) async fn run(
     options: GossipOptions,
     socket: UdpSocket,
-    shared: Shared,
+    shared: TaskContext,
     mut requests: mpsc::Receiver<Request>,
 ) {
     let now = shared.clock.now();
     let keys = options.keys.as_ref();
-    let mut run = Run {
+    let mut run = GossipTask {
         swim: Swim::new(now, options.me, options.profile, options.seed),
         sealer: Sealer::new(options.cluster, options.me.boot, keys),
         socket,
         is_keyless: keys.is_none(),
         shared,
         counters: GossipCounters::default(),
-        answers: Answers::default(),
+        answers: PendingResponses::default(),
         exchanges: JoinSet::new(),
         published_at: now,
-        challenges: Sparing::default(),
+        challenges: LogRateLimiter::default(),
         without_datagrams: BTreeSet::new(),
         ended: false,
     };
     run.input(Input::Tick);
-    // One byte more than is taken, so that what is too long is seen to be.
+    // The extra byte reveals oversized datagrams, which the socket would silently truncate.
     let mut buffer = [0; DATAGRAM_BYTES_TAKEN + 1];
     while !run.ended {
         let event = run.next(&mut buffer, &mut requests).await;
@@ -97,14 +95,14 @@ pub(super) async fn run(
     }
 }
 
-impl Run {
-    /// Datagrams come before the clock: what has arrived in time is read before anybody is called late. They come
-    /// last of the rest, for anybody can send many.
+impl GossipTask {
+    /// Waits for the next event. Datagrams take priority over timers, so that an ack that arrived in time is read
+    /// before its probe times out. They yield to all other events, because anyone can flood the port.
     async fn next(&mut self, buffer: &mut [u8], requests: &mut mpsc::Receiver<Request>) -> Event {
         let wait = self
             .swim
             .deadline()
-            .map_or(FRESHNESS, |at| at.since(self.shared.clock.now()));
+            .map_or(PUBLISH_INTERVAL, |at| at.since(self.shared.clock.now()));
         tokio::select! {
             biased;
             request = requests.recv() => Event::Request(request),
@@ -114,7 +112,7 @@ impl Run {
             },
             received = self.socket.recv_from(buffer) => match received {
                 Ok((length, from)) => Event::Datagram(length, from),
-                // The system reports here what became of an earlier datagram. Those are never certain.
+                // The error concerns an earlier datagram, and the protocol tolerates loss.
                 Err(_) => Event::Time,
             },
             () = tokio::time::sleep(wait) => Event::Time,
@@ -138,7 +136,7 @@ impl Run {
         let is_heard = !self.is_keyless || from.ip().to_canonical().is_loopback();
         self.counters.not_from_here += u64::from(!is_heard);
         let opened = is_heard.then(|| self.sealer.open(datagram)).flatten();
-        // What does not open lets time pass at least: a flood of it stops no clock.
+        // An invalid datagram still ticks the machine, so that a flood cannot starve the timers.
         self.input(opened.map_or(Input::Tick, |opened| {
             Input::Message(Bytes::from(opened.message))
         }));
@@ -146,7 +144,7 @@ impl Run {
 
     fn on_request(&mut self, request: Request) {
         match request {
-            Request::Roster(roster) => self.input(Input::Roster(roster)),
+            Request::MemberList(member_list) => self.input(Input::MemberList(member_list)),
             Request::Asked(body, answer) => {
                 let ticket = self.answers.expect(answer);
                 self.input(Input::Asked { ticket, body });
@@ -164,7 +162,7 @@ impl Run {
         }
     }
 
-    /// Gives the machine an input and does all that it wants done.
+    /// Feeds an input to the state machine and executes its outputs.
     fn input(&mut self, input: Input) {
         let now = self.shared.clock.now();
         self.swim.handle(now, input);
@@ -178,7 +176,7 @@ impl Run {
                 Output::Answer { ticket, body } => self.answers.give(ticket, body),
                 Output::Changed => changed = true,
                 Output::Challenged { by } => {
-                    if let Some(kept_back) = self.challenges.line() {
+                    if let Some(kept_back) = self.challenges.permit() {
                         tracing::warn!(incarnation = %by.incarnation, address = %by.address, kept_back,
                             "gossip says that another process was registered as this node; asking the others");
                     }
@@ -188,7 +186,7 @@ impl Run {
         self.publish(now, changed);
     }
 
-    /// A datagram that cannot be sent at once is lost: the protocol expects it of any.
+    /// Drops the datagram if the socket is not ready. The protocol tolerates loss.
     fn send(&mut self, message: &[u8], to: SocketAddr) {
         let mut nonce = [0; NONCE_BYTES];
         let sealed = getrandom::fill(&mut nonce)
@@ -206,14 +204,14 @@ impl Run {
         }
         let call = self.shared.exchange.exchange(with, body);
         self.exchanges.spawn(async move {
-            let answer = tokio::time::timeout(EXCHANGE_PATIENCE, call).await;
+            let answer = tokio::time::timeout(EXCHANGE_TIMEOUT, call).await;
             (with, answer.ok().flatten())
         });
     }
 
-    /// Notifies only of what changed; round trips are brought up to date in silence.
+    /// Publishes the view, but wakes subscribers only if `changed` is set.
     fn publish(&mut self, now: Instant, changed: bool) {
-        if !changed && now.since(self.published_at) < FRESHNESS {
+        if !changed && now.since(self.published_at) < PUBLISH_INTERVAL {
             return;
         }
         self.published_at = now;
@@ -229,8 +227,8 @@ impl Run {
     }
 }
 
-impl Run {
-    /// Names the cause where only TCP works: firewalls and port mappings often leave UDP out.
+impl GossipTask {
+    /// Logs when UDP to a node stops or resumes working. Firewalls and port mappings often allow only TCP.
     fn note_datagrams(&mut self, row: &MemberRow) {
         let (node, address) = (row.id, row.address.map(tracing::field::display));
         if !row.are_datagrams_lost {
@@ -244,7 +242,7 @@ impl Run {
     }
 }
 
-impl Answers {
+impl PendingResponses {
     fn expect(&mut self, answer: oneshot::Sender<Option<Bytes>>) -> u64 {
         self.waiting.retain(|(_, waiting)| !waiting.is_closed());
         self.given += 1;

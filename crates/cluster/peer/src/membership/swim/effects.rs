@@ -1,17 +1,17 @@
-//! What the protocol engine asks for, and how it is done.
+//! Executes the sends and timers that foca requests.
 
 use foca::{Header, Message, Notification, Runtime, Timer};
 use model::Instant;
 use std::time::Duration;
 
 use super::Swim;
-use super::claims::Case;
-use super::timers::Due;
+use super::claims::Suspicion;
+use super::timers::TimerKind;
 use crate::datagram::MESSAGE_BYTES_MAX;
 use crate::membership::MemberId;
 use crate::membership::codec::{self, Received};
 
-/// Collects what the engine asks for during one call.
+/// The sends and timers requested during one engine operation.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
     messages: Vec<(MemberId, Vec<u8>)>,
@@ -19,7 +19,7 @@ pub(super) struct Effects {
 }
 
 impl Runtime<MemberId> for Effects {
-    /// What changes is read from the engine's table, which also has the suspicions.
+    /// Ignores notifications. Changes are read from the engine's table, which also includes suspicions.
     fn notify(&mut self, _: Notification<'_, MemberId>) {}
 
     fn send_to(&mut self, to: MemberId, message: &[u8]) {
@@ -32,8 +32,8 @@ impl Runtime<MemberId> for Effects {
 }
 
 impl Swim {
-    /// Does what the engine asked for. A suspicion is ended by [`Swim::judge`] instead of the engine.
-    pub(super) fn absorb(&mut self, now: Instant) {
+    /// Executes the collected effects. Suspicion timers are redirected to [`Swim::on_suspicion_timeout`].
+    pub(super) fn apply_effects(&mut self, now: Instant) {
         if *self.engine.identity() != self.me {
             self.me = *self.engine.identity();
             self.my_counter = 0;
@@ -47,12 +47,12 @@ impl Swim {
                     member_id,
                     incarnation,
                     ..
-                } => Due::Judge(Case {
+                } => TimerKind::SuspicionTimeout(Suspicion {
                     id: member_id,
                     counter: incarnation,
                     since: now,
                 }),
-                other => Due::Engine(other),
+                other => TimerKind::Engine(other),
             };
             self.timers.add(now.after(after), due);
         }
@@ -61,30 +61,30 @@ impl Swim {
         }
     }
 
-    /// Sends what the engine wrote.
+    /// Sends a message that the engine encoded.
     fn send(&mut self, now: Instant, to: MemberId, mut message: Vec<u8>) {
         let Ok(Received::Protocol(header, _)) = codec::read(&message) else {
             return;
         };
-        if !self.roster.contains_key(&to.node) {
+        if !self.member_list.contains_key(&to.node) {
             return;
         }
         self.my_counter = header.src_incarnation;
         match header.message {
-            Message::Ping(number) => self.doubt.asked(now, to, number),
+            Message::Ping(number) => self.health.asked(now, to, number),
             Message::Announce => {
                 message.resize(MESSAGE_BYTES_MAX, 0);
-                self.greet_again(to.node, &message);
+                self.repeat_announce_by_call(to.node, &message);
             }
             _ => {}
         }
         if let Some(message) = self.within_limit(&header, message) {
-            self.put_out(&to, message);
+            self.transmit(&to, message);
         }
     }
 
-    /// Sends a message of the protocol that the engine did not think of.
-    pub(super) fn tell(
+    /// Sends a SWIM message without going through the engine.
+    pub(super) fn send_message(
         &mut self,
         to: MemberId,
         message: Message<MemberId>,
@@ -96,11 +96,11 @@ impl Swim {
             dst: to,
             message,
         };
-        self.put_out(&to, codec::write(&header, claims));
+        self.transmit(&to, codec::write(&header, claims));
     }
 
-    /// An unknown sender gets no longer answer than the question was, so that nobody can have a
-    /// third party flooded: first the claims are left out, then the answer.
+    /// Prevents amplification attacks: a response to an unknown sender may not be longer than the request. Strips the
+    /// claims, and returns `None` if that is not enough.
     fn within_limit(&mut self, header: &Header<MemberId>, message: Vec<u8>) -> Option<Vec<u8>> {
         let (node, longest) = self.answer_limit.unwrap_or((header.dst.node, usize::MAX));
         if header.dst.node != node || message.len() <= longest {

@@ -1,4 +1,4 @@
-//! What is to be done when.
+//! The timer queue of the SWIM state machine.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,57 +6,57 @@ use std::time::Duration;
 use foca::Timer;
 use model::{Instant, NodeId};
 
-use super::claims::Case;
+use super::claims::Suspicion;
 use crate::membership::MemberId;
 
-/// One thing to do.
+/// The action to run when a timer fires.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Due {
-    /// The protocol engine asked to be called.
+pub(super) enum TimerKind {
+    /// A timer that foca requested.
     Engine(Timer<MemberId>),
-    /// A suspected member had its time to object.
-    Judge(Case),
-    /// Look for nodes that are not heard.
+    /// A suspicion times out.
+    SuspicionTimeout(Suspicion),
+    /// Contact listed nodes that are not known to be alive.
     Seek,
-    /// Exchange everything with somebody.
+    /// Start a full state exchange.
     Exchange,
-    /// A link has been suspected for long enough.
+    /// The suspicion of a link expires.
     LinkCleared(NodeId),
 }
 
-/// Things to do, by time, and in the order they were added.
+/// Pending timers, ordered by deadline and then by insertion.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    due: BTreeMap<(Instant, u64), Due>,
+    due: BTreeMap<(Instant, u64), TimerKind>,
     added: u64,
 }
 
 impl Timers {
-    pub(super) fn add(&mut self, at: Instant, due: Due) {
+    pub(super) fn add(&mut self, at: Instant, due: TimerKind) {
         self.added += 1;
         self.due.insert((at, self.added), due);
     }
 
-    pub(super) fn remove(&mut self, unwanted: &Due) {
+    pub(super) fn remove(&mut self, unwanted: &TimerKind) {
         self.due.retain(|_, due| due != unwanted);
     }
 
-    /// Forgets what belongs to an engine that was replaced.
+    /// Cancels the timers of an engine that was replaced.
     pub(super) fn forget_engine(&mut self) {
         self.due
-            .retain(|_, due| !matches!(due, Due::Engine(_) | Due::Judge(_)));
+            .retain(|_, due| !matches!(due, TimerKind::Engine(_) | TimerKind::SuspicionTimeout(_)));
     }
 
     pub(super) fn next(&self) -> Option<Instant> {
         self.due.keys().next().map(|(at, _)| *at)
     }
 
-    pub(super) fn pop(&mut self, now: Instant) -> Option<Due> {
+    pub(super) fn pop(&mut self, now: Instant) -> Option<TimerKind> {
         let first = self.due.first_entry()?;
         (first.key().0 <= now).then(|| first.remove())
     }
 
-    /// Everything happens later by this much, as if the clock had stood still.
+    /// Delays every timer by `by`.
     pub(super) fn postpone(&mut self, by: Duration) {
         let due = std::mem::take(&mut self.due);
         self.due = due

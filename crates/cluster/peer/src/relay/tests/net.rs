@@ -12,7 +12,6 @@ use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::service::NO_SUCH_SERVICE;
 use crate::{
     Admission, CallError, Caller, Delivery, Direct, Dispatch, Lane, Routes, Service, Services,
     answer_passed,
@@ -27,7 +26,7 @@ pub(super) struct Net {
     state: Mutex<State>,
 }
 
-/// Links are named by the nodes at their two ends.
+/// The injected faults. A link is a pair of node ids: `(from, to)`.
 #[derive(Default)]
 pub(super) struct State {
     /// Links that carry no call from the first node to the second.
@@ -36,7 +35,7 @@ pub(super) struct State {
     /// Links on which other data keeps arriving.
     pub busy: BTreeSet<(u16, u16)>,
     pub paused: BTreeSet<u16>,
-    /// Nodes whose process has ended.
+    /// Nodes whose process has exited.
     pub ended: BTreeSet<u16>,
     /// Nodes of a release that cannot relay.
     pub old: BTreeSet<u16>,
@@ -141,7 +140,7 @@ impl Port {
         let answer = match service {
             Service::Ping => body,
             Service::Relay | Service::Passed if is_old => {
-                return Err(CallError::NotTaken(NO_SUCH_SERVICE.to_owned()));
+                return Err(CallError::UnknownService);
             }
             Service::Relay => there.routes().pass_on(&there, by.claim, body).await,
             Service::Passed => answer_passed(&Echo, &Gate, by, body).await,
@@ -177,7 +176,7 @@ impl Direct for Port {
 
     fn round_trip(&self, to: NodeId) -> Duration {
         let (state, link) = (self.net.state(), (self.me, to.0));
-        // The least round trip does not show a queue.
+        // The minimum round-trip time does not reflect queueing delay.
         let delay = state.delays.get(&link);
         *delay
             .filter(|_| !state.busy.contains(&link))

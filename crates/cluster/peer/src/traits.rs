@@ -1,0 +1,60 @@
+//! The traits that the rest of the node implements for this crate.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use catalog::{Claim, Refusal};
+use futures_util::future::BoxFuture;
+use model::NodeId;
+use rustls_pki_types::CertificateDer;
+
+use crate::{Release, Service, security};
+
+/// The handler of incoming calls.
+pub trait Services: Send + Sync + 'static {
+    /// Handles one call. The future is dropped if the caller cancels or disconnects, so spawn any work that is not
+    /// cancel-safe.
+    ///
+    /// The response is dropped as soon as it has been written or the connection has failed, so a permit attached with
+    /// [`Bytes::from_owner`] can bound the bytes in flight. A response above 4 KiB is discarded, and the call fails, if
+    /// more than [`model::limits::PEER_ANSWER_BYTES_KEPT_MAX`] bytes are already queued.
+    fn handle(&self, from: Caller, service: Service, body: Bytes) -> BoxFuture<'_, Bytes>;
+}
+
+/// This node's identity, and its policy for accepting peers.
+pub trait Admission: Send + Sync + 'static {
+    /// Returns this node's identity. It may change, for example when the node joins and gets an id. Outgoing
+    /// connections with an outdated identity are replaced at the next call.
+    fn claim(&self) -> Claim;
+
+    /// Checks whether a peer is allowed. Runs in the handshake and again for each call, so that a removed or replaced
+    /// node is cut off.
+    fn admit(&self, claim: &Claim) -> Result<(), Refusal>;
+}
+
+/// The sender of an incoming call.
+#[derive(Debug, Clone)]
+pub struct Caller {
+    /// The caller's identity. It is authenticated only if a certificate or a cluster key is in use.
+    pub claim: Claim,
+    /// The caller's release, if it reports one.
+    pub release: Option<Release>,
+    pub address: SocketAddr,
+    pub(crate) certificate: Option<CertificateDer<'static>>,
+}
+
+impl Caller {
+    /// Returns the caller's node id, or `None` if it has not joined yet.
+    #[must_use]
+    pub const fn node(&self) -> Option<NodeId> {
+        self.claim.id
+    }
+
+    /// Returns whether the caller's certificate is valid for node `id`. Always true without TLS.
+    #[must_use]
+    pub fn may_be(&self, id: NodeId) -> bool {
+        self.certificate
+            .as_ref()
+            .is_none_or(|certificate| security::names(certificate, Some(id)))
+    }
+}
