@@ -1,7 +1,7 @@
-//! Who a client is, and what it may do.
+//! Authentication and authorization of clients.
 //!
-//! The node that a client talks to decides, by the catalog that it has. Its requests to other nodes carry no principal. A
-//! change also needs a [`Permit`], which checks the right against the catalog that is changed.
+//! The node that a client connects to checks rights against its local catalog; requests between nodes carry no
+//! principal. A change also needs a [`Permit`], which checks the right again when the change is applied.
 
 mod log_in;
 mod permit;
@@ -26,17 +26,17 @@ use crate::error::Denied;
 use crate::node::Node;
 use crate::remote::Remote;
 
-/// Passwords that are checked at once. A flood of logins must leave processors to publishers.
+/// Maximum number of concurrent password checks, so that a flood of logins cannot starve publishers of CPU.
 const CHECKS_AT_ONCE: usize = 2;
 
-/// Checks logins and rights, and changes users and rules.
+/// The service that checks logins and rights, and manages users and rules.
 #[derive(Debug)]
 pub(crate) struct Access {
     node: Arc<Node>,
     remote: Remote,
-    /// Indexed when they are first needed, and the catalog that they are of.
+    /// A lazily built index of the access rules, with the catalog it was built from.
     rules: RwLock<(Arc<Catalog>, Arc<Rules>)>,
-    /// The last catalog in which users or rules have changed.
+    /// The latest catalog that changed users or rules.
     changes: watch::Sender<Arc<Catalog>>,
     logins: Logins,
     checks: Arc<Semaphore>,
@@ -54,7 +54,7 @@ impl Access {
         })
     }
 
-    /// Whether the principal may do this now.
+    /// Checks that the principal may perform `operation` on `resource`, according to the local catalog.
     pub(crate) fn check(
         &self,
         options: &LoginOptions,
@@ -69,7 +69,6 @@ impl Access {
         self.check_in(&self.node.catalog(), options, principal, right)
     }
 
-    /// Checks a right against one catalog.
     fn check_in(
         &self,
         catalog: &Arc<Catalog>,
@@ -108,7 +107,7 @@ impl Access {
         })
     }
 
-    /// Whether the principal may do everything; an error if it may do nothing, because its login has ended or it needs one.
+    /// Returns whether the principal bypasses the access rules. Fails if a login is required or is no longer valid.
     pub(crate) fn has_all_rights(
         &self,
         options: &LoginOptions,
@@ -139,7 +138,7 @@ impl Access {
         }
     }
 
-    /// Returns once `check` fails. It is asked again when users or rules change, and when the login expires.
+    /// Waits until `check` fails. Runs it again whenever users or rules change, and when the login expires.
     pub(crate) async fn until_denied(
         &self,
         principal: &Principal,
@@ -152,7 +151,7 @@ impl Access {
             }
             let expiry = async {
                 match principal.time_left(self.node.time()) {
-                    // Boxed, because few of the many waiting reads need it.
+                    // Boxed to keep the future small: few waiting reads have a login that expires.
                     Some(left) => Box::pin(sleep(left)).await,
                     None => pending().await,
                 }
@@ -165,7 +164,7 @@ impl Access {
         }
     }
 
-    /// Wakes those who wait in [`until_denied`](Self::until_denied), if users or rules have changed.
+    /// Wakes the callers of [`until_denied`](Self::until_denied) if users or rules have changed.
     pub(crate) fn follow(&self, catalog: &Arc<Catalog>) {
         if !self.changes.borrow().shares_access_with(catalog) {
             self.changes.send_replace(Arc::clone(catalog));

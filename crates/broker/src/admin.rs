@@ -1,4 +1,4 @@
-//! What operators see and change: descriptions of topics, the status of the node, members of the cluster, deletion of records.
+//! Operations for administrators: topic descriptions, node status, cluster membership and record deletion.
 
 mod describe;
 pub(crate) mod nodes;
@@ -25,13 +25,11 @@ use crate::topic::{Topic, partition_in};
 use crate::topics::Topics;
 use crate::watchdog::Watchdog;
 
-/// How long the copies of a partition have to delete what the leader has deleted. One that takes longer is
-/// not in sync any more by then.
+/// Maximum wait for followers to apply a record deletion. A slower follower has left the in-sync set by then.
 const DELETE_PATIENCE: Duration = Duration::from_secs(5);
-/// How often to check whether they have.
 const DELETE_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Answers operators' requests, which span the other services.
+/// The service for administrative requests, which span the other services.
 #[derive(Debug)]
 pub(crate) struct Admin {
     pub(crate) node: Arc<Node>,
@@ -125,7 +123,7 @@ impl Admin {
         })
     }
 
-    /// The same in a partition that this node leads.
+    /// Deletes the records before `before` in a partition that this node leads.
     pub(crate) async fn delete_local_records(
         &self,
         topic: &Topic,
@@ -142,7 +140,8 @@ impl Admin {
                 end,
             });
         }
-        // A start cannot read in the log what producers wrote there. A full disk may not take it, and needs the space.
+        // Snapshot the producer state first, because a restart cannot rebuild it from deleted records. Continue on
+        // failure: a full disk may reject the snapshot, and needs the space.
         self.topics.save_producers().await;
         let unknown = topic.name.to_string();
         let deleted = Arc::clone(&replica);
@@ -160,7 +159,7 @@ impl Admin {
         Ok(left)
     }
 
-    /// Waits until the copies in sync have deleted the same, so that it cannot come back with another leader.
+    /// Waits until all in-sync replicas have applied the deletion, so that a failover cannot bring the records back.
     async fn until_deleted(&self, replica: &Replica, before: Offset) -> Result<(), FetchError> {
         let until = Instant::now() + DELETE_PATIENCE;
         self.topics.shared.copying.notify_waiters();

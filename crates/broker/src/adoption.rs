@@ -30,10 +30,10 @@ use crate::seams::ProposeError;
 use crate::topics::Topics;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The time that the cluster has to adopt or discard a topic.
+/// Timeout of the proposal to adopt or discard a topic.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Announces, adopts and merges this node's provisional topics.
+/// The service that announces, adopts and merges this node's provisional topics.
 #[derive(Debug)]
 pub(crate) struct Adoption {
     pub(crate) node: Arc<Node>,
@@ -42,16 +42,16 @@ pub(crate) struct Adoption {
     pub(crate) publish: Arc<Publishing>,
 }
 
-/// State that spares later rounds repeated work and repeated warnings.
+/// State kept between rounds, to avoid repeating work and warnings.
 #[derive(Default)]
 struct Progress {
-    /// The logs of other nodes that need no more work.
+    /// Replicas of other nodes' logs that may now be dropped.
     settled: BTreeSet<PartitionId>,
     warned: BTreeSet<TopicId>,
 }
 
 impl Adoption {
-    /// Resolves provisional topics until it is stopped.
+    /// Resolves provisional topics until shutdown.
     pub(crate) async fn resolve_topics(self: Arc<Self>, mut stopped: News) {
         let mut changes = self.node.provisional.changes();
         let mut progress = Progress::default();
@@ -94,7 +94,7 @@ impl Adoption {
         }
     }
 
-    /// Takes the next steps for one topic. Returns true once nothing is left to do.
+    /// Advances the adoption or merge of one topic. Returns true once the topic is resolved.
     async fn resolve(&self, entry: &Entry, progress: &mut Progress) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         if !self.node.cluster.catalog().is_id_used(topic.id) {
@@ -103,7 +103,7 @@ impl Adoption {
             agreed.map_err(|_| late())??;
         }
         let agreed = self.node.cluster.catalog();
-        // From then on the reconciler has closed a discarded topic, and all its accepted batches are on disk.
+        // At this revision the reconciler has closed a discarded topic, and all its accepted batches are on disk.
         self.topics.applied.reached(agreed.revision()).await;
         if self.node.is_closed() || !agreed.is_id_used(topic.id) {
             return Ok(false);
@@ -116,8 +116,8 @@ impl Adoption {
         self.merge(entry, progress).await
     }
 
-    /// Asks the cluster to adopt the topic, or to discard it if its name is taken. After a lost race the next round decides
-    /// again.
+    /// Proposes to adopt the topic, or to discard it if its name is taken. If a concurrent change wins, the next round
+    /// retries.
     async fn propose(&self, topic: &ProvisionalTopic) -> Result<(), TopicError> {
         let command = if self.node.catalog().is_deleted(topic.id) {
             self.remote
@@ -135,7 +135,7 @@ impl Adoption {
         }
     }
 
-    /// Republishes this node's own log, and then settles its replicas of other logs.
+    /// Republishes this node's own log, then checks its replicas of other nodes' logs. Returns true when all are done.
     async fn merge(&self, entry: &Entry, progress: &mut Progress) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         let inventory = self.topics.applied.inventory.lock().await;
@@ -157,8 +157,8 @@ impl Adoption {
         Ok(others.iter().all(|log| progress.settled.contains(log)))
     }
 
-    /// Returns true once the replica of another node's log may be dropped. This node republishes it if the other one was
-    /// removed or has lost its disk.
+    /// Returns true once the replica of another node's log may be dropped. Republishes the replica first if its origin
+    /// node was removed or has lost its disk.
     async fn settle_replica(
         &self,
         topic: &ProvisionalTopic,
@@ -192,7 +192,7 @@ impl Adoption {
             .topics
             .find_or_create_gossiped(&topic.name, Permit::Node)
             .await?;
-        // Replicas of different lengths are cut into different batches.
+        // Seed the producer id with the offset range: replicas of different lengths are split into different batches.
         let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);
         let republished = self
             .publish

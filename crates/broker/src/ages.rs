@@ -1,8 +1,8 @@
-//! How old records are.
+//! Tracks the age of records, for time-based retention.
 //!
-//! The times in records are those of their publishers' clocks, and say nothing sure. So each node notes how far its logs
-//! reach at which moment of [its own life](Lifetime). Records are too old once they have been here for the retention time;
-//! copies follow their leader.
+//! Record timestamps come from the publishers' clocks and cannot be trusted. So each node periodically samples the end
+//! offsets of its logs on its own [`Lifetime`] clock. A record expires once it has been stored for the retention time.
+//! Followers delete what their leader has deleted.
 
 pub(crate) mod lifetime;
 pub(crate) mod marks;
@@ -17,15 +17,15 @@ pub(crate) use self::lifetime::{Lifetime, Moment};
 pub(crate) use self::marks::Marks;
 use crate::metadata::rows::SavedAges;
 
-/// What this node knows of ages, besides the marks of each log.
+/// The node-wide state for record ages. Each replica holds its own [`Marks`].
 #[derive(Debug)]
 pub(crate) struct Ages {
     pub(crate) lifetime: Mutex<Lifetime>,
-    /// Whether an older release has run here, which has noted nothing.
+    /// True if no lifetime was saved: the node is new, or an older release that tracked no ages ran here.
     is_first: bool,
-    /// Of logs that were not opened yet.
+    /// The saved marks of logs that are not open yet.
     saved: Mutex<BTreeMap<PartitionId, Vec<u8>>>,
-    /// Logs of which nothing was noted, and how far they went at the start.
+    /// Logs inherited from an older release without marks, with their end offsets at startup.
     pub(crate) unknown: Mutex<Vec<(PartitionId, Offset)>>,
     pub(crate) last_saved: Mutex<Option<Moment>>,
 }
@@ -42,7 +42,7 @@ impl Ages {
         }
     }
 
-    /// What was noted of a log that is opened. What has come behind the last mark counts as new.
+    /// Returns the marks of a log that is being opened. Records after the last saved mark count as written at startup.
     pub(crate) fn of(&self, id: PartitionId, bounds: Bounds) -> Marks {
         let saved = self.saved.lock().remove(&id);
         if saved.is_none() && self.is_first && bounds.start < bounds.end {

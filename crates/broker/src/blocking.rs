@@ -1,12 +1,12 @@
-//! The one way to work that blocks: reads, changes of the store, and `hark.db`.
+//! Runs blocking work: disk reads, changes to the store, and `hark.db`. The simulator can take over its scheduling.
 
 #[cfg(feature = "testing")]
 pub(crate) mod simulated;
 
 use tokio::task::JoinHandle;
 
-/// Runs `work` off the async workers, to its end even if the caller goes away. Only a panic, or a runtime
-/// that shuts down, leaves it without an answer.
+/// Runs `work` on a blocking thread, to completion even if the caller is cancelled. The handle fails only on a panic or
+/// at runtime shutdown.
 pub(crate) fn unblock<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {

@@ -1,4 +1,4 @@
-//! Logs what changes in the catalog: topics on every node, and leaders on the nodes with a replica of the partition.
+//! Logs catalog changes: topic changes on every node, and leader changes on the partition's replicas.
 
 mod partitions;
 #[cfg(test)]
@@ -15,10 +15,10 @@ use self::partitions::PartitionChanges;
 use crate::revision::News;
 use crate::seams::Cluster;
 
-/// The most lines about topics, and about partitions, for one update of the catalog.
+/// Maximum number of log lines per catalog update, counted separately for topics and partitions.
 const LINES_MAX: usize = 20;
 
-/// Follows the catalog and logs the differences.
+/// The service that watches the catalog and logs its changes.
 #[derive(Debug)]
 pub(crate) struct ChangeLog {
     cluster: Arc<dyn Cluster>,
@@ -32,7 +32,7 @@ enum Line {
 }
 
 impl ChangeLog {
-    /// Starts from the current catalog, so a restart repeats no history.
+    /// Starts from the current catalog, so that a restart does not log old changes again.
     pub(crate) fn new(cluster: Arc<dyn Cluster>) -> Arc<Self> {
         let logged = Mutex::new(cluster.catalog());
         Arc::new(Self { cluster, logged })
@@ -46,7 +46,7 @@ impl ChangeLog {
                 stopped.unless_changed(changes.changed()).await,
                 Some(Ok(()))
             ) {
-                // A shutdown hands over partitions just before.
+                // Log the leadership transfers that the shutdown has just made.
                 return self.log_up_to(&self.cluster.catalog());
             }
         }

@@ -1,7 +1,7 @@
-//! What a door gets: the broker's operations, each behind one check of the caller's rights.
+//! The broker's API for doors. Every operation checks the caller's rights.
 //!
-//! The services are a private field of [`gate`], and only its `authorize` hands them out. An operation that forgets the
-//! check does not compile. `authorize_change` adds the permit without which the services change nothing in the catalog.
+//! The services are a private field in [`gate`], and only `authorize` returns them, so an operation that forgets the
+//! check does not compile. `authorize_change` also returns the permit that services need to change the catalog.
 
 mod access;
 mod cluster;
@@ -25,20 +25,19 @@ pub use self::publish::TopicProducer;
 use crate::access::Principal;
 use crate::error::Denied;
 
-/// Who asks, from where, and until when.
+/// The identity, origin and deadline of a request.
 #[derive(Debug, Clone, Default)]
 pub struct Caller {
-    /// Whose rights apply.
     pub principal: Principal,
-    /// Where the connection comes from; `None` within the process.
+    /// The client's address; `None` for in-process callers.
     pub address: Option<SocketAddr>,
-    /// What the client's program calls itself.
+    /// The client's user agent.
     pub agent: Option<Arc<str>>,
-    /// Reads stop waiting for records at this time, and answer with what they have.
+    /// The time at which reads stop waiting and return the records found so far.
     pub deadline: Option<Instant>,
 }
 
-/// An operation under way. Boxed, so that the broker's futures are compiled here and not again in each door.
+/// A running operation. Boxed, so that the broker's futures are compiled once here and not in each door.
 pub type Call<'a, T, E> = BoxFuture<'a, Result<T, E>>;
 
 impl Caller {
@@ -49,7 +48,7 @@ impl Caller {
     }
 }
 
-/// Runs an operation on the services, if the caller was granted them.
+/// Runs an operation on the services, or fails if authorization was denied.
 fn call<'a, S, T, E, F>(granted: Result<S, Denied>, run: impl FnOnce(S) -> F) -> Call<'a, T, E>
 where
     E: From<Denied>,

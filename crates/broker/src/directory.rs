@@ -21,7 +21,7 @@ use crate::node::Node;
 use crate::remote::Remote;
 pub(crate) use crate::remote::message::profile::Profile;
 
-/// The profiles of the cluster's nodes.
+/// The service that stores and replicates the profiles of all nodes.
 #[derive(Debug)]
 pub(crate) struct Directory {
     node: Arc<Node>,
@@ -66,7 +66,7 @@ impl Directory {
         if own != *before
             && let Err(error) = directory.save(vec![own.clone()]).await
         {
-            // The next start derives the same profile again, so a full disk need not stop this one.
+            // The next boot derives the same profile again, so a full disk need not prevent startup.
             tracing::warn!(%error, "cannot store the name of this node");
             directory.profiles.lock().insert(me, Arc::new(own));
         }
@@ -80,7 +80,7 @@ impl Directory {
         own.unwrap_or_else(|| Arc::new(Profile::empty(me)))
     }
 
-    /// Returns the profiles of the registered nodes, except those that an earlier release has left behind in a rollback.
+    /// Returns the profiles of registered nodes, except nodes that were rolled back to a release without profiles.
     pub(crate) fn current(&self) -> Vec<Arc<Profile>> {
         let mut profiles = self.registered();
         profiles.retain(|profile| !self.runs_older_release(profile.node));
@@ -115,7 +115,7 @@ impl Directory {
         self.save(vec![after]).await
     }
 
-    /// Stores those of the received profiles that are newer than the local copies.
+    /// Stores the received profiles that are newer than the local copies.
     pub(crate) async fn receive(&self, received: Vec<Profile>) -> Result<(), TopicError> {
         let _lock = self.write_lock.lock().await;
         let me = self.node.id();
@@ -177,8 +177,8 @@ impl Directory {
     }
 }
 
-/// Returns the stored profile with the configured name, and with the rows of `awaited`, which an earlier release may have
-/// changed.
+/// Returns this node's profile at startup: the stored one, updated with the configured name and with the `awaited`
+/// table, which an earlier release may have changed.
 fn at_start(stored: &Profile, name: Option<String>, awaited: Vec<(NodeId, TopicName)>) -> Profile {
     let mut own = Profile {
         name,
@@ -197,7 +197,7 @@ fn at_start(stored: &Profile, name: Option<String>, awaited: Vec<(NodeId, TopicN
     own
 }
 
-/// Merges another node's copy of this node's profile, if the local one does not supersede it: the disk was replaced.
+/// Merges in a remote copy of this node's profile that is not older than the local one, as after a disk replacement.
 fn recovered(own: &Profile, mut copy: Profile) -> Option<Profile> {
     if copy.version < own.version || copy == *own {
         return None;

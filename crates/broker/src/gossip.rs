@@ -1,13 +1,13 @@
-//! Gossiped topics: every node takes records at all times, also when it is cut off, and all nodes come to have all of
-//! them.
+//! Gossip topics: every node accepts records at any time, even during a network partition, and the records eventually
+//! reach all replicas.
 //!
 //! ```text
 //! publish ─► this node's own log ─► on disk ─► receipt
 //!                                      └─► Spread ─► one member of each part of the cube ─► on its disk ─► …
 //! ```
 //!
-//! What goes to whom is decided by [`Spread`]; this module carries it out. Which nodes keep a topic is found by `interest`.
-//! Readers find all logs on their own node.
+//! The [`Spread`] state machine decides which records go to which node, and this module performs its I/O. `interest`
+//! determines which nodes store a topic. Consumers read all origin logs from their local node.
 
 mod copies;
 mod drained;
@@ -45,10 +45,10 @@ use crate::topic::GossipedTopic;
 use crate::topics::Topics;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
-/// How often to check who is up.
+/// Interval between checks for changes in the set of live nodes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A broken connection tells at once that a node is gone; these are for one that stands still, and for slow disks.
+/// A broken connection reveals a failed node at once. These timeouts cover hung nodes and slow disks.
 const TIMINGS: Timings = Timings {
     patience: Duration::from_secs(2),
     suspicion: Duration::from_secs(1),
@@ -57,7 +57,7 @@ const TIMINGS: Timings = Timings {
     pull_after: Duration::from_millis(100),
 };
 
-/// This node's part in spreading origin logs.
+/// The service that replicates origin logs between nodes.
 #[derive(Debug)]
 pub(crate) struct Gossip {
     node: Arc<Node>,
@@ -68,8 +68,8 @@ pub(crate) struct Gossip {
     grown: Arc<Grown>,
     /// The state from which the members of topics were last computed.
     seen: Mutex<Option<Seen>>,
-    /// Until this time, in nanoseconds, this node takes messages although it is drained: all others run an older
-    /// release, which cannot take them for it.
+    /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
+    /// an older release that cannot accept them on its behalf.
     alone_until: AtomicU64,
     pub(crate) interests: Interests,
     signing: Signing,
@@ -77,10 +77,10 @@ pub(crate) struct Gossip {
     pub(crate) progress_changed: Arc<Notify>,
 }
 
-/// What decides who takes part in topics.
+/// The inputs that determine the members of all gossip topics.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
-    /// Of this node's topics.
+    /// The catalog revision that this node has applied.
     revision: u64,
     topics: usize,
     subscriptions: u64,
@@ -110,7 +110,7 @@ impl Gossip {
         })
     }
 
-    /// Spreads what is new until it is stopped.
+    /// Drives the state machine until shutdown.
     pub(crate) async fn spread_logs(self: Arc<Self>, mut stopped: News) {
         let mut tasks = JoinSet::new();
         loop {
@@ -132,7 +132,7 @@ impl Gossip {
         tasks.shutdown().await;
     }
 
-    /// Tells the machine what has happened, and the task above if something follows from it.
+    /// Feeds an input to the state machine, and wakes [`spread_logs`](Self::spread_logs) if that produced output.
     pub(crate) fn tell_machine(&self, input: Input) {
         match &input {
             Input::Stored { log, .. } if log.topic == SUBSCRIPTIONS_ID => {
@@ -153,7 +153,7 @@ impl Gossip {
         }
     }
 
-    /// Another node tells how far logs are there; gives those that are further here.
+    /// Handles another node's log end offsets. Returns the local end offsets of the logs that are ahead here.
     fn compare_heads(
         &self,
         from: Peer,
@@ -179,7 +179,7 @@ impl Gossip {
         left.unwrap_or(LOOK_INTERVAL).min(LOOK_INTERVAL)
     }
 
-    /// Records who takes part in which topics: the nodes that keep them and are up.
+    /// Recomputes the members of each topic if topics, subscriptions or live nodes have changed.
     fn look_who_takes_part(&self) {
         if self.is_leaving_cluster() != self.interests.is_handed_on() {
             self.interests.changed.notify_one();
@@ -208,14 +208,14 @@ impl Gossip {
         up.map(|node| node.id).collect()
     }
 
-    /// The nodes that keep a topic and are up.
+    /// Returns the live nodes that store a topic.
     pub(super) fn members(&self, topic: &GossipedTopic) -> Members {
         let keepers = self.keepers(topic).into_iter();
         let up = keepers.filter(|id| self.node.is_up(*id));
         up.map(Peer::from).collect()
     }
 
-    /// Tells the machine of a topic, and the first time of what is here of it.
+    /// Reports a topic's members to the state machine, and on the first call also the end offsets of its local logs.
     pub(crate) fn enter_topic(&self, topic: &GossipedTopic) {
         let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
         let mut machine = self.machine.lock();
@@ -237,7 +237,7 @@ impl Gossip {
         }
     }
 
-    /// Hands on what this node has written since the last time.
+    /// Reports local appends since the last call to the state machine, which then pushes them to other nodes.
     fn hand_on_own(&self) {
         let grown = std::mem::take(&mut *self.grown.logs.lock());
         for id in grown {
@@ -252,7 +252,7 @@ impl Gossip {
         }
     }
 
-    /// Whether no other node can take messages for this one, as far as was found.
+    /// Returns whether a recent attempt found only nodes too old to accept publishes on this node's behalf.
     fn is_alone_among_old(&self, now: Instant) -> bool {
         self.alone_until.load(Ordering::Relaxed) > now.as_nanos()
     }

@@ -1,8 +1,7 @@
-//! Consumer groups: drives the pure coordinator.
+//! Consumer groups: the driver of the coordinator state machine in the `groups` crate.
 //!
-//! The internal topic `__groups` has the state of all groups. A group belongs to the partition that its
-//! name hashes to, and the leader of that partition is its coordinator: it restores the groups from the
-//! log, and writes there what it wants to keep.
+//! As in Kafka, a group's name hashes to a partition of the internal topic `__groups`, whose leader is the group's
+//! coordinator. The coordinator restores its groups from that partition, and persists their state there.
 
 mod admin;
 mod ahead;
@@ -49,7 +48,7 @@ use crate::remote::Remote;
 use crate::replicate::Replication;
 use crate::topics::Topics;
 
-/// The consumer groups, whichever node coordinates them.
+/// The service that coordinates local groups and routes requests for other groups to their coordinators.
 #[derive(Debug)]
 pub(crate) struct Groups {
     node: Arc<Node>,
@@ -60,7 +59,7 @@ pub(crate) struct Groups {
     read: Arc<Reading>,
     pub(crate) coordinators: Coordinators,
     progress: Arc<Progress>,
-    /// The consumers that call this node.
+    /// Recent activity of the consumers connected to this node.
     pub(crate) visits: Visits,
 }
 

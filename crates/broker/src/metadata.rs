@@ -1,21 +1,20 @@
-//! `hark.db`: what the node must know besides records. One SQLite database in the data directory, synced
-//! before each change is told; see [`StateDb`].
+//! `hark.db`, the SQLite database in the data directory that holds the node's state other than records. Every change is
+//! synced before it returns; see [`StateDb`].
 //!
 //! | table | one row for |
 //! |---|---|
-//! | `node` | the node: storage id, its last start, whether a broker has ever used this, the cluster whose catalog it follows, one past the last producer id that it was given, the defaults for topics that the store was told of |
-//! | `topics` | each topic of users of which the store holds something |
-//! | `held` | each partition that the store was told to make |
+//! | `node` | the node: storage id, last boot id, whether a broker has opened it, cluster id, next producer id, topic defaults applied to the store |
+//! | `topics` | each user topic with partitions in the store |
+//! | `held` | each partition created in the store |
 //! | `profiles` | each node with a name or subscriptions |
 //! | `awaited` | each subscription that waits for its topic or its node |
-//! | `provisional` | each gossiped topic that was created without a majority |
+//! | `provisional` | each gossip topic that was created without a majority |
 //! | `producers` | each partition that an idempotent producer has written to: a [snapshot](SavedProducers) |
-//! | `lifetime` | the node: [how long it has run](crate::ages) |
-//! | `ages` | each partition of users with records: [since when it reaches how far](SavedAges) |
+//! | `lifetime` | the node: its [run time and downtime](crate::ages) |
+//! | `ages` | each non-empty partition of a user topic: its [age marks](SavedAges) |
 //!
-//! Which topics there are is said by the catalog of the cluster; `topics` and `held` say what of it this
-//! node has made. `PRAGMA user_version` is the version of the schema. SQLite blocks, so everything here is run off
-//! the async workers, through [`Metadata::run`].
+//! The catalog defines which topics exist; `topics` and `held` record which parts of them this node has created.
+//! `PRAGMA user_version` is the schema version. SQLite blocks, so async code calls it through [`Metadata::run`].
 
 mod profiles;
 pub(crate) mod provisional;
@@ -41,7 +40,7 @@ use crate::api::TopicSettings;
 use crate::blocking::unblock;
 use crate::error::{OpenError, PublishError, TopicError};
 
-/// A topic of which the store holds something.
+/// A topic with partitions in the local store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TopicRow {
     pub(crate) id: TopicId,
@@ -49,14 +48,13 @@ pub(crate) struct TopicRow {
     pub(crate) partitions: u32,
     pub(crate) created: Timestamp,
     pub(crate) settings: TopicSettings,
-    /// Whether the store has been told of these settings.
+    /// True once the settings have been applied to the store.
     pub(crate) applied: bool,
-    /// What the store was told to make.
+    /// The partitions that were created in the store.
     pub(crate) held: BTreeSet<PartitionIndex>,
 }
 
 impl TopicRow {
-    /// The partitions that the store was told to make.
     pub(crate) fn held_ids(&self) -> Vec<PartitionId> {
         let topic = self.id;
         let ids = self.held.iter().map(|index| PartitionId {
@@ -67,20 +65,20 @@ impl TopicRow {
     }
 }
 
-/// Whose `hark.db` it is.
+/// The identity of the node that `hark.db` belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Owner {
-    /// The data directory.
+    /// The id of the data directory.
     pub(crate) storage: StorageId,
-    /// The last start that used it; none before there was more than the storage id.
+    /// The last boot that used the database; `None` if no boot has been recorded.
     pub(crate) boot: Option<BootId>,
-    /// The cluster whose catalog the node follows, once it does.
+    /// The cluster that the node has joined, if any.
     pub(crate) cluster: Option<ClusterId>,
-    /// Whether a broker has ever used it.
+    /// True once a broker has opened the database.
     pub(crate) is_opened: bool,
 }
 
-/// What a partition's idempotent producers had written when the log was committed up to `up_to`.
+/// A snapshot of a partition's idempotent producer state at the committed offset `up_to`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SavedProducers {
     pub(crate) partition: PartitionId,
@@ -96,8 +94,8 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// Opens `hark.db` in `data`, or makes it for a node of this identity; without one it must be
-    /// there.
+    /// Opens `hark.db` in `data`. If it is missing, creates it with `new_identity` as the storage id, or fails without
+    /// one.
     pub(crate) fn open(
         data: &Path,
         new_identity: impl Into<Option<[u8; 16]>>,
@@ -108,7 +106,7 @@ impl Metadata {
         })
     }
 
-    /// Runs `work` on a thread that may block. It is finished even if the caller goes away.
+    /// Runs `work` on a blocking thread, to completion even if the caller is cancelled.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> rusqlite::Result<T> + Send + 'static,
@@ -122,7 +120,6 @@ impl Metadata {
         }
     }
 
-    /// Whose this is.
     pub(crate) fn owner(&self) -> rusqlite::Result<Owner> {
         let query = "SELECT storage_id, boot, cluster, opened FROM node";
         let database = self.database.lock();
@@ -138,21 +135,21 @@ impl Metadata {
         })
     }
 
-    /// Notes that this is used by this start of this node.
+    /// Records the storage id and the current boot id.
     pub(crate) fn set_start(&self, storage: StorageId, boot: BootId) -> rusqlite::Result<()> {
         let change = "UPDATE node SET storage_id = ?1, boot = ?2";
         let ids = [storage.as_bytes(), boot.as_bytes()];
         self.execute(change, ids)
     }
 
-    /// Notes that a broker uses this: from here on it says which records there are.
+    /// Records that a broker has opened the database, which from then on lists the partitions in the store.
     pub(crate) fn set_opened(&self) -> rusqlite::Result<()> {
         let change = "UPDATE node SET opened = 1 WHERE opened = 0";
         self.execute(change, [])
     }
 
-    /// Records the node's defaults for topics. If those that concern the store are not the ones
-    /// it was last told of, it has yet to be told of every topic that follows any of them.
+    /// Stores the node's topic defaults. If those that affect the store have changed, marks every topic that inherits
+    /// one of them as not applied.
     pub(crate) fn set_topic_defaults(&self, defaults: &TopicSettings) -> rusqlite::Result<()> {
         let [retention, retention_bytes, segment_bytes, _] = rows::settings(defaults);
         let values = params![retention, retention_bytes, segment_bytes];
@@ -172,13 +169,12 @@ impl Metadata {
         })
     }
 
-    /// Notes that this cluster's catalog holds every topic of this node.
+    /// Records that this cluster's catalog contains every topic of this node.
     pub(crate) fn set_cluster(&self, cluster: ClusterId) -> rusqlite::Result<()> {
         let change = "UPDATE node SET cluster = ?1";
         self.execute(change, [cluster.as_bytes()])
     }
 
-    /// Every topic, by identity.
     pub(crate) fn topics(&self) -> rusqlite::Result<BTreeMap<TopicId, TopicRow>> {
         let database = self.database.lock();
         let connection = database.connection();
@@ -196,7 +192,7 @@ impl Metadata {
         Ok(topics)
     }
 
-    /// Adds a topic, whose settings the store knows, or adds to what is held of it.
+    /// Inserts a topic with its settings marked as applied, or adds held partitions to an existing topic.
     pub(crate) fn hold(&self, topic: &TopicRow) -> rusqlite::Result<()> {
         self.change(|change| {
         let settings = rows::settings(&topic.settings);
@@ -225,7 +221,7 @@ impl Metadata {
         })
     }
 
-    /// Forgets partitions that the store is to hold no longer.
+    /// Removes partitions with their producer snapshots and age marks.
     pub(crate) fn release(&self, partitions: &[PartitionId]) -> rusqlite::Result<()> {
         self.change(|change| {
             for table in ["held", "producers", "ages"] {
@@ -239,7 +235,7 @@ impl Metadata {
         })
     }
 
-    /// Removes a topic and what is known of its producers.
+    /// Removes a topic with its partitions, producer snapshots and age marks.
     pub(crate) fn delete_topic(&self, id: TopicId) -> rusqlite::Result<()> {
         self.change(|change| {
             change.execute("DELETE FROM topics WHERE id = ?1", [id.as_bytes()])?;
@@ -250,7 +246,7 @@ impl Metadata {
         })
     }
 
-    /// Changes settings, which the store has yet to be told of.
+    /// Stores a topic's new settings, and marks them as not yet applied to the store.
     pub(crate) fn configure_topic(
         &self,
         id: TopicId,
@@ -270,19 +266,19 @@ impl Metadata {
         )
     }
 
-    /// Notes that the store knows the settings.
+    /// Records that a topic's settings have been applied to the store.
     pub(crate) fn mark_applied(&self, id: TopicId) -> rusqlite::Result<()> {
         let change = "UPDATE topics SET applied = 1 WHERE id = ?1";
         self.execute(change, [id.as_bytes()])
     }
 
-    /// Notes that the store knows the settings of every topic.
+    /// Records that the settings of all topics have been applied to the store.
     pub(crate) fn mark_all_applied(&self) -> rusqlite::Result<()> {
         let change = "UPDATE topics SET applied = 1 WHERE applied = 0";
         self.execute(change, [])
     }
 
-    /// One past the last producer id that this node was given.
+    /// Returns the id after the last producer id that was allocated to this node.
     pub(crate) fn next_producer_id(&self) -> rusqlite::Result<u64> {
         let query = "SELECT next_producer_id FROM node";
         let database = self.database.lock();
@@ -291,14 +287,13 @@ impl Metadata {
             .query_row(query, [], |row| row.get(0).map(i64::cast_unsigned))
     }
 
-    /// Notes that this node was given producer ids up to this one.
+    /// Records that producer ids below `next` have been allocated. Never lowers the value.
     pub(crate) fn raise_next_producer_id(&self, next: u64) -> rusqlite::Result<()> {
         let change = "UPDATE node SET next_producer_id = max(next_producer_id, ?1)";
         let next = i64::try_from(next).unwrap_or(i64::MAX);
         self.execute(change, [next])
     }
 
-    /// Every snapshot of producers.
     pub(crate) fn saved_producers(&self) -> rusqlite::Result<Vec<SavedProducers>> {
         let database = self.database.lock();
         let mut query = database
@@ -307,11 +302,11 @@ impl Metadata {
         query.query_map([], rows::producers)?.collect()
     }
 
-    /// Writes snapshots, at one go.
+    /// Writes producer snapshots in one transaction.
     pub(crate) fn save_producers(&self, saved: &[SavedProducers]) -> rusqlite::Result<()> {
         self.change(|change| {
             {
-                // A topic deleted meanwhile must not come back as a stray row.
+                // Skip topics that were deleted concurrently, to leave no orphaned rows.
                 let mut insert = change.prepare(
                     "INSERT OR REPLACE INTO producers (topic, partition, up_to, state) \
                  SELECT ?1, ?2, ?3, ?4 WHERE EXISTS (SELECT 1 FROM topics WHERE id = ?1)",
@@ -327,7 +322,6 @@ impl Metadata {
         })
     }
 
-    /// What is known of the ages of records.
     pub(crate) fn ages(&self) -> rusqlite::Result<SavedAges> {
         let database = self.database.lock();
         let connection = database.connection();
@@ -340,7 +334,7 @@ impl Metadata {
         Ok(SavedAges { lifetime, logs })
     }
 
-    /// Writes how long the node has run, and the marks of some logs.
+    /// Writes the encoded lifetime, and the age marks of `logs`.
     pub(crate) fn save_ages(
         &self,
         lifetime: &[u8],
@@ -349,7 +343,7 @@ impl Metadata {
         self.change(|change| {
             let lived = "INSERT OR REPLACE INTO lifetime VALUES (1, ?1)";
             change.execute(lived, [lifetime])?;
-            // A topic deleted meanwhile must not come back as a stray row.
+            // Skip topics that were deleted concurrently, to leave no orphaned rows.
             let mut insert = change.prepare(
                 "INSERT OR REPLACE INTO ages (topic, partition, marks) \
                  SELECT ?1, ?2, ?3 WHERE EXISTS (SELECT 1 FROM topics WHERE id = ?1)",
@@ -372,19 +366,16 @@ impl Metadata {
         self.change(|it| it.execute(change, values.clone()).map(drop))
     }
 
-    /// Merges the write-ahead log back, so that the one file is whole.
+    /// Checkpoints the write-ahead log, so that the main file is complete on its own.
     pub(crate) fn close(&self) -> rusqlite::Result<()> {
         self.database.lock().merge_log()
     }
 }
 
-/// Why a change was not written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MetadataError {
-    /// No space left.
     #[error("the disk is full")]
     Full,
-    /// Anything else.
     #[error("{0}")]
     Failed(String),
 }

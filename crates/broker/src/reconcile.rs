@@ -1,14 +1,12 @@
-//! Makes this node what the catalog says it is: which topics there are, and which of their partitions
-//! lie here.
+//! Applies the catalog to this node: opens, creates and drops topics and their local replicas.
 //!
-//! One task follows the catalog. For each topic of it there is a [`Topic`] in memory, and for each
-//! partition that has a copy here one in the store; `hark.db` remembers which those are. A partition is
-//! made in the store first and noted in `hark.db` then, so a crash in between leaves one that is simply
-//! made again. A topic that was deleted leaves `hark.db` first and the store then; what a crash leaves
-//! behind is dropped at the next start.
+//! One task watches the catalog. Each topic gets a [`Topic`] in memory, and each local replica gets a partition in the
+//! store, which `hark.db` records. A partition is created in the store before it is recorded, so after a crash in
+//! between it is simply created again. A deleted topic is removed from `hark.db` before the store, and the next boot
+//! drops any leftovers.
 //!
-//! Records go only when the catalog says that their topic was deleted. A topic that it does not know is
-//! kept and not served: the catalog may be behind, or another one than it was.
+//! Records are dropped only if the catalog lists their topic as deleted. An unknown topic is kept but not served,
+//! because the catalog may be stale or may have been replaced.
 
 mod import;
 
@@ -36,11 +34,10 @@ use crate::topics::applied::Inventory;
 use crate::topics::internal::{GROUPS_ID, defaults_of};
 use crate::topics::replicas::{Failure, Prefill};
 
-/// How long after a failure it is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Applies the catalog to this node, and tells gossip and groups what has changed.
+/// The service that applies the catalog to this node, and notifies gossip and groups of the changes.
 #[derive(Debug)]
 pub(crate) struct Reconciler {
     pub(crate) node: Arc<Node>,
@@ -51,7 +48,7 @@ pub(crate) struct Reconciler {
 }
 
 impl Reconciler {
-    /// Follows the catalog until it is stopped.
+    /// Reconciles after every catalog change, until shutdown.
     pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: News) {
         let mut changes = self.node.cluster.changes();
         let mut provisional = self.node.provisional.changes();
@@ -60,7 +57,7 @@ impl Reconciler {
             let catalog = Arc::clone(&changes.borrow_and_update());
             self.access.follow(&catalog);
             let is_reconciled = self.reconcile(catalog).await;
-            // The last changes before a crash are in the catalog once this start is.
+            // Once this boot is registered, the local catalog includes all changes from before a crash.
             if !has_told && self.node.registration.check().is_ok() {
                 has_told = true;
                 self.tell_unknown(&self.node.catalog()).await;
@@ -76,8 +73,7 @@ impl Reconciler {
         }
     }
 
-    /// Makes this node what the catalog says. False when something could not be done and is to be
-    /// tried again.
+    /// Applies one catalog to this node. Returns false if a step failed and must be retried.
     pub(crate) async fn reconcile(&self, agreed: Arc<Catalog>) -> bool {
         let mut inventory = self.topics.applied.inventory.lock().await;
         let catalog = &*self.node.provisional.view(agreed);
@@ -101,8 +97,7 @@ impl Reconciler {
         is_imported && inventory.undropped.is_empty() && self.topics.applied.is_complete()
     }
 
-    /// The topics that may be other here than in the catalog: those that have changed since the last time, and those
-    /// with which something went wrong. All, if it is not known which have changed.
+    /// Returns the topics that have changed or failed since the last pass, or all topics if the changes are unknown.
     fn topics_due(&self, catalog: &Catalog, inventory: &Inventory) -> BTreeSet<TopicId> {
         let before = self.topics.applied.done.get();
         let touched = catalog.touched_since(before).filter(|_| before > 0);
@@ -124,7 +119,7 @@ impl Reconciler {
         due
     }
 
-    /// Whether this node copies a partition of one of these topics from another one.
+    /// Returns whether this node is a follower of any partition of these topics.
     fn copies_any(&self, topics: &BTreeSet<TopicId>) -> bool {
         let me = self.node.id();
         let is_copied = |topic: Arc<Topic>| {
@@ -148,7 +143,7 @@ impl Reconciler {
         }
     }
 
-    /// Takes away those of these topics that the catalog does not have any more.
+    /// Closes the `due` topics that the catalog no longer lists, and drops the deleted ones from disk.
     async fn withdraw(
         &self,
         catalog: &Catalog,
@@ -176,7 +171,7 @@ impl Reconciler {
         }
     }
 
-    /// From now on nobody finds the topic.
+    /// Unregisters a topic, so that requests no longer find it.
     fn close_topic(&self, topic: &Topic, is_deleted: bool) {
         self.topics.remove(topic);
         topic.delete();
@@ -192,7 +187,7 @@ impl Reconciler {
         }
     }
 
-    /// Drops what this node has of a deleted topic.
+    /// Drops a deleted topic from `hark.db` and the store. Returns false if that must be retried.
     async fn drop_topic(&self, id: TopicId, inventory: &mut Inventory) -> bool {
         if let Err(error) = self.node.metadata.run(move |db| db.delete_topic(id)).await {
             tracing::warn!(%id, %error, "a deleted topic still stands in hark.db; tried again later");
@@ -209,20 +204,20 @@ impl Reconciler {
             .node
             .change_store(move |store| store.drop_partitions(&ids));
         if let Err(error) = dropped.await {
-            // The topic is gone for everybody; its bytes go at the next start.
+            // The topic is already unreachable, and the next boot frees its disk space.
             tracing::warn!(topic = %row.name, %error, "records of a deleted topic are still on disk");
         }
         true
     }
 
-    /// Drops what earlier deletions left in the store.
+    /// Drops the partitions that interrupted deletions and moves left in the store.
     pub(crate) async fn drop_strays(&self, catalog: &Catalog) -> Result<(), TopicError> {
         let inventory = self.topics.applied.inventory.lock().await;
         let mut deleted = self.node.store.partitions();
         deleted.retain(|id| {
             let row = inventory.rows.get(&id.topic);
             let is_held = row.is_some_and(|row| row.held.contains(&id.index));
-            // Of a known topic: a start or a move that broke off.
+            // In a topic that still exists, such a partition comes from an interrupted creation or move.
             !is_held && *id != old_log() && catalog.is_id_used(id.topic)
         });
         if deleted.is_empty() {
@@ -236,7 +231,7 @@ impl Reconciler {
             .change_store(move |store| store.drop_partitions(&deleted))
             .await
     }
-    /// Says which topics are on this disk and in no catalog.
+    /// Logs an error for each stored topic that the catalog does not know.
     async fn tell_unknown(&self, catalog: &Catalog) {
         let inventory = self.topics.applied.inventory.lock().await;
         let stored = self.node.store.partitions().into_iter();
@@ -251,7 +246,7 @@ impl Reconciler {
         }
     }
 
-    /// Makes this node's part of a topic what the catalog says.
+    /// Updates one topic from its catalog entry, and opens its missing local replicas.
     pub(super) async fn apply_topic(
         &self,
         agreed: &Arc<catalog::Topic>,
@@ -271,7 +266,7 @@ impl Reconciler {
             topic.state.former.store(true, Ordering::SeqCst);
             self.topics.retire(&topic);
         }
-        // Before anything is made, so that no partition takes a batch under an old leader epoch.
+        // Update the leaders before opening replicas, so that no partition accepts a batch under an old leader epoch.
         let copies = self.node.catalog().copies_of(agreed.id);
         let (me, now) = (self.node.id(), self.node.now());
         topic.agree(Arc::clone(agreed), copies, me, now);
@@ -306,10 +301,10 @@ impl Reconciler {
             }
             tracing::debug!(topic = %topic.name, id = %topic.id, partitions, "topic is known");
         } else {
-            // Who waits may find a partition where there was none.
+            // Waiting readers may now find a local replica.
             topic.waiters.notify_all();
             if agreed.name.is_former() {
-                // Groups that have not read all of it know it by its other name.
+                // Groups that are still reading the predecessor need its new internal name.
                 let partitions = self.topics.partitions_of(agreed);
                 self.groups
                     .coordinators
@@ -335,7 +330,7 @@ impl Reconciler {
         ))
     }
 
-    /// The logs of a topic that are on this disk and not open.
+    /// Returns the origin logs of a topic that are on disk but not open.
     fn known_logs(&self, topic: &GossipedTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
         let slots = self.node.catalog().slots();
         let held = inventory.rows.get(&topic.id).map(|row| &row.held);
@@ -350,7 +345,7 @@ impl Reconciler {
         held.into_iter().filter(is_missing).collect()
     }
 
-    /// Gives each gossiped topic a partition for every node that has joined.
+    /// Grows each gossip topic to one partition per node slot.
     fn add_slots(&self, inventory: &mut Inventory) {
         let slots = self.node.catalog().slots();
         if std::mem::replace(&mut inventory.slots, slots) == slots {
@@ -364,20 +359,20 @@ impl Reconciler {
         }
     }
 
-    /// Serves what the catalog says, as far as this node knows it. What cannot be made now is made
-    /// later; what is there and cannot be read stops the start.
+    /// Opens the topics of the local catalog at startup. Replicas that cannot be created are retried later, but an
+    /// unreadable existing replica fails the startup.
     pub(crate) async fn open_topics(&self) -> Result<(), OpenError> {
         let catalog = self.node.cluster.catalog();
         let dropped = self.drop_strays(&catalog).await;
         dropped.map_err(|error| OpenError::Corrupt(error.to_string()))?;
         self.reconcile(catalog).await;
-        // What was made before this node belonged to the cluster is in the catalog only now.
+        // The first pass may have imported topics from before this node joined the cluster.
         self.reconcile(self.node.cluster.catalog()).await;
         self.topics.applied.check()
     }
 }
 
-/// Refuses further batches, and waits until the accepted ones are on disk or lost.
+/// Rejects further batches, and waits until the accepted ones are on disk or have failed.
 async fn drain(topic: &Topic) {
     topic.state.former.store(true, Ordering::SeqCst);
     while !topic.replicas().all(|log| log.is_written()) {
@@ -385,7 +380,7 @@ async fn drain(topic: &Topic) {
     }
 }
 
-/// The partitions that are to be on this node and are not.
+/// Returns the partitions that are assigned to this node but have no local replica yet.
 fn missing_replicas(topic: &Topic, me: NodeId) -> Vec<PartitionIndex> {
     let partitions = topic.partitions.iter();
     let missing = partitions.filter(|partition| {

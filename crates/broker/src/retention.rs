@@ -1,4 +1,4 @@
-//! Deletes records that are too old or too many, and compacts topics.
+//! Enforces retention by age and size, and compacts topics.
 
 pub(crate) mod compaction;
 
@@ -21,14 +21,14 @@ use crate::topic::Topic;
 use crate::topics::Topics;
 use crate::watchdog::Watchdog;
 
-/// A segment is written to for at most this share of the retention time.
+/// A segment is rolled after the retention time divided by this.
 const SEGMENT_SHARE: u32 = 4;
-/// The most logs in one question.
+/// Maximum number of logs in one request for age marks.
 const LOGS_ASKED_MAX: usize = 1_000;
-/// How often it is noted that the node lives, if nothing else is.
+/// Interval between saves of the node's lifetime while no marks change.
 const SAVE_INTERVAL_MS: i64 = 3_600_000;
 
-/// Applies the retention and compaction settings to the replicas of this node.
+/// The service that applies retention and compaction settings to this node's replicas.
 #[derive(Debug)]
 pub(crate) struct Retention {
     pub(crate) node: Arc<Node>,
@@ -37,25 +37,25 @@ pub(crate) struct Retention {
     pub(crate) watchdog: Arc<Watchdog>,
 }
 
-/// What came of a look at the ages of all logs.
+/// The result of sampling the ages of all logs.
 #[derive(Debug, Default)]
 struct Looked {
     ages: BTreeMap<PartitionId, Aged>,
     unsaved: Vec<(PartitionId, Vec<u8>)>,
-    /// Logs of which other nodes know more.
+    /// Logs whose age marks must be fetched, by the node from which they were replicated.
     elders: BTreeMap<NodeId, Vec<Arc<Replica>>>,
 }
 
-/// From when on records are young enough, for one topic.
+/// The age thresholds of one topic.
 struct Limits {
     spacing: Spacing,
-    /// The last moment of which records are too old, and the last one of which they end their segment.
+    /// Records stored by the first moment have expired; records stored by the second cause their segment to roll.
     oldest: Option<(Moment, Moment)>,
 }
 
 impl Retention {
-    /// Lets the store drop what is too old or too much, and takes note of where partitions begin
-    /// now. What was kept for readers that have gone is dropped too.
+    /// Runs one retention pass, and updates the replicas' start offsets. Also clears the tail caches of topics without
+    /// waiting readers.
     pub(crate) async fn retain(self: &Arc<Self>) {
         self.watchdog.look_at_clock();
         let this = Arc::clone(self);
@@ -92,7 +92,7 @@ impl Retention {
         }
     }
 
-    /// Notes how far all logs reach now, and finds what of them is too old. May wait for the disk.
+    /// Adds an age mark to every log, and finds its expired offsets. May block on the disk.
     fn look_at_ages(&self) -> Looked {
         let now = || self.topics.ages.lifetime.lock().at(self.node.now());
         let run = self.node.now().since(Instant::ZERO);
@@ -108,17 +108,17 @@ impl Retention {
         self.look_back(now());
         let (mut looked, me) = (Looked::default(), self.node.id());
         let topics = self.topics.with_internal();
-        // Internal ones keep what they need.
+        // Internal topics have no time-based retention.
         for topic in topics.iter().filter(|topic| !topic.name.is_internal()) {
             let limits = self.limits_of(topic, now());
             for partition in topic.partitions.iter() {
                 let Some(log) = partition.replica() else {
                     continue;
                 };
-                // Each node leads its replicas of a gossiped topic.
+                // Each node counts as the leader of its own replicas of a gossip topic.
                 let decides = partition.agreed().is_led_by(me);
                 let bounds = (log.start(), log.synced_end());
-                // Behind the look at the end: what has come since is not older than that.
+                // Read the clock after the end offset, so that no record is dated earlier than it arrived.
                 let now = now();
                 let mut marks = log.marks.lock();
                 marks.note(bounds, now, limits.spacing);
@@ -131,7 +131,7 @@ impl Retention {
                 if let Some((oldest, ending)) = limits.oldest {
                     let too_old = match decides {
                         true => marks.before(oldest).min(log.end()),
-                        // The leader says when. What it has deleted may still be in a segment here.
+                        // A follower expires only records that the leader has deleted, which may remain in a segment.
                         false => log.start(),
                     };
                     let ending = marks.before(ending);
@@ -142,7 +142,7 @@ impl Retention {
         looked
     }
 
-    /// Learns how old records are that were copied from another node. Until it answers, they count from when they came.
+    /// Fetches the age marks of logs replicated from `node`. Until that succeeds, ages count from the local arrival.
     async fn ask_for_ages(&self, node: NodeId, logs: &[Arc<Replica>]) {
         for logs in logs.chunks(LOGS_ASKED_MAX) {
             let ids = logs.iter().map(|log| log.id).collect();
@@ -170,7 +170,7 @@ impl Retention {
         }
     }
 
-    /// How old the records of these logs are, for a node that has copied them.
+    /// Returns the end offset and age of each mark in these logs, for a node that replicates them.
     pub(crate) fn told_ages(&self, logs: &[PartitionId]) -> Vec<Vec<(Offset, Duration)>> {
         let lifetime = self.topics.ages.lifetime.lock();
         let now = lifetime.at(self.node.now());
@@ -197,7 +197,7 @@ impl Retention {
         }
     }
 
-    /// The offset before which all records of a log are older than this.
+    /// Returns the offset before which all records of a log are older than `age`.
     pub(crate) fn older_than(&self, log: &Replica, age: Duration) -> Offset {
         let lifetime = self.topics.ages.lifetime.lock();
         let oldest = lifetime.before(millis_of(age), lifetime.at(self.node.now()));
@@ -236,7 +236,7 @@ impl Retention {
         }
     }
 
-    /// Saves what is known of ages at a clean end.
+    /// Saves all age marks at a clean shutdown.
     pub(crate) async fn save_all_ages(&self) {
         let now = self.topics.ages.lifetime.lock().at(self.node.now());
         let mut unsaved = Vec::new();
@@ -251,7 +251,7 @@ impl Retention {
         self.save_ages(unsaved).await;
     }
 
-    /// Learns from the store about logs of which an older release has noted nothing.
+    /// Derives age marks from the store's write times, for logs inherited from a release without marks.
     fn look_back(&self, now: Moment) {
         let unknown = std::mem::take(&mut *self.topics.ages.unknown.lock());
         let wall = self.node.clock.wall();

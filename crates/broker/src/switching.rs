@@ -1,8 +1,8 @@
-//! Topics that change their mode, or how many partitions they have.
+//! Closes a topic whose mode or partition count was changed.
 //!
-//! Another topic takes the name and goes on in the other mode, or with the other partitions. The old one refuses new records; its leaders commit
-//! all that it has, and tell the cluster where it ends. Readers read the old one to its end, and go on in
-//! the next one by themselves; publishers are passed on at once.
+//! A successor topic takes over the name. The predecessor rejects new records, and its leaders commit the remaining
+//! ones and record each partition's final offset in the catalog. Publishers switch to the successor at once; consumers
+//! switch automatically when they reach the predecessor's end.
 
 mod late;
 
@@ -21,14 +21,14 @@ use crate::revision::News;
 use crate::topic::{GossipedTopic, Topic};
 use crate::topics::Topics;
 
-/// How often to check whether a partition is complete.
+/// Interval between attempts to close a local partition.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
-/// The same where other nodes are waited for.
+/// Interval between checks while only other nodes have partitions to close.
 const OTHERS_INTERVAL: Duration = Duration::from_millis(500);
-/// How long the cluster has to write down where a partition ends.
+/// Timeout of the proposal that records a partition's final offset.
 const AGREE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Closes the topics that have a successor.
+/// The service that closes topics that have a successor.
 #[derive(Debug)]
 pub(crate) struct Switching {
     pub(crate) node: Arc<Node>,
@@ -37,7 +37,7 @@ pub(crate) struct Switching {
     pub(crate) publish: Arc<Publishing>,
 }
 
-/// Who has yet to tell where partitions end.
+/// The node that still has to close a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Awaited {
     Nobody,
@@ -46,7 +46,7 @@ enum Awaited {
 }
 
 impl Switching {
-    /// Tells where partitions of succeeded topics end that this node leads, until it is stopped.
+    /// Closes the partitions of predecessor topics that this node leads, until shutdown.
     pub(crate) async fn close_former_topics(self: Arc<Self>, mut stopped: News) {
         let mut news = self.topics.applied.news();
         loop {
@@ -85,7 +85,7 @@ impl Switching {
         awaited
     }
 
-    /// Tells where a partition ends, if that is for this node to say and known.
+    /// Proposes a partition's final offset, if this node is responsible for it and the offset is known.
     async fn close_partition(&self, topic: &Arc<Topic>, index: PartitionIndex) -> Awaited {
         let found = match topic.gossiped() {
             Some(topic) => self.end_of_log(&topic, index).await,
@@ -113,8 +113,8 @@ impl Switching {
         }
     }
 
-    /// Where the log of a node ends. Each tells it of its own; of a node that was removed the controller tells what others
-    /// have.
+    /// Determines the final offset of an origin log. Each node does this for its own log. For a removed node, the
+    /// controller uses the surviving replicas.
     async fn end_of_log(
         &self,
         topic: &GossipedTopic,
@@ -129,14 +129,14 @@ impl Switching {
             let log = log.map_err(|_| Awaited::ThisNode)?;
             let mut elsewhere = Offset::ZERO;
             if topic.gossip.own().is_none() {
-                // Written before the last start, if ever.
+                // The log has not been opened for writing since startup, so other nodes may have more of it.
                 elsewhere = self.gossip.recover_own_log(topic, &log).await;
             }
             if !log.is_drained() {
                 return Err(Awaited::ThisNode);
             }
             self.move_late_messages(topic, &log).await?;
-            // What others have from after the change is published again by now.
+            // Ignore a remote end offset from after the change: those records have been republished.
             let is_late = self
                 .topics
                 .late_limit(topic)
@@ -150,7 +150,7 @@ impl Switching {
             return Err(Awaited::Others);
         }
         if let Some(local) = topic.replica(index) {
-            // The node that took them is gone.
+            // The origin node was removed, so the controller republishes its late messages.
             self.move_late_messages(topic, &local).await?;
         }
         let logs = self.gossip.logs_anywhere(topic).await;
@@ -158,7 +158,7 @@ impl Switching {
         Ok((epoch, log.map_or(Offset::ZERO, |log| log.extent.end)))
     }
 
-    /// Publishes what a log has from after the change to the topic that came next.
+    /// Republishes the records that a log accepted after the change to the successor topic.
     async fn move_late_messages(
         &self,
         topic: &GossipedTopic,

@@ -1,7 +1,7 @@
-//! Watches the cluster: full disks here, wrong [`clocks`], and [`failures`] of nodes.
+//! Monitors disk space, [`clocks`] and node [`failures`].
 //!
-//! Each node tells the others when its store fills up or has room again, and now and then how much room there is. A node
-//! that is told answers with its own, so one of two nodes has to ask.
+//! Each node reports its health to all other nodes periodically, and at once when its disk fills up or has room again.
+//! The response carries the receiver's health, so one request per pair of nodes is enough.
 
 pub(crate) mod clocks;
 mod failures;
@@ -24,18 +24,18 @@ use crate::node::Node;
 use crate::remote::Remote;
 use crate::revision::{News, every};
 
-/// How often a node looks at its own disk.
+/// Interval between checks of the local disk.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// How often two nodes tell each other, when nothing has happened.
+/// Base interval between health reports while nothing changes.
 const TELL_INTERVAL: Duration = Duration::from_secs(10);
-/// That much later for each node of the cluster, so that all of them together are not busy with it.
+/// Added to the report interval for each node, to limit the total traffic in a large cluster.
 const TELL_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
-/// What was told that many intervals ago may no longer hold.
+/// A health report expires after this many intervals.
 const INTERVALS_VALID: u32 = 4;
-/// Most nodes that are told at the same time.
+/// Maximum number of concurrent health reports.
 const TOLD_AT_ONCE: usize = 16;
 
-/// Watches the disks and clocks of the cluster, and notices nodes that fail.
+/// The service that monitors the cluster's disks and clocks, and detects failed nodes.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     node: Arc<Node>,
@@ -44,26 +44,26 @@ pub(crate) struct Watchdog {
     pub(crate) clocks: Clocks,
 }
 
-/// What is known of the disks of the cluster.
+/// The local disk space, and the health reported by other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
     local: Mutex<Option<DiskSpace>>,
     others: Mutex<BTreeMap<NodeId, Other>>,
 }
 
-/// What this node and another one have told each other.
+/// The last exchange of health reports with another node.
 #[derive(Debug, Clone, Copy)]
 struct Other {
-    /// Of the other node, when it was last asked.
+    /// The other node's incarnation at that time.
     incarnation: Incarnation,
-    /// What it said; nothing if its release does not know the question.
+    /// The other node's health; `None` if its release does not support health reports.
     health: Option<NodeHealth>,
-    /// What it was told.
+    /// The health that this node reported.
     told: NodeHealth,
     at: Instant,
 }
 
-/// For a person who reads the log.
+/// Formats disk usage for a log line.
 fn of(disk: Option<DiskSpace>) -> String {
     const MIB: u64 = 1 << 20;
     disk.map_or_else(String::new, |disk| {
@@ -82,7 +82,7 @@ impl Watchdog {
         })
     }
 
-    /// Looks at the disk, and tells of it, until it is stopped.
+    /// Checks the local disk and reports its state, until shutdown.
     pub(crate) async fn watch_disk(self: Arc<Self>, mut stopped: News) {
         let mut ticks = every(LOOK_INTERVAL);
         let mut teller = Teller::default();
@@ -102,7 +102,7 @@ impl Watchdog {
                 }
                 None => {}
             }
-            // A store without a disk is one of a test.
+            // Only stores in tests have no disk.
             if mine.disk.is_some() {
                 tokio::select! {
                     biased;
@@ -113,7 +113,6 @@ impl Watchdog {
         }
     }
 
-    /// How this node is.
     pub(crate) fn own_health(&self) -> NodeHealth {
         NodeHealth {
             condition: Condition::from(&self.node.health()),
@@ -121,7 +120,7 @@ impl Watchdog {
         }
     }
 
-    /// How a node is, as far as it has told. Nobody is asked.
+    /// Returns a node's last reported health, unless the report has expired or the node is down. Sends no request.
     pub(crate) fn health_of(&self, node: NodeId) -> Option<NodeHealth> {
         if node == self.node.id() {
             return Some(self.own_health());
@@ -133,14 +132,14 @@ impl Watchdog {
             .filter(|_| is_new && !self.node.cluster.is_down(node))
     }
 
-    /// Records what a node has said of itself, and answers with the same.
+    /// Records another node's health report, and returns this node's health.
     pub(crate) fn hear_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
         let mine = self.own_health();
         self.note_health(from, Some(health), mine);
         mine
     }
 
-    /// A disk may take long to answer, so others wait for nobody but this.
+    /// Caches the disk usage, so that no other caller has to wait for a slow disk.
     async fn look_at_disk(&self) {
         let store = Arc::clone(&self.node.store);
         if let Ok(space) = unblock(move || store.space()).await {

@@ -1,4 +1,4 @@
-//! Checks logins, and slows down guessing without holding up clients that share the guesser's address.
+//! Verifies logins. Throttles password guessing without delaying valid clients on the same address.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::api::{LoginMode, LoginOptions};
 use crate::blocking::unblock;
 use crate::error::AccessError;
 
-/// How long a throttled client waits for its check before it gets `too_many_logins`.
+/// Maximum delay of a throttled login. Beyond it, the login fails with `too_many_logins`.
 const THROTTLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a login waits for the newest catalog.
+/// Maximum time that a login waits for an up-to-date catalog.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The node's memory of recent logins. The caches are created on first use.
+/// Caches and throttles for recent logins. The caches are created on first use.
 #[derive(Debug, Default)]
 pub(super) struct Logins {
     verified: RwLock<Option<Verified>>,
@@ -29,9 +29,9 @@ pub(super) struct Logins {
     password_throttle: Mutex<Throttle>,
     /// Separate, so that revoked tokens and unknown certificates do not hold up passwords.
     other_throttle: Mutex<Throttle>,
-    /// How many catalog refreshes have started.
+    /// Number of catalog refreshes started so far.
     refreshes_started: AtomicU64,
-    /// The number of the last finished refresh. Locked while one runs.
+    /// Sequence number of the last finished catalog refresh. Locked during a refresh.
     last_refresh: tokio::sync::Mutex<u64>,
 }
 
@@ -45,7 +45,7 @@ impl Logins {
 }
 
 impl Access {
-    /// Returns the principal of a client that can be accepted without waiting, as nearly every request is.
+    /// Authenticates a client without waiting or hashing a password, if possible. Nearly every request takes this path.
     pub(crate) fn recognise(
         &self,
         options: &LoginOptions,
@@ -61,7 +61,7 @@ impl Access {
             return is_valid.then(|| Principal(Who::User(Arc::new(session))));
         }
         let is_anonymous = match self.mode(options, &catalog) {
-            // A proxy may pass its own login on.
+            // Ignore credentials while logins are off: a proxy may forward its own.
             LoginMode::Off => true,
             LoginMode::Optional => matches!(proof, Proof::None | Proof::Certificate { .. }),
             LoginMode::Required => false,
@@ -69,7 +69,7 @@ impl Access {
         is_anonymous.then(Principal::default)
     }
 
-    /// Returns the principal of any client. After failed logins from its address, a new attempt waits for the throttle.
+    /// Authenticates a client. After failed logins from the same address, the attempt is throttled.
     pub(crate) async fn log_in(
         self: &Arc<Self>,
         options: &LoginOptions,
@@ -87,7 +87,7 @@ impl Access {
         let (client, deadline) = (address(client), Instant::now() + THROTTLE_TIMEOUT);
         self.refresh_catalog().await;
         let permit = loop {
-            // Many connections of one client arrive at once, and one check serves them all.
+            // A client often opens many connections at once; they all reuse the result of the first check.
             if let Some(outcome) = self.cached_outcome(options, proof, client) {
                 return outcome;
             }
@@ -108,7 +108,7 @@ impl Access {
             }
         };
         let (access, proof) = (Arc::clone(self), proof.clone());
-        // Runs to its end, so that a client cannot disconnect before its failure counts.
+        // The check runs to completion, so a client cannot avoid the throttle by disconnecting.
         let checked = unblock(move || {
             let _permit = permit;
             access.verify(&proof, client)
@@ -117,7 +117,7 @@ impl Access {
         checked.await.map_err(stopping)?
     }
 
-    /// Waits for changes that were made through other nodes a moment ago. Concurrent logins share one consensus read.
+    /// Refreshes the catalog to see recent changes made through other nodes. Concurrent logins share one Raft read.
     async fn refresh_catalog(&self) {
         if !self.node.cluster.has_majority() {
             return;
@@ -136,7 +136,7 @@ impl Access {
         let _ = timeout(REFRESH_TIMEOUT, refresh).await;
     }
 
-    /// Returns the outcome of a login that needs no check, because the same one has succeeded or failed before.
+    /// Returns the cached outcome of an identical earlier login, if there is one.
     fn cached_outcome(
         &self,
         options: &LoginOptions,
@@ -157,7 +157,7 @@ impl Access {
         has_failed.then(|| self.conclude(&catalog, attempt))
     }
 
-    /// Returns the session that a proof gives without computing keys, expired or not.
+    /// Returns the session for a proof that is valid without hashing a password. Does not check expiry.
     fn session(&self, catalog: &Catalog, proof: &Proof, client: IpAddr) -> Option<Session> {
         let user = catalog.user(proof.user()?)?;
         let account = account_of(user);
@@ -184,7 +184,7 @@ impl Access {
         })
     }
 
-    /// Checks a proof that was not recognised. A password takes milliseconds.
+    /// Verifies a proof that is not cached. Hashing a password blocks for milliseconds.
     fn verify(&self, proof: &Proof, client: IpAddr) -> Result<Principal, AccessError> {
         let catalog = self.node.catalog();
         let keys = password_keys(&catalog, proof);
@@ -202,7 +202,7 @@ impl Access {
         )
     }
 
-    /// Accepts or refuses a login whose password, if it has one, has been checked.
+    /// Accepts or rejects a login. Any password must have been verified already.
     fn conclude(&self, catalog: &Catalog, attempt: Attempt<'_>) -> Result<Principal, AccessError> {
         let Attempt { client, proof, .. } = attempt;
         let why = match (self.session(catalog, proof, client), proof) {
@@ -237,7 +237,7 @@ impl Access {
             self.logins.throttle(proof).lock().failed(now, client, name);
         }
         if rejection != Rejection::Repeat {
-            // A name that no user has may be a password, typed in the wrong place.
+            // Log only names of existing users: an unknown name may be a password typed in the wrong field.
             let user = catalog.user(name).map(|user| user.name.as_str());
             tracing::warn!(%client, user, why, "login failed");
         }
@@ -266,7 +266,7 @@ fn password_keys(catalog: &Catalog, proof: &Proof) -> Option<PasswordKeys> {
     account_of(catalog.user(proof.user()?)?).password
 }
 
-/// Clients within the process count as one. An IPv4 client of an IPv6 socket has its IPv4 address.
+/// Returns the address used for throttling. In-process clients share one, and IPv4-mapped addresses become IPv4.
 fn address(client: Option<IpAddr>) -> IpAddr {
     client
         .unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED))

@@ -16,7 +16,6 @@ use crate::seams::{ClusterError, ProposeError};
 /// The right that a change needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Right<'a> {
-    /// An operation on a resource.
     To(Operation, Resource<'a>),
     /// `write` on a topic that does not exist yet, and no rule that denies `create`.
     ToCreateByPublishing(&'a TopicName),
@@ -24,12 +23,12 @@ pub(crate) enum Right<'a> {
     Login,
 }
 
-/// The authority for a change. Services take one with each change that a client can ask for, and propose through it.
+/// The authority to change the catalog. Services propose every change that a client can request through a permit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Permit<'a> {
-    /// The node acts for itself.
+    /// The node's own authority, which needs no check.
     Node,
-    /// A client needs a right, which is checked again when the change is applied.
+    /// A client's authority, which is checked again when the change is applied.
     Client(Claim<'a>),
 }
 
@@ -63,8 +62,8 @@ impl Permit<'_> {
         }
     }
 
-    /// Checks the right against a fresh catalog, for a change that is no command. Without a majority, only the owner and
-    /// the clients of a cluster without users pass.
+    /// Checks the right against an up-to-date catalog, for a change that is not a catalog command. Without a majority,
+    /// only the owner and the clients of a cluster without users pass.
     pub(crate) async fn confirm(self) -> Result<Result<(), ClusterError>, Denied> {
         let Self::Client(claim) = self else {
             return Ok(Ok(()));
@@ -86,7 +85,7 @@ impl Claim<'_> {
             .check_in(catalog, self.options, self.principal, self.right)
     }
 
-    /// Authorizes and proposes again for as long as the client's account or rules change in between.
+    /// Authorizes and proposes the command. Retries if the client's account or the rules changed in between.
     async fn propose(self, command: Command) -> Result<Result<Outcome, ProposeError>, Denied> {
         let cluster = &self.access.node.cluster;
         let mut catalog = cluster.catalog();
@@ -112,8 +111,8 @@ impl Claim<'_> {
         }
     }
 
-    /// Returns whether the cluster takes guarded commands. Enabling them ends the rollback to older releases, so a cluster
-    /// that uses no logins does not.
+    /// Enables guarded commands if possible, and returns whether they are enabled. Enabling them prevents a rollback to
+    /// older releases, so a cluster without logins leaves them off.
     async fn enable_guards(self, catalog: &Catalog, command: &Command) -> bool {
         let uses_logins =
             has_users(catalog) || matches!(command, Command::SwapUser { .. } | Command::PutAcl(_));
@@ -124,7 +123,7 @@ impl Claim<'_> {
                 && remote.know_version(VERSION_OF_GUARDS).await.is_ok()
     }
 
-    /// Returns all that [`check`](Self::check) reads of the catalog.
+    /// Returns the part of the catalog that the result of [`check`](Self::check) depends on.
     fn basis(self, catalog: &Arc<Catalog>) -> Result<Basis, Denied> {
         let has_all_rights = self
             .access

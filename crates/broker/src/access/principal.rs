@@ -1,4 +1,4 @@
-//! The identity of a client. Only a login makes one that has rights.
+//! The identity of a client. Only a successful login creates a principal with rights.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use model::Timestamp;
 
 use crate::error::Denied;
 
-/// Who a client has proved to be. The default is one that has not logged in.
+/// The authenticated identity of a client. The default is anonymous.
 #[derive(Debug, Clone, Default)]
 pub struct Principal(pub(super) Who);
 
@@ -22,9 +22,9 @@ pub(super) enum Who {
     User(Arc<Session>),
 }
 
-/// A login. It holds for as long as the user has what it has logged in with.
+/// A user's login. It stays valid as long as the credential that was used for it.
 pub(super) struct Session {
-    /// As it was at the login.
+    /// The user's catalog entry at the time of the login.
     pub(super) user: Arc<User>,
     pub(super) is_admin: bool,
     pub(super) means: Means,
@@ -33,7 +33,7 @@ pub(super) struct Session {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Means {
-    /// Known by its salt.
+    /// The salt, which identifies the password.
     Password([u8; 16]),
     Token(Hash),
     Certificate,
@@ -42,7 +42,7 @@ pub(super) enum Means {
 impl Principal {
     pub(crate) const OWNER: Self = Self(Who::Owner);
 
-    /// The name of its user, if it is one.
+    /// Returns the user name, or `None` for anonymous clients and the owner.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.session().map(|session| session.user.name.as_str())
@@ -65,7 +65,7 @@ impl Principal {
         )))
     }
 
-    /// Checks that this login may create a token for its own user that expires at this time.
+    /// Checks that this login may create a token with this expiry for its own user.
     pub(crate) fn check_own_token(&self, expires: Option<Timestamp>) -> Result<(), Denied> {
         let why = match self.session().map(|it| (it.means, it.expires)) {
             Some((Means::Token(_), _)) => {
@@ -79,7 +79,7 @@ impl Principal {
         Err(Denied::Right(why.to_owned()))
     }
 
-    /// Until its login expires, if it does.
+    /// Returns the time until the login expires, or `None` if it never does.
     pub(super) fn time_left(&self, now: Timestamp) -> Option<Duration> {
         let left = self.session()?.expires?.as_millis() - now.as_millis();
         Some(Duration::from_millis(left.max(1).unsigned_abs()))
@@ -94,7 +94,7 @@ impl Principal {
 }
 
 impl Session {
-    /// Whether its user is an administrator now; an error if the login has ended.
+    /// Returns whether the user is currently an administrator. Fails if the login is no longer valid.
     pub(super) fn is_admin(&self, catalog: &Catalog, now: Timestamp) -> Result<bool, Denied> {
         let ended = |why: &str| Denied::Login(format!("the login has ended: {why}"));
         if self.expires.is_some_and(|end| end <= now) {
@@ -121,14 +121,14 @@ impl Session {
     }
 }
 
-/// Never the credential.
+/// Prints only the user name, never the credential.
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Session").field(&self.user.name).finish()
     }
 }
 
-/// A credential that cannot be read gives no password, no token and no special right.
+/// Decodes a user's account. An unreadable one yields an account without password, tokens or admin rights.
 pub(super) fn account_of(user: &User) -> Account {
     Account::decode(&user.credential).unwrap_or_default()
 }

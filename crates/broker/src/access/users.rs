@@ -1,4 +1,4 @@
-//! Adds, changes and removes users, their tokens, and rules.
+//! Manages users, their tokens, and access rules.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::remote::version::VERSION_OF_USERS;
 use crate::seams::ProposeError;
 
 impl Access {
-    /// By name.
+    /// Returns all users, sorted by name.
     pub(crate) fn users(&self) -> Vec<UserDescription> {
         let catalog = self.node.catalog();
         let users = catalog.users();
@@ -30,7 +30,7 @@ impl Access {
         Some(described(name, account_of(self.node.catalog().user(name)?)))
     }
 
-    /// Adds a user if `is_new`, or else changes one.
+    /// Adds a user if `is_new`; otherwise changes an existing user.
     pub(crate) async fn set_user(
         &self,
         name: &str,
@@ -50,7 +50,7 @@ impl Access {
                 .next()
                 .is_none();
         if is_first {
-            // Nodes of older releases must be up: after a restart they would not ask whether they missed the first user.
+            // Nodes of older releases must be up: after a restart they do not check whether a first user was added.
             let agreed = self.remote.agree_on_version(VERSION_OF_USERS).await;
             agreed.map_err(unavailable)?;
         }
@@ -70,7 +70,7 @@ impl Access {
         Ok(described(name, account))
     }
 
-    /// Logs the nodes that cannot have learned of the first user.
+    /// Warns about nodes that are down, and so do not know that logins are now required.
     fn warn_of_open_nodes(&self) {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);
@@ -96,7 +96,7 @@ impl Access {
         Ok(self.propose(command, permit).await??)
     }
 
-    /// The new token, and its text, which is stored nowhere.
+    /// Creates a token. Returns its description and its secret, which is never stored.
     pub(crate) async fn add_token(
         &self,
         user: &str,
@@ -113,7 +113,7 @@ impl Access {
             expires,
         };
         let added = self.change_account(user, false, permit, |Account { tokens, .. }| {
-            // Expired ones stay listed until their name or their place is needed.
+            // Expired tokens stay listed until their name is reused or the list is full.
             let is_full = tokens.len() >= TOKENS_PER_USER_MAX;
             tokens.retain(|it| !(it.has_expired(now) && (is_full || it.name == name)));
             if tokens.iter().any(|it| it.name == name) {
@@ -171,7 +171,7 @@ impl Access {
         Ok(self.propose(Command::DeleteAcl(rule), permit).await??)
     }
 
-    /// Applies `change` to the newest account, and again if another change came first.
+    /// Applies `change` to the current account with compare-and-swap, retrying after a concurrent change.
     async fn change_account(
         &self,
         name: &str,
@@ -204,8 +204,8 @@ impl Access {
         }
     }
 
-    /// Returns the newest catalog, once all nodes know users. The permit holds in it, so a refusal that names its users
-    /// reaches no client that has lost its right.
+    /// Returns an up-to-date catalog once all nodes support users. Checks the permit against it, so that errors cannot
+    /// reveal user names to a client that has lost its right.
     async fn catalog_to_change(&self, permit: Permit<'_>) -> Result<Arc<Catalog>, AccessError> {
         self.node.registration.check()?;
         let known = self.remote.know_version(VERSION_OF_USERS).await;
@@ -215,7 +215,7 @@ impl Access {
         Ok(catalog)
     }
 
-    /// Makes a change that also holds on a node that crashes at once and restarts without a majority.
+    /// Proposes a command so that it also applies on a node that crashes right away and restarts without a majority.
     async fn propose(
         &self,
         command: Command,
@@ -224,8 +224,8 @@ impl Access {
         if let Err(error) = permit.propose(&self.node, command).await? {
             return Ok(Err(error));
         }
-        // A node stores that a command is committed with the next one that it stores. The controller knows it now, the
-        // others after one more. These commands change nothing, and the change stands without them.
+        // A node persists the commit index only with the next entry that it stores. That takes one more entry on the
+        // controller and two on its followers, so propose two no-ops. The change is committed even if they fail.
         for _ in 0..2 {
             let version = VERSION_OF_USERS;
             if self

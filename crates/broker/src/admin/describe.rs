@@ -1,4 +1,4 @@
-//! Topics with what the leaders of their partitions hold, and how their copies are.
+//! Describes topics: the offset range of each partition, and the state of its replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use crate::error::TopicError;
 use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
 
-/// This many topics are asked for at once.
+/// Maximum number of topics that are described concurrently.
 const ASKED_AT_ONCE: usize = 16;
-/// Most predecessors of one topic that are described concurrently.
+/// Maximum number of predecessors of one topic that are described concurrently.
 const PREDECESSORS_AT_ONCE: usize = 4;
 
 impl Admin {
@@ -71,7 +71,7 @@ impl Admin {
         }
     }
 
-    /// Returns the partitions with their extents. Asks each leader once.
+    /// Returns the partitions with their offset ranges, using one request per leader.
     async fn describe_partitions(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
         if let Some(topic) = topic.gossiped() {
             return self.describe_logs(&topic).await;
@@ -90,7 +90,7 @@ impl Admin {
         partitions
     }
 
-    /// Each log is led by the node that writes it; of the nodes that keep it, those that are up get what is new.
+    /// Describes origin logs as partitions: the origin node is the leader, and live replicas count as in sync.
     async fn describe_logs(&self, topic: &GossipedTopic) -> Vec<PartitionDescription> {
         let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
         let keepers = self.gossip.keepers(topic);
@@ -118,7 +118,7 @@ impl Admin {
         described.collect()
     }
 
-    /// Adds how far the copies are, and what is wrong with them.
+    /// Adds follower lags and a note on replication problems to each partition.
     async fn add_copies(&self, topic: &Topic, described: &mut TopicDescription) {
         let copied = described.partitions.iter().filter(|p| p.replicas.len() > 1);
         let copied = copied.map(|partition| partition.index);
@@ -147,7 +147,7 @@ impl Admin {
         health.is_some_and(|health| health.condition == Condition::DiskFull)
     }
 
-    /// How far the followers of partitions that this node leads are behind.
+    /// Returns the follower lags of those `partitions` that this node leads.
     pub(crate) fn local_lags(
         &self,
         topic: &Topic,
@@ -159,7 +159,7 @@ impl Admin {
         lags.collect()
     }
 
-    /// How many partitions of users nobody serves, for their leader is down.
+    /// Counts the partitions of user topics that have no live leader.
     pub(crate) fn partitions_away(&self) -> usize {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);
@@ -172,7 +172,7 @@ impl Admin {
         partitions.filter(is_away).count()
     }
 
-    /// How many copies on this node are not in sync although their leader is up.
+    /// Counts the replicas on this node that are out of sync although their leader is up.
     pub(crate) fn copies_behind(&self) -> usize {
         let (catalog, me) = (self.node.catalog(), self.node.id());
         let is_behind = |state: &&Arc<PartitionState>| {
@@ -184,7 +184,7 @@ impl Admin {
         partitions.filter(is_behind).count()
     }
 
-    /// How many partitions of users lack copies in sync.
+    /// Counts the partitions of user topics that have fewer in-sync replicas than configured.
     pub(crate) fn partitions_lacking(&self) -> usize {
         let catalog = self.node.catalog();
         let lacks = |topic: &Arc<catalog::Topic>| {
@@ -200,7 +200,7 @@ impl Admin {
     }
 }
 
-/// What is wrong or under way with the copies of a partition.
+/// Describes a partition's replication problems and ongoing moves, for operators.
 fn note(
     catalog: &Catalog,
     names: &NodeNames,

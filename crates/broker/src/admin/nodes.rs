@@ -1,4 +1,4 @@
-//! The nodes of the cluster: who is there, and what an operator may change about them.
+//! Drains, removes and replaces the nodes of the cluster.
 
 use catalog::{Command, NodeState};
 use model::{Incarnation, NodeId};
@@ -7,25 +7,25 @@ use super::Admin;
 use crate::access::Permit;
 use crate::error::NodeError;
 
-/// What an operator changes about a node.
+/// An operator's change to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeChange {
-    /// It may hold everything, or nothing new.
+    /// Sets the node to active or draining.
     State(NodeState),
-    /// It is gone for good; its id never comes back.
+    /// Removes the node permanently. Its id is never reused.
     Remove {
-        /// Whether the records that only it holds may be lost.
+        /// Accepts the loss of records that only this node stores.
         lose_partitions: bool,
     },
-    /// Its data directory is lost; its id may start again with an empty one.
+    /// Declares the node's data directory lost, so that the same id may start with an empty one.
     ForgetDisk {
-        /// Whether the records that only it holds may be lost.
+        /// Accepts the loss of records that only this node stores.
         lose_partitions: bool,
     },
 }
 
 impl Admin {
-    /// The lowest id that no node has or ever had, as far as this node knows.
+    /// Returns the lowest node id that was never used, according to the local catalog.
     pub(crate) fn free_id(&self) -> Option<NodeId> {
         let catalog = self.node.catalog();
         let is_free = |id: &NodeId| catalog.node(*id).is_none() && !catalog.is_removed(*id);
@@ -68,7 +68,7 @@ impl Admin {
         Ok(())
     }
 
-    /// A node that runs is removed only after somebody has drained it, so that a wrong number ends none.
+    /// Rejects the removal of a running node that is not drained, so that a mistyped id cannot remove a live node.
     fn check_unused(&self, id: NodeId) -> Result<(), NodeError> {
         let catalog = self.node.catalog();
         let node = catalog.node(id);
@@ -78,7 +78,7 @@ impl Admin {
         }
     }
 
-    /// The last start of a node.
+    /// Returns a node's current incarnation, from an up-to-date catalog.
     async fn incarnation(&self, id: NodeId) -> Result<Incarnation, NodeError> {
         let catalog = self.node.cluster.fresh().await;
         let catalog = catalog.map_err(|error| NodeError::Unavailable(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Announces provisional topics to the nodes that are in reach, so that they replicate and serve them too.
+//! Announces provisional topics to all reachable nodes, so that they replicate and serve them too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::metadata::provisional::Stage;
 use crate::remote::version::VERSION_OF_PROVISIONAL_TOPICS;
 use crate::revision::News;
 
-/// The nodes that have answered the announcement of a topic.
+/// The announcements that were acknowledged, by node and topic.
 type Announced = BTreeSet<(NodeId, TopicId)>;
 
 impl Adoption {
-    /// Announces each provisional topic once to each node, until it is stopped.
+    /// Announces each provisional topic once to each node, until shutdown.
     pub(crate) async fn announce_topics(self: Arc<Self>, mut stopped: News) {
         let mut changes = self.node.provisional.changes();
         let mut announced = Announced::new();
@@ -51,7 +51,7 @@ impl Adoption {
         topics.retain(|topic| self.topics.is_provisional(topic.id));
         announced.retain(|(_, id)| self.node.provisional.contains(*id));
         let catalog = self.node.catalog();
-        // An older release gets the topic from the catalog later.
+        // Skip nodes of older releases: they learn of the topic from the catalog later.
         let current = catalog
             .nodes()
             .filter(|node| node.announced_version() >= Some(VERSION_OF_PROVISIONAL_TOPICS));
@@ -62,7 +62,7 @@ impl Adoption {
         announced.extend(answered.into_iter().flatten());
     }
 
-    /// Stops at the first topic that the node does not answer.
+    /// Announces the topics that `node` has not acknowledged yet, and stops at the first failure.
     async fn announce_to(
         &self,
         node: NodeId,

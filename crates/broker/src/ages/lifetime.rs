@@ -1,8 +1,8 @@
-//! The time that a node has lived: how long it has run, and how long it was away in between.
+//! A clock that counts a node's run time and downtime across restarts, and that setting the wall clock cannot move.
 //!
-//! It needs no clock that anybody can set. While the node runs, the monotonic clock counts, and between two of its processes
-//! the uptime of the machine. Only if that was started again, the time away is the difference of two civil times, and then of
-//! those that [the clocks of the cluster](crate::clocks) agree on.
+//! The monotonic clock measures run time, and the machine's uptime measures the downtime between two processes. Only
+//! after a reboot is the downtime a difference of wall-clock times, using the time that [the cluster agrees
+//! on](crate::watchdog::clocks).
 
 use std::time::Duration;
 
@@ -11,36 +11,35 @@ use model::{Instant, Timestamp};
 
 use crate::seams::Uptime;
 
-/// Most pauses that are kept apart.
+/// Maximum number of pauses that are stored separately. Older ones are merged.
 const PAUSES_MAX: usize = 64;
 const HEAD_BYTES: usize = 8 + 8 + 16 + 8;
 const PAUSE_BYTES: usize = 16;
 
-/// Milliseconds that a node had run in all. Before 0 is what was there before anybody counted.
+/// A point in a node's total run time, in milliseconds. Negative values precede the start of tracking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Moment(pub(crate) i64);
 
-/// How long a node has run, and when it did not.
+/// A node's total run time, and the pauses between its runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lifetime {
-    /// When this run began.
+    /// The start of the current run.
     begun: Moment,
-    /// When the run before it was last seen.
+    /// The clocks as last saved by the previous run.
     last_seen: Seen,
-    /// In order. The one at `begun`, if any, is how long the node was away before this run.
+    /// Oldest first. A pause at `begun` is the downtime before the current run.
     pauses: Vec<Pause>,
 }
 
-/// What time it was, in all ways in which that was known.
+/// A simultaneous reading of the wall clock and the machine's uptime, where available.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Seen {
-    /// The civil time.
     pub(crate) time: Option<Timestamp>,
     pub(crate) uptime: Option<Uptime>,
 }
 
 impl Seen {
-    /// How many milliseconds later this is, if that is known.
+    /// Returns the milliseconds elapsed since `earlier`. Prefers the uptime unless the machine has rebooted.
     fn since(&self, earlier: &Self) -> Option<i64> {
         if let (Some(uptime), Some(earlier)) = (self.uptime, earlier.uptime)
             && uptime.boot == earlier.boot
@@ -53,16 +52,16 @@ impl Seen {
     }
 }
 
-/// The node did not run for a while.
+/// The downtime between two runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Pause {
-    /// All moments before this one are so much longer ago.
+    /// The start of the run after the pause. The pause adds `millis` to the age of all earlier moments.
     before: Moment,
     millis: i64,
 }
 
 impl Lifetime {
-    /// Of a node that runs for the first time, as far as this is known.
+    /// Creates the lifetime of a node without saved state.
     pub(crate) const fn new() -> Self {
         Self {
             begun: Moment(1),
@@ -74,18 +73,17 @@ impl Lifetime {
         }
     }
 
-    /// The moment at this time of the monotonic clock, which began with the run.
+    /// Converts a reading of the monotonic clock, which is zero at the start of the run.
     pub(crate) fn at(&self, now: Instant) -> Moment {
         Moment(self.begun.0.saturating_add(millis_of(now)))
     }
 
-    /// When this run began.
     pub(crate) const fn begun(&self) -> Moment {
         self.begun
     }
 
-    /// Records what time it was when this run began, as far as the cluster is sure of it: how long the node was away
-    /// follows from that. It may be told again, and otherwise.
+    /// Sets the clock reading at the start of this run, which determines the downtime before it. A later call replaces
+    /// the estimate.
     pub(crate) fn began_at(&mut self, began: &Seen) {
         let Some(millis) = began.since(&self.last_seen) else {
             return;
@@ -97,14 +95,14 @@ impl Lifetime {
         }
     }
 
-    /// How long ago a moment is.
+    /// Returns the milliseconds from `of` to `now`, including downtime.
     pub(crate) fn age(&self, of: Moment, now: Moment) -> i64 {
         let away = self.pauses.iter().filter(|pause| of < pause.before);
         let away: i64 = away.map(|pause| pause.millis).sum();
         now.0.saturating_sub(of.0).saturating_add(away)
     }
 
-    /// The last moment that is at least so long ago.
+    /// Returns the latest moment that is at least `age` milliseconds old.
     pub(crate) fn before(&self, age: i64, now: Moment) -> Moment {
         let mut found = now.0.saturating_sub(age);
         for pause in self.pauses.iter().rev() {
@@ -120,7 +118,7 @@ impl Lifetime {
         Moment(found)
     }
 
-    /// The first moment that is at most so long ago.
+    /// Returns the earliest moment that is at most `age` milliseconds old.
     pub(crate) fn since(&self, age: i64, now: Moment) -> Moment {
         let found = self.before(age, now);
         if self.age(found, now) > age {
@@ -130,7 +128,7 @@ impl Lifetime {
         }
     }
 
-    /// What the next run has to know, if this one is last seen now.
+    /// Encodes the state from which the next run resumes.
     pub(crate) fn encode(&self, now: Moment, seen: &Seen) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES + self.pauses.len() * PAUSE_BYTES);
         out.put_i64(now.0);
@@ -148,7 +146,7 @@ impl Lifetime {
         out
     }
 
-    /// Begins another run behind the one that has left this; `None` when it makes no sense.
+    /// Starts a new run from the state that the previous run saved. Returns `None` if the bytes are invalid.
     pub(crate) fn resume(mut saved: &[u8]) -> Option<Self> {
         let pauses = saved.len().checked_sub(HEAD_BYTES)?;
         if !pauses.is_multiple_of(PAUSE_BYTES) {
@@ -178,8 +176,8 @@ impl Lifetime {
         is_sound.then_some(resumed)
     }
 
-    /// Of the two oldest pauses that are too many one is made, where the first was: what came between them counts as younger
-    /// than it is.
+    /// Merges the oldest pauses to stay below [`PAUSES_MAX`]. Records between two merged pauses then appear younger,
+    /// never older.
     fn join_pauses(&mut self) {
         while self.pauses.len() >= PAUSES_MAX {
             let second = self.pauses.remove(1);
@@ -207,7 +205,7 @@ mod tests {
         }
     }
 
-    /// Each run lasts an hour, and begins at one of these times.
+    /// Returns the lifetime after one-hour runs that start at these times.
     fn after(runs: &[i64]) -> Lifetime {
         let mut lifetime = Lifetime::new();
         for begins in runs {
@@ -220,7 +218,7 @@ mod tests {
 
     #[test]
     fn what_was_there_before_a_pause_has_aged_meanwhile() {
-        // Away for two hours, and then for ten.
+        // Down for two hours, and later for ten.
         let mut lifetime = after(&[0, 3 * HOUR]);
         lifetime.began_at(&time(14 * HOUR));
         let now = lifetime.at(Instant::ZERO);
@@ -235,7 +233,7 @@ mod tests {
             assert_eq!(lifetime.before(age, now), moment, "{age}");
             assert_eq!(lifetime.since(age, now), moment, "{age}");
         }
-        // While it was away there were no moments.
+        // No moment falls within a pause.
         assert_eq!(lifetime.before(5 * HOUR, now), Moment(now.0 - 1));
         assert_eq!(lifetime.since(5 * HOUR, now), now);
     }
@@ -247,9 +245,9 @@ mod tests {
         for (known, away) in [
             (Seen::default(), 0),
             (time(5 * HOUR), 4 * HOUR),
-            // More clocks were heard.
+            // The estimate changes when more nodes report their clocks.
             (time(2 * HOUR), HOUR),
-            // A clock that went back.
+            // The clock was set back.
             (time(0), 0),
         ] {
             lifetime.began_at(&known);
@@ -267,10 +265,10 @@ mod tests {
             }),
         };
         for (began, away) in [
-            // The clock was set meanwhile.
+            // The wall clock was changed between the runs.
             (seen(1, 12, 999), 2),
             (seen(1, 12, 0), 2),
-            // The machine was started again, or the uptime is that of a container.
+            // The machine rebooted, or the uptime is a container's.
             (seen(2, 1, 105), 5),
             (seen(1, 1, 105), 5),
             (time(107 * HOUR), 7),

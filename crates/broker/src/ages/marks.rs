@@ -1,4 +1,4 @@
-//! Since when a log reaches how far: a few marks that say "all before this offset was here at this moment".
+//! A sparse time index of a log: each mark says that all records before an offset were stored by some moment.
 
 use std::time::Duration;
 
@@ -7,39 +7,38 @@ use model::{NodeId, Offset};
 
 use super::Moment;
 
-/// Marks lie apart by this share of the time for which records are kept, so that they go nearly in time.
+/// Marks are spaced by the retention time divided by this, which bounds how late records expire.
 const SHARE_OF_RETENTION: i64 = 16;
-/// Where records are kept without a limit, by this share of their age: a limit may come yet.
+/// Without a retention time, marks are spaced by their age divided by this, in case one is configured later.
 const SHARE_OF_AGE: i64 = 4;
-/// And there by no less than this.
+/// Minimum spacing of marks in a log without a retention time.
 const APART_MIN_MS: i64 = 600_000;
 const MARK_BYTES: usize = 16;
 
-/// What is known of the ages of one log.
+/// The age marks of one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Marks {
-    /// In order, of both.
+    /// Sorted by both offset and moment.
     marks: Vec<Mark>,
-    /// When this was last saved, in this run.
+    /// The last time that this run saved the marks.
     saved: Option<Moment>,
     is_changed: bool,
-    /// A node that has had some of the records for longer, and was not asked since when.
+    /// A node from which records were replicated, and whose older marks have yet to be fetched.
     pub(crate) elder: Option<NodeId>,
 }
 
-/// All records before `end` were there at this moment.
+/// A sample of a log's end: all records before `end` were stored by the moment `at`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) end: Offset,
     pub(crate) at: Moment,
 }
 
-/// How far marks have to be apart.
+/// The target distance between marks, in milliseconds; `None` if it depends on their age.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Spacing(Option<i64>);
 
 impl Spacing {
-    /// Where records are kept for so long.
     pub(crate) fn of(retention: Option<Duration>) -> Self {
         Self(retention.map(|time| millis_of(time) / SHARE_OF_RETENTION))
     }
@@ -54,12 +53,12 @@ impl Spacing {
 }
 
 impl Marks {
-    /// One past the last record of which anything is known.
+    /// Returns the end offset of the last mark.
     pub(crate) fn end(&self) -> Offset {
         self.marks.last().map_or(Offset::ZERO, |mark| mark.end)
     }
 
-    /// Records where the log begins and ends now.
+    /// Adds a mark for the log's current end, and drops the marks before its start.
     pub(crate) fn note(&mut self, (start, end): (Offset, Offset), now: Moment, spacing: Spacing) {
         let gone = self.marks.partition_point(|mark| mark.end <= start);
         if gone > 0 {
@@ -73,7 +72,7 @@ impl Marks {
         }
     }
 
-    /// A log was opened, and reaches to `end`. What nothing is known of counts as new.
+    /// Adds a mark at `end` without thinning, so that records after the last mark count as stored `now`.
     pub(crate) fn found(&mut self, end: Offset, now: Moment) {
         if end > self.end() {
             self.marks.push(Mark { end, at: now });
@@ -81,11 +80,11 @@ impl Marks {
         }
     }
 
-    /// Records what somebody else knows of the same log. Of two marks the one that says more counts.
+    /// Merges another source's marks for the same log. For each record, the older estimate wins.
     pub(crate) fn learn(&mut self, others: impl IntoIterator<Item = Mark>) {
         let mut all = self.marks.clone();
         let end = self.end();
-        // Of a log that goes on elsewhere.
+        // The other node's log may be longer than the local one.
         all.extend(others.into_iter().map(|mark| Mark {
             end: mark.end.min(end),
             ..mark
@@ -103,7 +102,7 @@ impl Marks {
         }
     }
 
-    /// The log ends here now, whatever came behind.
+    /// Truncates the marks after the log was truncated to `end`.
     pub(crate) fn cut(&mut self, end: Offset) {
         let kept = self.marks.partition_point(|mark| mark.end < end);
         let at = self.marks.get(kept).map(|mark| mark.at);
@@ -112,19 +111,18 @@ impl Marks {
         self.is_changed = true;
     }
 
-    /// The offset before which all records were there at that moment.
+    /// Returns the offset before which all records were stored by `moment`.
     pub(crate) fn before(&self, moment: Moment) -> Offset {
         let older = self.marks.partition_point(|mark| mark.at <= moment);
         let last = older.checked_sub(1).and_then(|last| self.marks.get(last));
         last.map_or(Offset::ZERO, |mark| mark.end)
     }
 
-    /// All of them.
     pub(crate) fn all(&self) -> &[Mark] {
         &self.marks
     }
 
-    /// What is to be saved, if it is time for that: records of which a start finds no mark count as new.
+    /// Returns the encoded marks if they have changed and a save is due. After a crash, unmarked records count as new.
     pub(crate) fn unsaved(&mut self, now: Moment, spacing: Spacing) -> Option<Vec<u8>> {
         let pause = spacing.at_age(0) / 2;
         let is_due = |saved: Moment| now.0.saturating_sub(saved.0) >= pause;
@@ -136,12 +134,12 @@ impl Marks {
         })
     }
 
-    /// What is to be saved, if anything is.
+    /// Returns the encoded marks if they have changed, regardless of the last save.
     pub(crate) fn last_unsaved(&mut self) -> Option<Vec<u8>> {
         std::mem::take(&mut self.is_changed).then(|| self.encode())
     }
 
-    /// What was given to be saved was not.
+    /// Makes the marks due for saving again after a failed save.
     pub(crate) const fn not_saved(&mut self) {
         (self.is_changed, self.saved) = (true, None);
     }
@@ -155,7 +153,7 @@ impl Marks {
         out
     }
 
-    /// Reads what was saved, of a log that ends at `end` now; `None` when it makes no sense.
+    /// Decodes saved marks and truncates them to the log's current `end`. Returns `None` if the bytes are invalid.
     pub(crate) fn decode(mut saved: &[u8], end: Offset) -> Option<Self> {
         if !saved.len().is_multiple_of(MARK_BYTES) {
             return None;
@@ -178,7 +176,7 @@ impl Marks {
         is_sound.then_some(read)
     }
 
-    /// Leaves out marks that others stand close to. Their records count as a little younger.
+    /// Drops marks that are close to their neighbours. The records that they covered then appear slightly younger.
     fn thin_out(&mut self, now: Moment, spacing: Spacing) {
         let mut kept: Vec<Mark> = Vec::with_capacity(self.marks.len());
         for (mark, next) in self.marks.iter().zip(self.marks.iter().skip(1)) {
@@ -223,7 +221,7 @@ mod tests {
         told.collect()
     }
 
-    /// A record each minute, for a month.
+    /// Appends one record per minute for a month.
     #[test]
     fn few_marks_tell_the_age_nearly() {
         let week = Duration::from_secs(7 * 24 * 3600);
@@ -240,7 +238,7 @@ mod tests {
                 for age in [MINUTE, 60 * MINUTE, 6 * 24 * 60 * MINUTE] {
                     let oldest = now.0 - age;
                     let before = i64::try_from(marks.before(Moment(oldest)).get()).unwrap();
-                    // All that were there are as old, and not many others are.
+                    // No record is reported as older than it is, and few are reported as younger.
                     let there = (oldest / MINUTE + 1).max(0);
                     assert!(before <= there, "{before} of {there}");
                     let late = spacing.at_age(age) + MINUTE;
@@ -253,7 +251,7 @@ mod tests {
     #[test]
     fn the_older_of_two_marks_counts() {
         for (mine, others, both) in [
-            // A copy that was made later than the log.
+            // A replica that was created later than the leader's log.
             (
                 &[(50, 900)][..],
                 &[(10, 1), (30, 4)][..],
@@ -262,7 +260,7 @@ mod tests {
             (&[(50, 900)], &[(50, 7)], &[(50, 7)]),
             (&[(10, 1), (50, 900)], &[(30, 950)], &[(10, 1), (50, 900)]),
             (&[(10, 5), (20, 9)], &[(15, 4)], &[(15, 4), (20, 9)]),
-            // More than there is here.
+            // The other log is longer.
             (&[(10, 5)], &[(20, 1)], &[(10, 1)]),
             (&[], &[(20, 1)], &[]),
         ] {
@@ -283,7 +281,7 @@ mod tests {
             let mut known = marks(&[(10, 1), (20, 2)]);
             known.cut(offset(end));
             assert_eq!(told(&known), left, "{end}");
-            // What comes there now is new.
+            // Records appended after the truncation are new.
             let near = Spacing::of(Some(Duration::ZERO));
             known.note((Offset::ZERO, offset(40)), Moment(9), near);
             assert_eq!(known.before(Moment(8)).get(), end.min(20));
@@ -298,7 +296,7 @@ mod tests {
         assert_eq!(known.last_unsaved(), None);
         let read = |end| Marks::decode(&saved, offset(end)).map(|marks| told(&marks));
         assert_eq!(read(30), Some(vec![(10, -5), (20, 2), (30, 7)]));
-        // Of a log that has lost its end.
+        // The log was truncated after the save.
         assert_eq!(read(12), Some(vec![(10, -5), (12, 2)]));
         assert_eq!(Marks::decode(&saved[1..], offset(30)), None);
         let mut mixed = saved[16..].to_vec();

@@ -1,4 +1,4 @@
-//! For the simulator, which runs several brokers on one thread, in the same order for the same seed.
+//! Deterministic blocking work for the simulator, which runs several brokers on one thread.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -9,8 +9,7 @@ thread_local! {
     static DISK_TIME: RefCell<Option<Draw>> = const { RefCell::new(None) };
 }
 
-/// From now on what blocks runs on this thread, after a time that is drawn for each piece of work; or on
-/// threads of its own again.
+/// Runs blocking work on this thread, each job after a delay returned by `draw`. `None` restores the thread pool.
 pub fn simulate_disk_time(draw: Option<Draw>) {
     DISK_TIME.set(draw);
 }

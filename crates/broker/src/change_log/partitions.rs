@@ -1,4 +1,4 @@
-//! Groups the changes of partitions by kind and nodes, so that thousands of them make one line.
+//! Groups partition changes by kind and nodes, so that thousands of changes produce one log line.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,28 +7,28 @@ use model::{NodeId, TopicName};
 
 use super::Line;
 
-/// The most partitions that a line names.
+/// Maximum number of partitions that one line names.
 const NAMED_MAX: usize = 5;
 
-/// The changes in one update of the catalog that concern this node.
+/// The changes in one catalog update to partitions that have a replica on this node.
 pub(super) struct PartitionChanges<'a> {
     catalog: &'a Catalog,
     me: NodeId,
     groups: BTreeMap<Change, Affected>,
 }
 
-/// In the order of their lines.
+/// A kind of partition change. Lines are logged in the order of the variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     Leaderless {
         from: NodeId,
     },
-    /// The leader is fenced or removed.
+    /// The old leader was fenced or removed.
     Failover {
         from: NodeId,
         to: NodeId,
     },
-    /// The preferred leader leads again.
+    /// Leadership returned to the preferred leader.
     Reclaimed {
         from: NodeId,
         to: NodeId,
@@ -47,7 +47,7 @@ enum Change {
 #[derive(Debug, Default)]
 struct Affected {
     count: usize,
-    /// The first partitions by name, those of internal topics last.
+    /// The first few partitions, sorted by name with internal topics last.
     named: BTreeSet<(bool, TopicName, usize)>,
 }
 

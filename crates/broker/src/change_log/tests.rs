@@ -70,7 +70,7 @@ fn fence(node: u16, fenced: bool) -> Command {
     }
 }
 
-/// Puts all replicas of the first partition of topic 1 in sync, under this leader.
+/// Returns a command that makes `leader` lead partition 0 of topic 1, with all replicas in sync.
 fn lead(catalog: &Catalog, leader: u16) -> Command {
     let (topic, index) = (id(1), PartitionIndex(0));
     let partition = PartitionId { topic, index };

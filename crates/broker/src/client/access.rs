@@ -1,4 +1,4 @@
-//! Managing users, their tokens, and rules. Every change is logged with the client that made it.
+//! Operations on users, tokens and rules. Every change is logged with the client that made it.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -18,7 +18,7 @@ type Change<'a, T> = Call<'a, T, AccessError>;
 const MANAGE: Right<'static> = Right::To(Alter, Cluster);
 
 impl<'a> Client {
-    /// Adds a user. With the first one, clients without a login have only the rights of `anonymous`.
+    /// Adds a user. Once a user exists, clients without a login have only the rights of `anonymous`.
     pub fn add_user(&'a self, name: &'a str, settings: UserChanges) -> Change<'a, UserDescription> {
         call(
             self.authorize_change(MANAGE),
@@ -65,7 +65,7 @@ impl<'a> Client {
         )
     }
 
-    /// Removes a user with its tokens and rules. Without the last one the cluster is open again.
+    /// Removes a user with its tokens and rules. Removing the last user turns logins off again.
     pub fn delete_user(&'a self, name: &'a str, may_be_last: bool) -> Change<'a, ()> {
         call(
             self.authorize_change(MANAGE),
@@ -103,7 +103,7 @@ impl<'a> Client {
         })
     }
 
-    /// Ends a token at once. Users may revoke their own.
+    /// Revokes a token with immediate effect. Users may revoke their own tokens.
     pub fn revoke_token(&'a self, user: &'a str, name: &'a str) -> Change<'a, ()> {
         let granted = self.authorize_change(self.right_to_manage(user));
         call(granted, |(services, permit)| async move {
@@ -125,7 +125,6 @@ impl<'a> Client {
         )
     }
 
-    /// Removes a rule.
     pub fn remove_rule(&'a self, rule: &'a AclEntry) -> Change<'a, ()> {
         call(
             self.authorize_change(MANAGE),
@@ -137,7 +136,7 @@ impl<'a> Client {
         )
     }
 
-    /// Returns the right that the caller needs for this user's password and tokens.
+    /// Returns the right that the caller needs to manage this user's password and tokens.
     fn right_to_manage(&self, user: &str) -> Right<'static> {
         match self.is_user(user) {
             true => Right::Login,

@@ -1,4 +1,4 @@
-//! Watching the cluster, and changing its nodes.
+//! Operations that monitor the cluster and change its nodes.
 
 use std::sync::Arc;
 
@@ -17,17 +17,17 @@ use crate::error::{Denied, NodeError};
 use crate::seams::ClusterOverview;
 use crate::services::Services;
 
-/// The state and the figures of this node and its cluster, for a caller that may see them.
+/// Read access to the status and metrics of this node and its cluster, for an authorized caller.
 #[derive(Debug, Clone)]
 pub struct Monitor(pub(crate) Arc<Services>);
 
 impl Client {
-    /// Access to the state of the cluster.
+    /// Returns a [`Monitor`] if the caller may describe the cluster.
     pub fn describe_cluster(&self) -> Result<Monitor, Denied> {
         self.authorize(Describe, Cluster).cloned().map(Monitor)
     }
 
-    /// Changes a node of the cluster. The caller may see the result.
+    /// Changes a node of the cluster. Returns a [`Monitor`], so that the caller can report the result.
     pub fn change_node(&self, id: NodeId, change: NodeChange) -> Call<'_, Monitor, NodeError> {
         let granted = self.authorize_change(Right::To(Alter, Cluster));
         call(granted, |(services, permit)| async move {
@@ -38,47 +38,45 @@ impl Client {
 }
 
 impl Monitor {
-    /// The state of this node.
     pub fn status(&self) -> NodeStatus {
         self.0.admin.status()
     }
 
-    /// Counters since the start.
+    /// Returns the counters since this node started.
     pub fn counters(&self) -> Counters {
         self.0.node.counters()
     }
 
-    /// What publishes have waited for at this node's store since the start.
+    /// Returns statistics on the time that publishes have waited for this node's store since it started.
     pub fn waits(&self) -> Waits {
         self.0.node.store.waits()
     }
 
-    /// The cluster as this node sees it.
+    /// Returns this node's view of the cluster.
     pub fn overview(&self) -> ClusterOverview {
         self.0.node.cluster.overview()
     }
 
-    /// Returns the names of the nodes.
     pub fn node_names(&self) -> NodeNames {
         self.0.directory.names()
     }
 
-    /// The lowest id that a new node could have.
+    /// Returns the lowest id that is available for a new node.
     pub fn free_id(&self) -> Option<NodeId> {
         self.0.admin.free_id()
     }
 
-    /// The state of a node's store and disk, as last reported to this one.
+    /// Returns the last reported state of a node's store and disk.
     pub fn health_of(&self, node: NodeId) -> Option<NodeHealth> {
         self.0.watchdog.health_of(node)
     }
 
-    /// By how many milliseconds this node's clock is ahead of the others; negative if it is behind.
+    /// Returns how many milliseconds this node's clock is ahead of the other nodes' clocks; negative if behind.
     pub fn clock_ahead(&self) -> i64 {
         self.0.watchdog.clocks.ahead(self.0.node.id())
     }
 
-    /// The groups that this node coordinates.
+    /// Describes the groups that this node coordinates.
     pub fn local_groups(&self) -> BoxFuture<'_, Vec<GroupDescription>> {
         Box::pin(self.0.groups.groups_of_this_node())
     }

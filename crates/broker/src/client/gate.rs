@@ -1,4 +1,4 @@
-//! The only way from a client to the services, and the few facts that need no right.
+//! The authorization gate between clients and services, and the few queries that need no right.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ use crate::error::{AccessError, Denied, FetchError, NodeError};
 use crate::seams::ClusterError;
 use crate::services::Services;
 
-/// The broker as one caller may use it. Cheap to clone.
+/// A handle to the broker that acts with one caller's rights. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Client {
     services: Arc<Services>,
@@ -29,30 +29,30 @@ pub struct Client {
     caller: Caller,
 }
 
-/// What a health check needs to know.
+/// The node state that a readiness probe checks.
 #[derive(Debug, Clone)]
 pub struct Readiness {
-    /// Whether the store takes appends.
+    /// The state of the store.
     pub health: Health,
     /// See [`NodeStatus::waits_for`](crate::NodeStatus::waits_for).
     pub waits_for: Option<String>,
-    /// Whether a majority of the voters answers this node.
+    /// True if this node reaches a majority of the voters.
     pub has_majority: bool,
 }
 
-/// Why a node is not ready.
+/// The reason why a node is not ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Obstacle<'a> {
-    /// Its store has stopped, for this reason.
+    /// The store has failed with this error.
     StoreFailed(&'a str),
-    /// The cluster has not registered its start; it waits for this.
+    /// The cluster has not registered this boot yet. The text says what the node is waiting for.
     NotRegistered(&'a str),
-    /// It reaches no majority of the voters.
+    /// The node cannot reach a majority of the voters.
     NoMajority,
 }
 
 impl Readiness {
-    /// Why clients should not use this node, if there is a reason. A node with a full disk still serves readers.
+    /// Returns the reason why the node is not ready, if any. A full disk is none, because the node still serves reads.
     #[must_use]
     pub fn obstacle(&self) -> Option<Obstacle<'_>> {
         match (&self.health, &self.waits_for) {
@@ -72,7 +72,6 @@ impl Client {
         }
     }
 
-    /// A client for another caller.
     #[must_use]
     pub fn for_caller(&self, caller: Caller) -> Self {
         Self {
@@ -81,17 +80,16 @@ impl Client {
         }
     }
 
-    /// Who this client acts for.
     pub const fn caller(&self) -> &Caller {
         &self.caller
     }
 
-    /// Checks the right for something that a door does without the broker.
+    /// Checks a right for an action that a door performs without the broker.
     pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         self.authorize(operation, resource).map(drop)
     }
 
-    /// The services, if the caller may do this.
+    /// Returns the services if the caller may perform `operation` on `resource`.
     pub(super) fn authorize(
         &self,
         operation: Operation,
@@ -112,7 +110,7 @@ impl Client {
         Ok((&self.services, permit))
     }
 
-    /// Returns the services if a fresh catalog gives the caller the right. For destructive changes outside the catalog.
+    /// Authorizes against an up-to-date catalog. Used for destructive changes that are not catalog commands.
     pub(super) async fn authorize_confirmed(
         &self,
         operation: Operation,
@@ -127,7 +125,7 @@ impl Client {
         }
     }
 
-    /// Returns the permit for a change that an operation may come to need, without checking it.
+    /// Returns an unchecked permit, for an operation that may turn out to change the catalog.
     pub(super) fn permit<'a>(&'a self, right: Right<'a>) -> Permit<'a> {
         // No user or rule can take the owner's rights away.
         if self.caller.principal.is_owner() {
@@ -146,7 +144,7 @@ impl Client {
         login::rule_warnings(rule, &self.services.node.catalog(), self.login.is_required)
     }
 
-    /// The result of a read that may wait, unless `check` fails before it is there.
+    /// Runs a long poll, and aborts it as soon as `check` fails.
     pub(super) async fn while_allowed<T, E: From<Denied>>(
         &self,
         read: Call<'_, T, E>,
@@ -159,13 +157,14 @@ impl Client {
         }
     }
 
-    /// Returns once `check` fails, for what a door keeps open. It is asked whenever the caller's rights may have changed.
+    /// Waits until `check` fails, running it whenever the caller's rights may have changed. Doors use it to end
+    /// streams.
     pub async fn until_denied(&self, check: impl Fn() -> Result<(), Denied>) -> Denied {
         let access = &self.services.access;
         access.until_denied(&self.caller.principal, check).await
     }
 
-    /// Refuses a cursor of a topic that the caller may not read. One of no topic is refused, or ignored, later.
+    /// Rejects a cursor for a topic that the caller may not read. Cursors for unknown topics are handled later.
     pub(super) async fn check_cursor(&self, cursor: &Cursor) -> Result<(), FetchError> {
         if self.has_all_rights()? || cursor.positions().is_empty() {
             return Ok(());
@@ -191,7 +190,7 @@ impl Client {
         assignment
     }
 
-    /// A group without the topics that the caller may not describe.
+    /// Removes the topics that the caller may not describe from a group description.
     pub(super) fn visible_of(&self, mut group: GroupDescription) -> GroupDescription {
         group.commits = self.visible(group.commits, |it| Resource::Topic(&it.topic));
         group.uncommitted = self.visible(group.uncommitted, |it| Resource::Topic(&it.topic));
@@ -208,14 +207,14 @@ impl Client {
     }
 }
 
-/// Logging in.
+/// Authentication.
 impl Client {
-    /// The principal of a client that [`log_in`](Self::log_in) would let in at once.
+    /// Returns the principal if [`log_in`](Self::log_in) would accept the client without waiting.
     pub fn recognise(&self, proof: &Proof, client: Option<IpAddr>) -> Option<Principal> {
         self.services.access.recognise(&self.login, proof, client)
     }
 
-    /// Checks who a client is. Without a proof it is anonymous, if the node lets such clients in.
+    /// Authenticates a client. Without a proof the client is anonymous, if the node allows that.
     pub fn log_in<'a>(
         &'a self,
         proof: &'a Proof,
@@ -224,7 +223,7 @@ impl Client {
         Box::pin(self.services.access.log_in(&self.login, proof, client))
     }
 
-    /// Whether the caller may do everything; an error if it has to log in, or to do so again.
+    /// Returns whether the caller bypasses the access rules. Fails if a login is required or is no longer valid.
     pub fn has_all_rights(&self) -> Result<bool, Denied> {
         let (services, principal) = (&self.services, &self.caller.principal);
         let catalog = services.node.catalog();
@@ -233,7 +232,6 @@ impl Client {
             .has_all_rights(&self.login, principal, &catalog)
     }
 
-    /// Whether clients have to log in.
     pub fn login_mode(&self) -> LoginMode {
         let catalog = self.services.node.catalog();
         self.services.access.mode(&self.login, &catalog)
@@ -246,9 +244,9 @@ impl Client {
     }
 }
 
-/// Lists are never refused. They leave out what the caller may not describe.
+/// Listings never fail authorization. They omit the entries that the caller may not describe.
 impl Client {
-    /// The users, by name: all for those who may change them, and else the caller's own.
+    /// Returns all users sorted by name, or only the caller's own user if the caller may not manage users.
     pub fn users(&self) -> Vec<UserDescription> {
         let (access, own) = (&self.services.access, self.caller.principal.user());
         match self.check(Operation::Alter, Resource::Cluster) {
@@ -257,7 +255,7 @@ impl Client {
         }
     }
 
-    /// The rules: all for those who may change them, and else those that apply to the caller.
+    /// Returns all rules, or only those that apply to the caller if the caller may not manage rules.
     pub fn rules(&self) -> Vec<AclEntry> {
         let sees_all = self.check(Operation::Alter, Resource::Cluster).is_ok();
         let applies = |rule: &&AclEntry| match self.caller.principal.user() {
@@ -269,7 +267,7 @@ impl Client {
         visible.cloned().collect()
     }
 
-    /// The topics of users, by name, as far as this node knows them.
+    /// Returns the user topics in the local catalog, sorted by name.
     pub fn topics(&self) -> Vec<TopicDescription> {
         let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
         topics
@@ -278,13 +276,13 @@ impl Client {
             .collect()
     }
 
-    /// Only their names.
+    /// Returns the names of the user topics in the local catalog, sorted.
     pub fn topic_names(&self) -> Vec<model::TopicName> {
         let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
         topics.iter().map(|it| it.name.clone()).collect()
     }
 
-    /// The topics, with what the leaders of their partitions hold.
+    /// Returns the topics with the offset ranges reported by their partition leaders.
     pub fn topics_detailed(&self) -> BoxFuture<'_, Vec<TopicDescription>> {
         Box::pin(async {
             let topics = self.services.admin.topics_detailed().await;
@@ -292,14 +290,14 @@ impl Client {
         })
     }
 
-    /// The topics and their subscribed nodes, by name.
+    /// Returns the topics with their subscribed nodes, sorted by name.
     pub fn subscribers(&self) -> Vec<TopicSubscribers> {
         self.visible(self.services.gossip.subscribers(), |it| {
             Resource::Topic(&it.topic)
         })
     }
 
-    /// The groups, and the coordinators whose groups are missing.
+    /// Returns the groups, and the coordinators that did not respond.
     pub fn groups(&self) -> BoxFuture<'_, GroupList> {
         Box::pin(async {
             let mut list = self.services.groups.all_groups().await;
@@ -310,47 +308,43 @@ impl Client {
     }
 }
 
-/// What every caller may know.
+/// Queries that need no right.
 impl Client {
-    /// The time that a record would get now.
+    /// Returns the timestamp that a record published now would get.
     pub fn now(&self) -> Timestamp {
         self.services.node.time()
     }
 
-    /// The id of this node.
     pub fn node(&self) -> NodeId {
         self.services.node.id()
     }
 
-    /// The id of its cluster.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.services.node.catalog().cluster()
     }
 
-    /// The mode of a new topic, unless set.
+    /// Returns the mode of new topics that do not specify one.
     pub fn default_mode(&self) -> Mode {
         self.services.node.options.default_mode
     }
 
-    /// Where clients reach the nodes that have announced an address.
+    /// Returns the client addresses of the nodes that advertise one.
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
         let nodes = self.services.node.cluster.overview().nodes.into_iter();
         let all = nodes.map(|node| (node.id, node.registered.addresses.http.clone()));
         all.filter(|(_, address)| !address.is_empty()).collect()
     }
 
-    /// Returns the names of the nodes.
     pub fn node_names(&self) -> NodeNames {
         self.services.directory.names()
     }
 
-    /// Returns the node with this id or name. The error lists the nodes, so the caller must be logged in if that is required.
+    /// Returns the node with this id or name. Needs a valid login where one is required, because the error lists nodes.
     pub fn resolve_node(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
         self.has_all_rights()?;
         self.node_names().resolve(text, syntax)
     }
 
-    /// Whether the node can serve clients.
     pub fn readiness(&self) -> Readiness {
         let node = &self.services.node;
         Readiness {
@@ -360,12 +354,12 @@ impl Client {
         }
     }
 
-    /// How many copies on this node still have to catch up. Another node should not be stopped before they have.
+    /// Counts the replicas on this node that are catching up. A rolling restart should wait until this is zero.
     pub fn copies_behind(&self) -> usize {
         self.services.admin.copies_behind()
     }
 
-    /// Whether the topic of a cursor exists. It may have another name by now, after a change of its mode.
+    /// Returns whether the cursor's topic still exists, possibly as the predecessor of a topic that changed its mode.
     pub fn has_topic(&self, cursor: &Cursor) -> bool {
         !self.services.topics.is_of_none(cursor)
     }

@@ -1,4 +1,4 @@
-//! Reading in groups, and managing them.
+//! Operations on consumer groups.
 
 use model::TopicName;
 
@@ -15,7 +15,7 @@ use crate::remote::GroupAsk;
 type GroupCall<'a, T> = Call<'a, T, GroupError>;
 
 impl Client {
-    /// Joins a group, or changes what a member reads.
+    /// Joins a group, or changes a member's subscribed topics.
     pub fn group_subscribe(&self, subscribe: GroupSubscribe) -> GroupCall<'_, Assignment> {
         let mut topics = subscribe.topics.iter();
         let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
@@ -26,7 +26,6 @@ impl Client {
         })
     }
 
-    /// Leaves a group.
     pub fn group_unsubscribe(&self, group: &str, consumer: &str) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(group));
         let (group, consumer) = (group.to_owned(), consumer.to_owned());
@@ -51,7 +50,7 @@ impl Client {
         };
         let address = self.caller().address;
         let read = call(granted(), |services| async move {
-            // It may be of another topic than the one that is read.
+            // The cursor to commit may belong to a different topic than the one being polled.
             if let Some(done) = &poll.done {
                 Box::pin(self.check_cursor(done)).await?;
             }
@@ -65,7 +64,7 @@ impl Client {
         Box::pin(self.while_allowed(read, move || granted().map(drop)))
     }
 
-    /// Records progress, durably.
+    /// Commits a group's offsets durably.
     pub fn commit(&self, commit: Commit) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(&commit.group));
         call(granted, |services| async move {
@@ -74,7 +73,7 @@ impl Client {
         })
     }
 
-    /// One group.
+    /// Describes a group, with its lags and members.
     pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
         let granted = self.authorize(Describe, Group(name));
         let ask = GroupAsk::Describe { group: name.into() };
@@ -83,7 +82,7 @@ impl Client {
         })
     }
 
-    /// Sets an empty group's progress on one topic to `start`.
+    /// Resets an empty group's offsets in one topic to `start`.
     pub fn reset_group(
         &self,
         name: &str,

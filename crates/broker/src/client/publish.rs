@@ -1,4 +1,4 @@
-//! Publishing records and batches, and the ids of idempotent producers.
+//! Operations that publish records and batches, and that allocate idempotent producers.
 
 use model::{Mode, PartitionIndex, ProducerId, TopicId, TopicName};
 use wire::Batch;
@@ -15,16 +15,14 @@ use crate::services::Services;
 /// A new producer, and the topic that it will publish to.
 #[derive(Debug, Clone)]
 pub struct TopicProducer {
-    /// Its identity.
     pub grant: ProducerGrant,
-    /// The topic.
     pub topic: TopicDescription,
-    /// Whether the topic was created for it.
+    /// True if this call created the topic.
     pub is_new: bool,
 }
 
 impl<'a> Client {
-    /// Publishes records. Gives one receipt each, in their order; none with [`Acks::None`].
+    /// Publishes records. Returns one receipt per record in order, or none with [`Acks::None`].
     pub fn publish(&'a self, publish: Publish, acks: Acks) -> Call<'a, Vec<Receipt>, PublishError> {
         let (topic, count) = (publish.topic.clone(), publish.records.len());
         call(
@@ -40,7 +38,7 @@ impl<'a> Client {
         )
     }
 
-    /// The same for records of several publishers: it says which have a receipt when others have none.
+    /// Publishes records like [`publish`](Self::publish), but reports partial success record by record.
     pub fn publish_each(
         &'a self,
         publish: Publish,
@@ -61,11 +59,11 @@ impl<'a> Client {
         )
     }
 
-    /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in which
-    /// the calls were first polled.
+    /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in
+    /// which the calls were first polled.
     ///
-    /// With `id`, no topic is created, and another topic of the same name is refused. That is for publishers that may
-    /// retry much later.
+    /// With `id`, the call neither creates the topic nor accepts a recreated topic of the same name. This protects
+    /// publishers that may retry much later.
     pub fn append(
         &'a self,
         topic: &'a TopicName,
@@ -92,14 +90,15 @@ impl<'a> Client {
         })
     }
 
-    /// A new idempotent producer.
+    /// Allocates an idempotent producer id.
     pub fn new_producer(&'a self) -> Call<'a, ProducerGrant, PublishError> {
         call(self.authorize(IdempotentWrite, Cluster), |services| {
             services.publish.new_producer()
         })
     }
 
-    /// The same for one topic, which is created as by a first publish. For a gossiped topic it works without a majority.
+    /// Allocates a producer id for one topic, and creates the topic as a publish would. For a gossip topic this works
+    /// without a majority.
     pub fn new_producer_for(
         &'a self,
         name: &'a TopicName,

@@ -1,4 +1,4 @@
-//! Reading topics. A read that waits ends when the right does.
+//! Operations that read topics. A waiting read fails as soon as the caller loses the right to read.
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, join_all};
@@ -15,8 +15,8 @@ use crate::read::SharedAnswer;
 type Reading<'a, T> = Call<'a, T, FetchError>;
 
 impl<'a> Client {
-    /// Reads batches as they are stored, and answers the requests in their order. All topics are waited for at once: the
-    /// first answer ends the wait. Byte limits count the batches of all requests together.
+    /// Reads stored batches, and returns one result per request in order. The first request to complete ends the wait
+    /// of all others. Byte limits apply to the batches of all requests together.
     pub fn read(
         &'a self,
         requests: Vec<ReadRequest>,
@@ -48,13 +48,13 @@ impl<'a> Client {
         poll(self, request.into())
     }
 
-    /// The newest of the last records of all partitions, by timestamp and then by offset.
+    /// Returns the newest of the partitions' last records, by timestamp and then by offset.
     pub fn last(&'a self, topic: &'a TopicName) -> Reading<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| services.read.last(topic, None))
     }
 
-    /// The newest record with this key. A null value says that the key was deleted.
+    /// Returns the newest record with this key. A null value is a tombstone.
     pub fn last_of_key(
         &'a self,
         topic: &'a TopicName,
@@ -72,14 +72,14 @@ impl<'a> Client {
             .can_read_quietly(topic))
     }
 
-    /// Refuses a topic that does not exist, unless a publish would create it.
+    /// Fails if the topic does not exist and a publish would not create it.
     pub fn check_readable(&'a self, topic: &'a TopicName) -> Reading<'a, ()> {
         call(self.authorize(Read, Topic(topic)), |services| async move {
             services.topics.find_expected(topic).await.map(drop)
         })
     }
 
-    /// The position of each partition for this start. Before the topic exists, the cursor
+    /// Resolves `start` to an offset in each partition. If the topic does not exist yet, the cursor
     /// [awaits](Cursor::awaits_topic) it.
     pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> Reading<'a, Cursor> {
         let granted = self.authorize(Read, Topic(topic));

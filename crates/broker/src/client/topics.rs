@@ -1,4 +1,4 @@
-//! Creating, describing, changing and deleting topics.
+//! Operations that create, describe, change and delete topics.
 
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
 
@@ -12,11 +12,10 @@ use crate::api::{
 };
 use crate::error::{FetchError, TopicError};
 
-/// A call that answers with the topic as it is afterwards.
+/// A call that returns the topic's resulting description.
 type Described<'a> = Call<'a, TopicDescription, TopicError>;
 
 impl<'a> Client {
-    /// Creates a topic.
     pub fn create_topic(&'a self, topic: NewTopic) -> Described<'a> {
         Box::pin(async move {
             let name = topic.name.clone();
@@ -29,25 +28,25 @@ impl<'a> Client {
         })
     }
 
-    /// One topic, as far as this node knows it.
+    /// Describes a topic from this node's local state.
     pub fn topic(&self, name: &TopicName) -> Result<TopicDescription, TopicError> {
         let services = self.authorize(Describe, Topic(name))?;
         Ok(services.topics.described(&*services.topics.topic(name)?))
     }
 
-    /// One topic as the cluster knows it, with what the leaders of its partitions hold.
+    /// Describes a topic with the offset ranges reported by its partition leaders.
     pub fn topic_detailed(&'a self, name: &'a TopicName) -> Described<'a> {
         let granted = self.authorize(Describe, Topic(name));
         call(granted, |services| services.admin.topic_detailed(name))
     }
 
-    /// Makes several changes, one after the other.
+    /// Applies several changes in sequence, not atomically.
     pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> Described<'a> {
         let alters = changes.partitions.is_some() || changes.copies != CopyChanges::default();
         let configures = !alters
             || changes.is_compacted.is_some()
             || changes.settings != TopicChanges::default();
-        // Rights and values are checked first, so that a refusal changes nothing.
+        // Check rights and values first, so that a rejected request changes nothing.
         let needed = [(alters, Alter), (configures, AlterConfigs)].into_iter();
         let granted = needed
             .filter(|(is_needed, _)| *is_needed)
@@ -71,7 +70,7 @@ impl<'a> Client {
         })
     }
 
-    /// Changes settings.
+    /// Changes a topic's retention and size limits.
     pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> Described<'a> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| {
@@ -79,7 +78,7 @@ impl<'a> Client {
         })
     }
 
-    /// Changes how many copies a topic has, and how many of them must be in sync before a record is acknowledged.
+    /// Changes a topic's replication factor and its minimum number of in-sync replicas.
     pub fn configure_copies(&'a self, name: &'a TopicName, changes: CopyChanges) -> Described<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {
@@ -87,7 +86,7 @@ impl<'a> Client {
         })
     }
 
-    /// Lets a topic keep only the newest record of each key, or all from now on.
+    /// Turns compaction on or off. A compacted topic keeps only the newest record of each key.
     pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> Described<'a> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| {
@@ -95,8 +94,8 @@ impl<'a> Client {
         })
     }
 
-    /// Changes the mode of a topic that is in use. Without a number of partitions it gets as many as it had when it was
-    /// last led, or the node's default.
+    /// Changes the mode of a live topic. `partitions` defaults to the count that the topic last had in leader mode, or
+    /// else to the node's default.
     pub fn switch_mode(
         &'a self,
         name: &'a TopicName,
@@ -109,7 +108,7 @@ impl<'a> Client {
         })
     }
 
-    /// Changes the number of partitions of a topic that is in use.
+    /// Changes the partition count of a live topic.
     pub fn repartition(&'a self, name: &'a TopicName, partitions: u32) -> Described<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {
@@ -117,7 +116,7 @@ impl<'a> Client {
         })
     }
 
-    /// Subscribes a node to topics of either mode, which need not exist yet, or unsubscribes it. The default is this node.
+    /// Subscribes `node` (default: this node) to topics, or unsubscribes it. The topics need not exist yet.
     pub fn subscribe_node(
         &'a self,
         topics: &'a [TopicName],
@@ -133,7 +132,7 @@ impl<'a> Client {
             let Some(services) = authorize()? else {
                 return Ok(node);
             };
-            // Subscriptions must work without a majority, so they settle for a stale catalog then.
+            // Subscriptions must work without a majority, so they fall back to the possibly stale local catalog.
             if self.login_mode() != LoginMode::Off && services.node.can_propose() {
                 let _ = services.topics.refresh().await;
                 authorize()?;
@@ -143,7 +142,7 @@ impl<'a> Client {
         })
     }
 
-    /// Deletes a partition's records before an offset. Gives the partition as it is afterwards.
+    /// Deletes a partition's records before an offset, and returns the partition's new state.
     pub fn delete_records(
         &'a self,
         name: &'a TopicName,

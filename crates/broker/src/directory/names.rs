@@ -8,9 +8,9 @@ use model::NodeId;
 
 use crate::error::NodeError;
 
-/// Most names that an error message lists.
+/// Maximum number of names that an error message lists.
 const LISTED_MAX: usize = 12;
-/// Most characters of the caller's input that an error message repeats.
+/// Maximum number of input characters that an error message quotes.
 const QUOTED_CHARS_MAX: usize = 64;
 
 /// A snapshot of the names of the cluster's nodes. Names need not be unique, and may look like numbers.
@@ -20,12 +20,12 @@ pub struct NodeNames {
     names: BTreeMap<NodeId, String>,
 }
 
-/// The meaning of digits that are neither a node's decimal id nor its name.
+/// The interpretation of a digit string that is neither a node's plain decimal id nor a node's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeSyntax {
-    /// Never as binary, so that a request cannot remove the wrong node.
+    /// Never reads it as binary, so that a request cannot remove the wrong node.
     Strict,
-    /// As decimal with leading zeros, and then as binary.
+    /// Tries decimal with leading zeros, then binary.
     Lenient,
 }
 
@@ -34,13 +34,12 @@ impl NodeNames {
         Self { catalog, names }
     }
 
-    /// Returns the name of a node, if it has one.
     #[must_use]
     pub fn of(&self, node: NodeId) -> Option<&str> {
         self.names.get(&node).map(String::as_str)
     }
 
-    /// Returns a node for use in a sentence: `1`, or `1 (B)` if it has a name.
+    /// Formats a node for a message: `1`, or `1 (B)` if it has a name.
     pub(crate) fn label(&self, node: NodeId) -> String {
         match self.of(node) {
             Some(name) => format!("{node} ({name})"),
@@ -48,7 +47,7 @@ impl NodeNames {
         }
     }
 
-    /// Returns the names that can be shown instead of ids: those that no other node has, and that do not read as another id.
+    /// Returns the names that can be shown instead of ids: unique names that do not parse as another node's id.
     #[must_use]
     pub fn unambiguous(&self) -> BTreeMap<NodeId, String> {
         let mut uses = BTreeMap::<&str, usize>::new();

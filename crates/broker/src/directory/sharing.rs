@@ -15,9 +15,9 @@ use tokio::time::sleep;
 use super::{Directory, Profile};
 use crate::revision::News;
 
-/// The interval between checks for started nodes, and between retries of failed calls.
+/// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval between checks whether a node with an earlier release has been upgraded.
+/// Interval between checks for the upgrade of a node that runs an earlier release.
 const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RELAY_SUCCESSORS: usize = 2;
 const CONCURRENT_CALLS: usize = 16;
@@ -28,9 +28,9 @@ const ENTRIES_PER_MESSAGE: usize = 4096;
 #[derive(Debug, Default)]
 pub(super) struct Peer {
     incarnation: Incarnation,
-    /// Whether its release has profiles; `None` until it has answered.
+    /// True if the peer's release supports profiles; `None` until the peer has responded.
     has_profiles: Option<bool>,
-    /// The profile versions that it has acknowledged.
+    /// The version of each node's profile that the peer has acknowledged.
     acknowledged: BTreeMap<NodeId, u64>,
     is_call_running: bool,
     retry_at: Option<Instant>,
@@ -64,7 +64,7 @@ impl Directory {
         calls.shutdown().await;
     }
 
-    /// Records that a node has sent profiles, so it is up and its release has them.
+    /// Records that a node has sent profiles, which proves that it is up and supports them.
     pub(crate) fn note_sender(&self, node: NodeId) {
         if let Some(peer) = self.peers.lock().get_mut(&node) {
             peer.has_profiles = Some(true);
@@ -144,7 +144,7 @@ impl Directory {
         }
     }
 
-    /// Sends the profiles. Returns false if the node's release does not have profiles.
+    /// Sends the profiles. Returns false if the node's release does not support profiles.
     async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, String> {
         let is_known = self.peers.lock().get(to).and_then(|it| it.has_profiles);
         if is_known != Some(true) && !self.remote.supports_profiles(*to).await? {

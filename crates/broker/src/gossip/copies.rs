@@ -1,4 +1,4 @@
-//! Publishers that wait until their records are on more disks than this node's.
+//! Waits until records of this node's origin log are stored on other nodes, for acknowledgements and at shutdown.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,21 +15,21 @@ use crate::error::{PublishError, TopicError};
 use crate::remote::Response;
 use crate::topic::GossipedTopic;
 
-/// How long a node that stops waits for others.
+/// Maximum wait at shutdown for other nodes to store this node's records.
 const HANDED_ON_WITHIN: Duration = Duration::from_secs(1);
 
-/// On how many disks a publisher wants its records.
+/// The number of disks that must store a publisher's records before they are acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Disks {
-    /// Whatever the log itself waits for.
+    /// No other node's disk.
     Own,
     AtLeast(u16),
-    /// Those of all nodes that are up.
+    /// The disks of all live nodes that store the topic.
     All,
 }
 
 impl Gossip {
-    /// Refuses to wait for more disks than there can ever be.
+    /// Fails if fewer than `wanted` nodes store the topic.
     pub(crate) fn check_disks(
         &self,
         topic: &GossipedTopic,
@@ -47,7 +47,7 @@ impl Gossip {
         }
     }
 
-    /// Waits until other nodes have this node's log up to `end`. Gives on how many disks it is.
+    /// Waits until enough other nodes have this node's log up to `end`. Returns the number of disks that store it.
     pub(crate) async fn until_on_disks(
         &self,
         log: PartitionId,
@@ -78,7 +78,7 @@ impl Gossip {
                 Ok(None) | Err(_) => break,
             }
         }
-        // No more than there are ids.
+        // The count fits, because node ids are 16 bits.
         let there = 1 + confirmed as u16;
         if confirmed >= wanted {
             return Ok(there);
@@ -89,7 +89,7 @@ impl Gossip {
         )))
     }
 
-    /// Waits a moment until another node has what this one has written: it may not start again. Alone, it keeps all there is.
+    /// Waits briefly at shutdown until this node's records are on another node too, in case it never restarts.
     pub(crate) async fn until_handed_on(&self) {
         if self.node.others().is_empty() {
             return;
@@ -110,12 +110,12 @@ impl Gossip {
         }
         if is_all && let Some((log, end)) = self.say_handed_on().await {
             let another = Disks::AtLeast(2);
-            // Without it, the node can be removed only after another start.
+            // If the handoff marker is not replicated, this node cannot be removed until it has restarted.
             let _ = self.until_on_disks(log, end, another, until).await;
         }
     }
 
-    /// The other nodes that keep a topic and are up: first those that this one hands its records to.
+    /// Returns the other live nodes that store a topic, beginning with this node's direct push targets.
     pub(crate) fn others_nearest_first(&self, topic: &GossipedTopic) -> VecDeque<NodeId> {
         let (me, members) = (Peer::from(self.node.id()), self.members(topic));
         let levels = 1..=members.levels(me);
@@ -126,7 +126,7 @@ impl Gossip {
         others.into_iter().filter_map(Peer::node).collect()
     }
 
-    /// Answers once this node has a log up to `end`, or the caller has no patience left.
+    /// Responds once the local replica of `log` reaches `end`, or at the deadline.
     pub(crate) async fn answer_await(
         &self,
         log: PartitionId,

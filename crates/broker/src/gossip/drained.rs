@@ -1,7 +1,7 @@
-//! A node that is drained: it takes nothing more for gossiped topics, for it may be removed at any time.
+//! Drains a node's gossip topics, so that removing the node loses no acknowledged message.
 //!
-//! What clients publish through it is taken by another node. Once nodes that stay have all of its logs, it says so in
-//! `__subscriptions`. Only then can it be removed without the loss of acknowledged messages.
+//! A draining node forwards publishes to another node. Once active nodes store all of its logs, it writes a handoff
+//! marker to `__subscriptions`. Only then may it be removed.
 
 use std::time::Duration;
 
@@ -17,25 +17,25 @@ use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
-/// How long the nodes that stay have to confirm that they have a log.
+/// Timeout for an active node to confirm that it stores a log.
 const HAVE_PATIENCE: Duration = Duration::from_millis(500);
-/// How many logs are asked about at once.
+/// Maximum number of logs that are checked concurrently.
 const ASKED_AT_ONCE: usize = 16;
-/// How long the removal of a node waits until others have all that it took.
+/// Maximum time that a node's removal waits for the node's handoff marker.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Gossip {
-    /// Whether other nodes take what clients publish here for a gossiped topic.
+    /// Returns whether this node forwards publishes for a gossip topic to other nodes.
     pub(crate) fn passes_on(&self, topic: TopicId) -> bool {
         let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic);
-        // What it has said holds until it has taken that back.
+        // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
         !is_internal
             && (self.is_leaving_cluster() || self.interests.is_handed_on())
             && !self.is_alone_among_old(self.node.now())
     }
 
-    /// Whether this node is drained or removed, and others are not.
+    /// Returns whether this node is drained or removed while another node remains active.
     pub(crate) fn is_leaving_cluster(&self) -> bool {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let is_drained = match catalog.node(me) {
@@ -45,7 +45,7 @@ impl Gossip {
         is_drained && stays(&catalog).next().is_some()
     }
 
-    /// The nodes that are up and stay in the cluster, first those that keep the topic.
+    /// Returns the other active, live nodes, beginning with those that store the topic.
     pub(crate) fn staying(&self, topic: &GossipedTopic) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let mut nodes: Vec<NodeId> = self.others_nearest_first(topic).into();
@@ -56,15 +56,15 @@ impl Gossip {
         nodes
     }
 
-    /// Whether nodes that stay have all that this one has of gossiped topics, and it takes nothing more.
+    /// Returns whether every gossip log on this node is fully stored on an active node.
     pub(crate) async fn has_handed_on(&self) -> bool {
         let mut topics = self.topics.gossiped();
-        // The subscriptions of a node end with it.
+        // A removed node's subscriptions need not survive it.
         topics.retain(|topic| topic.id != SUBSCRIPTIONS_ID);
         let mut logs = Vec::new();
         for topic in topics {
             if let Some(partition) = topic.gossip.own().and_then(|own| topic.partition(own)) {
-                // Who is in line now may not know yet that the node is drained.
+                // Wait for publishes that took the append lock before they could see that the node is drained.
                 drop(partition.lock_appends().await);
             }
             let staying = self.staying(&topic);
@@ -94,8 +94,8 @@ impl Gossip {
         false
     }
 
-    /// Refuses to remove a node, or to give up its disk, that may have messages of gossiped topics that no other node has.
-    /// A lost disk (`is_lost`) no longer has them.
+    /// Fails if removing the node or forgetting its disk could lose gossip messages that no other node has. With
+    /// `is_lost`, a node that has exited passes, because its disk is gone anyway.
     pub(crate) async fn check_handed_on(&self, id: NodeId, is_lost: bool) -> Result<(), NodeError> {
         let until = Instant::now() + REMOVAL_PATIENCE;
         loop {
@@ -125,7 +125,7 @@ impl Gossip {
             return match is_up {
                 true if says_nothing().await => Err(NodeError::Older(id)),
                 true => Err(NodeError::HandsOn(id)),
-                // One that has started again behind a network cut may have taken more since it said so.
+                // Require proof of exit: an unreachable node may have restarted and accepted more records.
                 false if (is_handed_on || is_lost) && self.node.cluster.has_ended(id).await => {
                     Ok(())
                 }
@@ -135,7 +135,7 @@ impl Gossip {
     }
 }
 
-/// The nodes that are to stay in the cluster.
+/// Returns the active nodes that have a disk.
 fn stays(catalog: &catalog::Catalog) -> impl Iterator<Item = NodeId> {
     let nodes = catalog.nodes();
     let stay = nodes.filter(|node| node.state == NodeState::Active && !node.awaits_disk);

@@ -1,4 +1,4 @@
-//! What there is of a gossiped topic, for people and for groups. A node that does not keep the topic asks one that does.
+//! Finds the offset ranges of a gossip topic's logs, from another node if this one does not store the topic.
 
 use super::Gossip;
 use crate::partition::extent;
@@ -6,7 +6,7 @@ use crate::remote::message::origin::LogExtent;
 use crate::topic::GossipedTopic;
 
 impl Gossip {
-    /// The logs of a topic on this node.
+    /// Returns the offset ranges of the topic's logs on this node.
     pub(crate) fn local_logs(&self, topic: &GossipedTopic) -> Vec<LogExtent> {
         let logs = topic.replicas().map(|log| LogExtent {
             index: log.id.index,
@@ -16,7 +16,7 @@ impl Gossip {
         logs.collect()
     }
 
-    /// The logs of a topic, by their numbers.
+    /// Returns the offset ranges of all the topic's logs, sorted by index.
     pub(crate) async fn logs_anywhere(&self, topic: &GossipedTopic) -> Vec<LogExtent> {
         let local = self.local_logs(topic);
         if self.keepers(topic).contains(&self.node.id()) {
@@ -24,7 +24,7 @@ impl Gossip {
         }
         for node in self.others_nearest_first(topic) {
             if let Some(mut logs) = self.remote.logs(node, topic.id).await {
-                // Of its own log this node may have more.
+                // This node may be ahead in its own origin log.
                 for own in local {
                     match logs.iter_mut().find(|log| log.index == own.index) {
                         Some(log) if log.extent.end < own.extent.end => *log = own,

@@ -1,10 +1,10 @@
-//! Which nodes keep which gossiped topics.
+//! Tracks which nodes store which gossip topics.
 //!
-//! The homes of a topic always keep it: a few nodes that follow from its identity. Other nodes keep it as long as they are
-//! subscribed, by command or because somebody reads it there. Each node writes its subscriptions to its own log of the
-//! internal topic `__subscriptions`, a gossiped topic that every node keeps. So all nodes know them, and they change also while
-//! a node is cut off. That log lists gossiped topics by id. Subscriptions by command originate in the node's profile, which
-//! lists topics of either mode by name.
+//! A topic's assigned replicas, a few nodes derived from its id, always store it. Other nodes store it while they are
+//! subscribed, either explicitly or because clients read it there. Each node writes its subscriptions to its origin log
+//! of `__subscriptions`, an internal gossip topic that every node stores, so they can change during a network
+//! partition. That log lists gossip topics by id. Explicit subscriptions originate in the node's profile, which lists
+//! topics of either mode by name.
 
 mod attending;
 mod listing;
@@ -35,36 +35,35 @@ use crate::topic::GossipedTopic;
 use crate::topic::lookup::last_of;
 use crate::topics::internal::SUBSCRIPTIONS_ID;
 
-/// In the place of a topic: the node is drained or has stopped, takes nothing more for gossiped topics, and others have all
-/// that it took.
-/// Older releases ignore it.
+/// The handoff marker, written as a subscription to this pseudo topic: the node is drained or stopped, accepts no more
+/// gossip records, and other nodes store all its records. Older releases ignore it.
 const HANDED_ON_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
-/// How often a node looks whether its subscriptions are still wanted.
+/// Interval between checks of this node's subscriptions.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Who is subscribed to what, as far as this node knows.
+/// This node's view of all nodes' subscriptions.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
-    /// Whether this node has read its own log since it started.
+    /// True once this node has read its own subscriptions back after startup.
     is_restored: AtomicBool,
-    /// What each node has written, by its log.
+    /// The latest announcement of each node, by origin log.
     said: Mutex<BTreeMap<PartitionIndex, Said>>,
-    /// Grows with each change.
+    /// Incremented on each change.
     version: AtomicU64,
-    /// Whether this node has said that it is drained, and that others have all that it took.
+    /// True while this node's announcement contains the handoff marker.
     handed_on: AtomicBool,
-    /// Held while this node reads or writes what it is subscribed to.
+    /// Held while this node restores or announces its subscriptions.
     telling: tokio::sync::Mutex<()>,
     /// Held while pending subscriptions are delivered, so that a delivery cannot undo a cancellation.
     delivery_lock: tokio::sync::Mutex<()>,
-    /// Notified when there is something to look after.
+    /// Notified when this node's subscriptions need checking.
     pub(crate) changed: Notify,
 }
 
-/// The last record of a log of `__subscriptions`.
+/// The last record in a node's origin log of `__subscriptions`.
 #[derive(Debug, Clone, Default)]
 struct Said {
-    /// The end of the log at that time.
+    /// The end offset of the log when the record was read.
     end: Offset,
     subscriptions: Subscriptions,
 }
@@ -74,12 +73,11 @@ impl Interests {
         self.version.load(Ordering::SeqCst)
     }
 
-    /// Whether this node has said that it takes nothing more, and that others have all that it took.
     pub(crate) fn is_handed_on(&self) -> bool {
         self.handed_on.load(Ordering::SeqCst)
     }
 
-    /// Whether a node has said so.
+    /// Returns whether `node` has announced the handoff marker.
     pub(crate) fn has_said_handed_on(&self, node: &catalog::Node) -> bool {
         has_subscribed(&self.said.lock(), node, HANDED_ON_ID)
     }
@@ -91,7 +89,7 @@ impl Interests {
 }
 
 impl Gossip {
-    /// Looks after this node's subscriptions, and learns those of others, until it is stopped.
+    /// Announces this node's subscriptions and reads those of other nodes, until shutdown.
     pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: News) {
         loop {
             Box::pin(self.track_topics()).await;
@@ -112,11 +110,11 @@ impl Gossip {
         }
     }
 
-    /// The nodes that keep a gossiped topic.
+    /// Returns the nodes that store a gossip topic: its assigned replicas and its subscribers.
     pub(crate) fn keepers(&self, topic: &GossipedTopic) -> BTreeSet<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
-        // The homes of a provisional topic may all be out of reach.
+        // Every node stores a provisional topic, because its assigned replicas may all be unreachable.
         if topic.name.is_internal() || self.topics.is_provisional(topic.id) {
             return nodes().map(|node| node.id).collect();
         }
@@ -131,9 +129,9 @@ impl Gossip {
         keepers
     }
 
-    /// Whether this node is to keep a topic for anybody but the cluster.
+    /// Returns whether this node is subscribed to a topic, explicitly or through recent reads.
     fn is_subscribed(&self, topic: &GossipedTopic) -> bool {
-        // Until it is known, what was kept before is kept.
+        // Keep the existing replicas until the subscriptions are restored.
         let is_restored = self.interests.is_restored.load(Ordering::SeqCst);
         self.has_subscription(&topic.name)
             || !is_restored && self.has_logs_of_others(topic)
@@ -157,8 +155,8 @@ impl Gossip {
         self.release_unwanted().await;
     }
 
-    /// Reads what this node was subscribed to before it started. Its log begins first, for other nodes may have more of it
-    /// than its disk.
+    /// Restores this node's subscriptions from before the restart, and returns whether that succeeded. Recovers the
+    /// origin log first, because other nodes may have more of it than the local disk.
     async fn restore_subscriptions(&self, log: &GossipedTopic) -> bool {
         let _in_turn = self.interests.telling.lock().await;
         if self.interests.is_restored.load(Ordering::SeqCst) {
@@ -177,7 +175,7 @@ impl Gossip {
         for (id, why) in before.unwrap_or_default().subscriptions {
             match (why, self.topics.gossiped_by_id(id)) {
                 (Why::Asked, Some(topic)) => by_command.push((topic.name.clone(), Some(id))),
-                // Its readers may be on their way back.
+                // Its consumers may be about to reconnect.
                 (Why::Read, Some(topic)) => topic.gossip.demand.note(self.node.now()),
                 (_, None) => {}
             }
@@ -195,7 +193,7 @@ impl Gossip {
         is_restored
     }
 
-    /// Reads the last records of logs that have grown.
+    /// Reads the last record of each `__subscriptions` log that has grown.
     async fn learn_subscriptions(&self, topic: &GossipedTopic) {
         for log in topic.replicas() {
             let (index, end) = (log.id.index, log.end());
@@ -219,7 +217,7 @@ impl Gossip {
         }
     }
 
-    /// Writes this node's subscriptions, if they are others than it has written last.
+    /// Appends this node's subscriptions to its origin log, if they have changed.
     async fn tell_subscriptions(
         &self,
         log: &GossipedTopic,
@@ -244,14 +242,14 @@ impl Gossip {
         let appended = self.append_internal(log, &record_of(&subscriptions)).await;
         let end = appended.map_err(|error| TopicError::Unavailable(error.to_string()))?;
         self.interests.note(own, Said { end, subscriptions });
-        // Messages are taken again only after this was taken back.
+        // Accept publishes again only after the handoff marker has been withdrawn on disk.
         self.interests
             .handed_on
             .store(is_handed_on, Ordering::SeqCst);
         Ok(())
     }
 
-    /// Writes that others have all that this node took, because it stops. Gives where that stands.
+    /// Writes the handoff marker at shutdown. Returns the log and the offset after the marker.
     pub(crate) async fn say_handed_on(&self) -> Option<(PartitionId, Offset)> {
         let topic = self.topics.gossiped_by_id(SUBSCRIPTIONS_ID)?;
         let log = topic.own_log()?;
@@ -261,14 +259,12 @@ impl Gossip {
         Some((log.id, end.ok()?))
     }
 
-    /// What this node is subscribed to now.
     fn subscriptions(&self) -> Subscriptions {
         let subscribed = self.subscribed();
         subscribed.map(|(topic, why)| (topic.id, why)).collect()
     }
 
-    /// What this node keeps for readers or by command. Topics that were changed to another mode are among them for as long as
-    /// their old messages are read here.
+    /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.
     fn subscribed(&self) -> impl Iterator<Item = (GossipedTopic, Why)> {
         let (topics, now) = (self.topics.gossiped().into_iter(), self.node.now());
         topics
@@ -289,7 +285,7 @@ fn record_of(subscriptions: &Subscriptions) -> Record {
     }
 }
 
-/// Whether a node has written that it is subscribed to a topic.
+/// Returns whether the latest announcement of `node` lists `topic`.
 fn has_subscribed(
     said: &BTreeMap<PartitionIndex, Said>,
     node: &catalog::Node,

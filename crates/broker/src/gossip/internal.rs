@@ -1,4 +1,4 @@
-//! Records in which nodes tell each other something, in internal gossiped topics.
+//! Appends records to the internal gossip topics through which nodes share state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,6 @@ use crate::error::PublishError;
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
-/// How long the disk has for such a record.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Gossip {
@@ -30,7 +29,7 @@ impl Gossip {
         self.append_record(&log, record).await
     }
 
-    /// The same for a log that has begun, also while the node stops.
+    /// Appends a record to an origin log that is already open for writing. Also works during shutdown.
     pub(super) async fn append_record(
         &self,
         log: &Arc<Replica>,

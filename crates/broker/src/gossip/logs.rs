@@ -1,4 +1,4 @@
-//! The logs of a gossiped topic on this node: its own, and those of others.
+//! Opens the local logs of a gossip topic, and recovers this node's origin log from other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::error::{PublishError, TopicError};
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
-/// How long other nodes have to say how far this node's own log is there.
+/// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_PATIENCE: Duration = Duration::from_millis(500);
-/// How often to check whether what was taken is on the disk.
+/// Interval between checks for accepted batches to reach the disk.
 const WRITE_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Gossip {
-    /// A log of a gossiped topic, made if it is not here yet.
+    /// Returns the local replica of an origin log, creating it if necessary.
     pub(crate) async fn log_of(
         &self,
         topic: &GossipedTopic,
@@ -43,7 +43,7 @@ impl Gossip {
         local().ok_or_else(|| TopicError::Unknown(topic.name.to_string()))
     }
 
-    /// Makes sure that this node can write its own log, and gives its number.
+    /// Opens this node's origin log for writing if necessary, and returns its index.
     pub(crate) async fn begin_own_log(
         &self,
         topic: &GossipedTopic,
@@ -65,7 +65,7 @@ impl Gossip {
                 log.origin.signer.get_or_init(|| signer);
             }
             let elsewhere = self.recover_own_log(topic, &log).await;
-            // Offsets are higher than those of what the topic was before.
+            // Offsets derive from this time, and must be higher than those of the topic's predecessor.
             let now = self.node.time().max(topic.agreed().created);
             let began = log.begin_epoch(&*self.node.store, elsewhere, now)?;
             began
@@ -76,8 +76,8 @@ impl Gossip {
         Ok(own)
     }
 
-    /// Gets back what others have of this node's own log and its disk has not: a disk may have been replaced, or an
-    /// old backup put back. Gives how far the log is elsewhere.
+    /// Pulls back records of this node's origin log that only other nodes have, as after a disk replacement or a
+    /// restore from backup. Returns the highest end offset found.
     pub(crate) async fn recover_own_log(
         &self,
         topic: &GossipedTopic,
@@ -106,7 +106,7 @@ impl Gossip {
         while log.synced_end() < end {
             let before = log.synced_end();
             let pulled = self.pull(node, log).await;
-            // Another node may be sending the same, which is then on its way to the disk.
+            // Another node may have pushed the same batches, which may still be on their way to the disk.
             while !log.is_written() {
                 sleep(WRITE_INTERVAL).await;
             }

@@ -1,4 +1,4 @@
-//! Carries out what the machine wants sent.
+//! Executes the outputs of the gossip state machine: pushes, pulls, head announcements and probes.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -15,19 +15,18 @@ use crate::remote::Pushed;
 use crate::replica::{Replica, bytes_of};
 use crate::topic::GossipedTopic;
 
-/// How much one message brings.
+/// Size limit of the batches in one push or pull.
 const MESSAGE_BYTES: usize = 4 << 20;
-/// The same of a log of which the other node may have more than is known.
+/// Size limit for a log whose end offset on the receiver is uncertain, to limit duplicate traffic.
 const UNSURE_BYTES: usize = 64 << 10;
-/// How long a node has to give a sign of life.
 const PROBE_PATIENCE: Duration = Duration::from_millis(500);
 
-/// What was found of one part of a push.
+/// The result of reading one log for a push.
 enum Found {
     Batches(Pushed),
-    /// There is no room for it now.
+    /// The message is full.
     Later,
-    /// It cannot be had.
+    /// The log is missing or unreadable.
     Nothing,
 }
 
@@ -95,7 +94,7 @@ impl Gossip {
         }]
     }
 
-    /// The newest change of these topics: a node that does not know one yet waits for it.
+    /// Returns the newest catalog revision that changed these topics. The receiver waits until it has applied it.
     fn revision_of(&self, topics: impl Iterator<Item = TopicId>) -> u64 {
         let topics = topics.filter_map(|id| self.topics.any_by_id(id));
         topics
@@ -104,7 +103,7 @@ impl Gossip {
             .unwrap_or(0)
     }
 
-    /// Finds what is to be sent of each log, as far as there is room.
+    /// Reads the batches to push from each log, up to the size limit.
     async fn find_parts(&self, parts: Vec<Part>) -> Vec<Found> {
         let logs = parts.into_iter().map(|part| {
             let log = self.topics.replica(part.log);
@@ -163,7 +162,7 @@ impl Gossip {
         }
     }
 
-    /// Gets what comes next of a log from another node.
+    /// Pulls the next batches of a log from another node, and stores them.
     pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
         let revision = self.revision_of([log.id.topic].into_iter());
         let part = self
@@ -177,7 +176,7 @@ impl Gossip {
         self.take_batches(log, part.start, batches).await
     }
 
-    /// Gets a log up to here from another node. False if something is still missing.
+    /// Pulls a log from another node up to `end`. Returns false if records are still missing.
     pub(crate) async fn pull_up_to(
         &self,
         topic: &GossipedTopic,
@@ -204,10 +203,10 @@ impl Gossip {
     }
 }
 
-/// Fills a message. Logs with the smallest backlogs come first and each has its share, so that a node that publishes more
-/// than can be sent does not hold up the others.
+/// The builder of one push message. Logs with the smallest backlog come first and each log gets a fair share, so that
+/// one overloaded origin cannot starve the other logs.
 struct Finding {
-    /// With their places in the question.
+    /// The logs that remain to be read, with their indexes in `found`.
     logs: Vec<(usize, Part, Arc<Replica>)>,
     found: Vec<Found>,
     left: usize,
@@ -219,12 +218,12 @@ impl Finding {
         let logs = logs.into_iter().enumerate();
         let logs = logs.filter_map(|(place, (part, log))| Some((place, part, log?)));
         let mut logs: Vec<_> = logs.collect();
-        // The last one is taken first.
+        // Descending, because `fill` pops from the end.
         logs.sort_by_key(|(_, part, log)| Reverse(log.synced_end().since(part.from)));
         Self { logs, found, left }
     }
 
-    /// Goes on until a log is not in memory and there is no store to read it from; true once nothing is left to find.
+    /// Reads the remaining logs. Returns false if it needs the disk and `store` is `None`.
     fn fill(&mut self, store: Option<&dyn Store>) -> bool {
         while let Some((place, part, log)) = self.logs.last() {
             let share = share_of(part, self.left / self.logs.len());
@@ -253,7 +252,7 @@ impl Finding {
     }
 }
 
-/// How much may be sent of one log.
+/// Returns the size limit for one log.
 fn share_of(part: &Part, left: usize) -> usize {
     if part.is_sure {
         left
@@ -271,7 +270,7 @@ fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> Found {
     })
 }
 
-/// A log of a topic, and how far it is.
+/// The index and end offset of an origin log.
 pub(super) type Head = (PartitionIndex, Offset);
 
 #[cfg(test)]
@@ -287,7 +286,7 @@ mod tests {
     use crate::replica::{Cache, Context, Held};
     use crate::waiters::Waiters;
 
-    /// A log with this number of batches of about 1 KB each, all in memory.
+    /// Returns a log with this number of batches of about 1 KB each, all cached in memory.
     fn log(index: u32, batches: u64) -> (Part, Option<Arc<Replica>>) {
         let id = PartitionId {
             topic: TopicId::from_bytes([1; 16]),
@@ -354,7 +353,7 @@ mod tests {
             Found::Later | Found::Nothing => 0,
         });
         let counts: Vec<usize> = counts.collect();
-        // The quiet ones are sent whole, and the busy ones share the rest.
+        // The short logs are sent in full, and the long ones share the remaining space.
         assert_eq!([counts[1], counts[3]], [2, 1]);
         assert!(counts[0] > 40 && counts[2] > 40, "{counts:?}");
     }

@@ -1,4 +1,4 @@
-//! Takes what other nodes send, and answers them.
+//! Handles gossip requests from other nodes: pushes, pulls and head announcements.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::replica::Replica;
 use crate::topic::lookup::read_failed;
 
 impl Gossip {
-    /// Puts what a node has pushed on this disk, and hands it on.
+    /// Stores pushed batches, and reports them to the state machine for forwarding.
     pub(crate) async fn take_pushed(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
         let mut ends = Vec::with_capacity(parts.len());
         for part in parts {
@@ -47,7 +47,7 @@ impl Gossip {
         Ok(log.synced_end())
     }
 
-    /// Puts batches behind what is here of a log. The sender keeps it from `start` on.
+    /// Appends received batches to the local replica. `start` is the log's start offset on the sender.
     pub(super) async fn take_batches(
         &self,
         log: &Arc<Replica>,
@@ -59,14 +59,14 @@ impl Gossip {
             && let Some(topic) = self.topics.gossiped_by_id(log.id.topic)
             && let Some(limit) = self.topics.late_limit(&topic)
         {
-            // Its node publishes it to the topic that came next.
+            // Drop records from after a mode change: their origin node republishes them to the successor topic.
             batches.retain(|batch| batch.header().base_offset < limit);
         }
         if let Some(batch) = batches
             .iter()
             .find(|batch| batch.header().producer.is_some())
         {
-            // So that a restart knows it again.
+            // Record that this log has producers, so that their state is restored after a restart.
             let noted = self.topics.note_producer(log, batch).await;
             noted.map_err(|error| error.to_string())?;
         }
@@ -74,7 +74,7 @@ impl Gossip {
         let produced = batches.iter().map(Batch::header);
         let produced = produced.filter(|it| it.producer.is_some() && it.base_offset >= end);
         let produced: Vec<BatchHeader> = produced.collect();
-        // Before readers see them.
+        // Pair duplicates before the batches become visible to consumers.
         self.note_duplicates(log.id, &produced).await;
         if log.synced_end() < start {
             let begun = Arc::clone(log);
@@ -87,7 +87,7 @@ impl Gossip {
         };
         let is_stored = copied.await.unwrap_or(false);
         if is_stored {
-            // The other log may have got them at the same moment.
+            // Check again: another origin log may have stored the same batches concurrently.
             self.note_duplicates(log.id, &produced).await;
         }
         is_stored
@@ -121,7 +121,7 @@ impl Gossip {
                     .find_and_pair(store, id, other, &batch);
             }
         });
-        // Without an answer readers may see them twice.
+        // If the lookup fails, consumers may see these batches twice.
         let _ = found.await;
     }
 
@@ -145,7 +145,7 @@ impl Gossip {
         Response::Ahead(ahead.unwrap_or_default())
     }
 
-    /// What this node has of a log from an offset on.
+    /// Handles a pull: returns the local batches of a log, starting at `from`.
     pub(crate) async fn answer_pull(
         &self,
         to: NodeId,

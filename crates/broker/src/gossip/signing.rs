@@ -1,7 +1,6 @@
-//! Signed topics: a node signs each batch of its own log, so that no node that hands it on can change it.
+//! Signed topics: each node signs the batches of its origin log, so that forwarding nodes cannot alter them.
 //!
-//! The key is in the file `signing.key` of the data directory, made when it is first needed. Other nodes find the public
-//! half in the catalog.
+//! The private key is `signing.key` in the data directory, created on first use. The public key is in the catalog.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -19,16 +18,16 @@ use crate::blocking::unblock;
 use crate::replica::signer::{FILE, SEED_BYTES, Signer, is_genuine};
 use crate::revision::News;
 
-/// How long the cluster has to take note of a key, and how long after that it is asked again.
+/// Timeout of the proposal that registers the public key.
 const PATIENCE: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This node's key, once it is needed.
+/// This node's signing key, loaded on first use.
 #[derive(Debug)]
 pub(crate) struct Signing {
     dir: PathBuf,
     signer: OnceLock<Arc<Signer>>,
-    /// Held while the file is read or made, so that two do not make two keys.
+    /// Held while the key file is read or created, so that concurrent callers cannot create two keys.
     file: Arc<Mutex<()>>,
 }
 
@@ -43,7 +42,7 @@ impl Signing {
 }
 
 impl Gossip {
-    /// Tells the cluster this node's key, once there are signed topics, until it is stopped.
+    /// Registers this node's public key in the catalog once a signed topic exists. Runs until shutdown.
     pub(crate) async fn announce_key(self: Arc<Self>, mut stopped: News) {
         let mut news = self.topics.applied.news();
         loop {
@@ -102,7 +101,7 @@ impl Gossip {
         }
     }
 
-    /// Of batches that another node has sent, those up to the first that its publisher's node has not signed as it is.
+    /// Verifies received batches, and returns those before the first invalid signature.
     pub(crate) async fn verified(
         &self,
         log: PartitionId,

@@ -1,4 +1,4 @@
-//! Groups as people see and change them.
+//! Lists, describes, resets and deletes the groups that this node coordinates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ impl Groups {
         Ok(())
     }
 
-    /// The groups that this node coordinates, in the order of their names, after this one and up to about
-    /// this many bytes; and whether there are more.
+    /// Returns one page of the groups that this node coordinates: sorted by name, starting after `after`, and about
+    /// `bytes_max` large. The flag says whether more pages follow.
     pub(crate) async fn local_groups(
         &self,
         after: Option<&str>,
@@ -53,7 +53,7 @@ impl Groups {
         self.groups_of(&coordinators, after, bytes_max)
     }
 
-    /// The groups of these coordinators, in the same way.
+    /// Returns one page of the groups of these coordinators, like [`local_groups`](Self::local_groups).
     pub(super) fn groups_of(
         &self,
         coordinators: &[Arc<Coordinator>],
@@ -71,7 +71,7 @@ impl Groups {
             if size > bytes_max {
                 return (found, true);
             }
-            // One that was deleted in between is left out.
+            // Skip a group that was deleted since it was listed.
             if let Ok(group) = self.group(groups, name.as_str()) {
                 size += 64 + 300 * (group.members.len() + group.commits.len());
                 found.push(group);
@@ -80,7 +80,7 @@ impl Groups {
         (found, false)
     }
 
-    /// A group as its coordinator knows it: where its partitions end is found out by [`GroupService::add_ahead`].
+    /// Describes a group from its coordinator's state. [`Groups::add_ahead`] adds end offsets and lags.
     pub(crate) fn group(
         &self,
         coordinator: &Coordinator,
@@ -92,8 +92,8 @@ impl Groups {
             Some(Err(error)) => return Err(refused(&error, group.as_str(), "")),
             Some(Ok(_)) | None => return Err(stopping()),
         };
-        // Where another topic had the name before, and in a gossiped one, offsets begin above 0, and a member that has read
-        // nothing commits 0.
+        // Offsets start above 0 in gossip topics and in topics with a predecessor. There a commit of 0 means that
+        // nothing was read, so hide it.
         let catalog = self.node.catalog();
         let is_any = |(id, offset): &(PartitionId, Offset)| {
             let topic = catalog.topic_by_id(id.topic);
@@ -136,7 +136,7 @@ impl Groups {
         self.group(coordinator, group.as_str())?;
         let first = self.read.topic_to_read_from(topic, start).await?;
         let current = self.read.topic_to_read(topic).await?;
-        // What came before a change of its mode has been read, and what comes after has not.
+        // Topics before the one that contains `start` count as fully read, and later ones as unread.
         let mut start_in_next = &Start::Latest;
         let mut positions = Vec::new();
         for topic in self
@@ -165,7 +165,7 @@ impl Groups {
     fn member(&self, member: MemberDescription) -> GroupMember {
         let partitions = member.assignment.partitions();
         let mut held = partitions.map(|p| self.by_topic(p)).unwrap_or_default();
-        // Until the group has read what came before a change of a topic's mode, it holds nothing of what came after.
+        // While the group still reads a predecessor, list the topic's name without partitions.
         let topics = partitions
             .into_iter()
             .flat_map(|partitions| partitions.iter());

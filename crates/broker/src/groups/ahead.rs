@@ -1,5 +1,4 @@
-//! What a group has before it: where its partitions end, and how much it has not finished of each. Partitions that it never
-//! committed count from where it would begin.
+//! Computes the end offsets and lags of a group's partitions. Without a commit, the lag counts from the log start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,30 +12,30 @@ use crate::partition::extent;
 use crate::remote::message::origin::LogExtent;
 use crate::topic::Topic;
 
-/// How many topics are asked for at once.
+/// Maximum number of topics that are queried concurrently.
 const ASKED_AT_ONCE: usize = 16;
 
-/// A topic, and what each of its partitions holds, or why that is not known.
+/// A topic with the offset range of each partition, or the reason why that is unknown.
 struct Measured {
     topic: Arc<Topic>,
     partitions: BTreeMap<PartitionIndex, Result<LogExtent, String>>,
 }
 
 impl Groups {
-    /// Adds to groups what they have before them. Each leader is asked once for each topic, however many groups there
-    /// are.
+    /// Adds end offsets, lags and uncommitted partitions to group descriptions. Sends one request per leader and topic,
+    /// regardless of the number of groups.
     pub(crate) async fn add_ahead(&self, groups: &mut [GroupDescription]) {
         self.look_ahead(groups, false).await;
     }
 
-    /// Adds only the lags of commits, for a node that adds the rest by itself, or is of a release that knows nothing else.
+    /// Adds only the lags of commits, for a remote caller that adds the rest itself or whose release supports no more.
     pub(crate) async fn add_lags(&self, groups: &mut [GroupDescription]) {
         self.look_ahead(groups, true).await;
     }
 
     async fn look_ahead(&self, groups: &mut [GroupDescription], only_lags: bool) {
         let names: BTreeSet<TopicName> = groups.iter().flat_map(topics_of).collect();
-        // A topic that has changed its mode is several, the oldest first.
+        // Include the predecessors of each topic, oldest first.
         let mut topics = Vec::new();
         for topic in names.iter().filter_map(|name| self.topics.by_name(name)) {
             topics.extend(self.topics.topics_before(&topic).into_iter().rev());
@@ -57,7 +56,7 @@ impl Groups {
         }
     }
 
-    /// The groups that this node coordinates now, with what they have before them. Waits for no coordinator to start.
+    /// Describes the groups of this node's running coordinators, with lags. Does not wait for starting coordinators.
     pub(crate) async fn groups_of_this_node(&self) -> Vec<GroupDescription> {
         let (mut groups, _) = self.groups_of(&self.coordinators.all(), None, usize::MAX);
         self.add_ahead(&mut groups).await;
@@ -88,9 +87,8 @@ impl Groups {
         Measured { topic, partitions }
     }
 
-    /// The same of one topic, which may be several that had this name one after the other. Takes out the commits in topics
-    /// from before a change of the mode that the group has read to the end, and gives them, with the partitions that it
-    /// never committed.
+    /// Adds the lags for one topic name; `topics` are its predecessors and the current topic. Returns the commits in
+    /// fully read predecessors, which it removes from `group`, and the partitions without a commit.
     fn look_ahead_in(
         &self,
         group: &mut GroupDescription,
@@ -120,7 +118,7 @@ impl Groups {
                 false => group.commits.push(commit),
             }
         }
-        // Where it has begun, or else at the very beginning.
+        // Skip the predecessors before the first one in which the group has a commit.
         let first = committed.first().map_or(0, |(place, _)| *place);
         let uncommitted = topics
             .iter()
@@ -137,8 +135,8 @@ impl Groups {
         (finished, uncommitted)
     }
 
-    /// Whether a commit belongs to this topic, or else to one that has its name now: offsets go on at higher numbers
-    /// there. At the very end of a topic it is finished, and belongs to it all the same.
+    /// Returns whether a commit belongs to this topic rather than to its successor, whose offsets are higher. A commit
+    /// at the topic's final offset belongs to this topic.
     fn is_in(&self, topic: &Topic, commit: &GroupCommit) -> bool {
         let Some(after) = self.topics.succession(topic) else {
             return true;
@@ -165,7 +163,7 @@ fn never_committed(
     }
 }
 
-/// The topics that a group reads, each once.
+/// Returns the topics in which a group has assignments or commits.
 fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {
     let held = group.members.iter().flat_map(|member| &member.partitions);
     let held = held.map(|(topic, _)| topic.clone());

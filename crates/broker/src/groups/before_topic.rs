@@ -1,4 +1,4 @@
-//! Members that come before their topic: they join, and wait for it as members.
+//! Handles polls for a topic that does not exist yet: the consumer joins the group and waits for the topic.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::api::{GroupPoll, GroupPolled, Polled};
 use crate::error::GroupError;
 
 impl Groups {
-    /// Waits for a topic that a publish would create. The answer to the poll, if it does not come in time.
+    /// Waits for a topic that a publish would create. Returns `None` once it exists, or an empty response on timeout.
     pub(super) async fn wait_for_topic(
         &self,
         coordinator: &Arc<Coordinator>,
@@ -32,7 +32,7 @@ impl Groups {
             if self.topics.by_name(name).is_some() {
                 return Ok(None);
             }
-            // Confirms the membership, and joins again when others have come.
+            // Sends a heartbeat, and rejoins after a rebalance.
             let membership = coordinator
                 .member_by(&slot, poll, name.clone(), until)
                 .await?;

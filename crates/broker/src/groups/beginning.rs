@@ -1,5 +1,5 @@
-//! Where a group begins in a topic. That is decided once, for all partitions, when its first member reads: "latest" must not
-//! mean something later for another member, at the next poll, or for a partition that comes later.
+//! Commits a group's initial offsets in a topic. They are fixed for all partitions at the first poll, so that "latest"
+//! means the same for every member and every later poll.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::error::{FetchError, GroupError};
 use crate::topic::Topic;
 
 impl Groups {
-    /// Commits where the group begins in partitions without a commit. Gives its commits in those of the member.
+    /// Commits initial offsets in partitions without a commit. Returns the group's commits in the partitions `mine`.
     pub(super) async fn begin_group(
         &self,
         coordinator: &Coordinator,
@@ -30,9 +30,9 @@ impl Groups {
         known.retain(|id, _| id.topic == topic.id);
         let partitions: Vec<PartitionIndex> = match (known.is_empty(), topic.gains_partitions()) {
             (true, _) => topic.indexes().collect(),
-            // The others came later, with nodes that had published nothing before.
+            // Origin logs without a commit appeared after the group started, so they are read from the beginning.
             (false, true) => Vec::new(),
-            // Their leaders were silent when the group began.
+            // The leaders of these partitions were unreachable when the group started.
             (false, false) => {
                 let unknown = mine.iter().filter(|id| !known.contains_key(id));
                 unknown.map(|id| id.index).collect()
@@ -47,8 +47,7 @@ impl Groups {
         Ok(coordinator.commits(&slot.group, Some(mine.to_vec())))
     }
 
-    /// The places of a start as they are now, without those that are not known. A log of a gossiped topic that holds nothing
-    /// yet is read from its very beginning.
+    /// Resolves `start` to current offsets, omitting unresolved partitions. An empty origin log starts at offset 0.
     async fn beginnings(
         &self,
         topic: &Arc<Topic>,
@@ -61,7 +60,7 @@ impl Groups {
     }
 }
 
-/// Adds the logs of a gossiped topic that hold nothing yet: all that they will have is to come.
+/// Adds offset 0 for a gossip topic's empty origin logs, so that all their future records are read.
 pub(super) fn with_empty_logs(
     topic: &Topic,
     partitions: &[PartitionIndex],

@@ -1,8 +1,6 @@
-//! Brings over what earlier releases kept of groups: each node all of its own, in one log that was no
-//! partition of any topic.
+//! Migrates group state from earlier releases, in which each node kept its groups in one log outside any topic.
 //!
-//! That log stays as it was, so that a cluster that goes back to the earlier release finds its groups
-//! where they stood.
+//! That log is left unchanged, so that a cluster that is rolled back finds its groups as they were before the upgrade.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -14,7 +12,7 @@ use seglog::{Store, StoreError};
 
 use super::log::{batches, read_back};
 
-/// Where earlier releases kept groups. Its id is the same in every data directory.
+/// Returns the id of the legacy groups log, which is the same in every data directory.
 pub(crate) const fn old_log() -> PartitionId {
     PartitionId {
         topic: TopicId::from_bytes(*b"hark-__groups-v1"),
@@ -22,9 +20,8 @@ pub(crate) const fn old_log() -> PartitionId {
     }
 }
 
-/// Fills partitions of `__groups` that this node leads and has just made with what the old log has of
-/// their groups. One that was filled before and not noted, because of a crash, is filled again. `count` is
-/// the number of all partitions. Waits for the disk.
+/// Copies group state from the legacy log into newly created partitions of `__groups` that this node leads. Safe to
+/// repeat after a crash. `count` is the topic's partition count. Blocks on the disk.
 pub(crate) fn carry_over(
     store: &dyn Store,
     made: &[(PartitionId, LeaderEpoch)],
@@ -73,7 +70,7 @@ fn fill(
             id,
             batch,
             Box::new(move |result| {
-                // Nobody listens any more after the first failure.
+                // The receiver is dropped after the first failure.
                 let _ = done.send(result);
             }),
         );

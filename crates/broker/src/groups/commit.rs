@@ -1,4 +1,4 @@
-//! Commits: how far a group has read.
+//! Commits and fetches a group's offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,11 +19,10 @@ use crate::error::{FetchError, GroupError};
 use crate::read::check_cursor;
 use crate::topic::Topic;
 
-/// Positions to commit.
 pub(super) type Positions = Vec<(PartitionId, Offset)>;
 
 impl Coordinator {
-    /// Commits for a member, fenced by its generation, or for nobody.
+    /// Commits offsets, fenced by a member's generation. Without a fence, the group must be empty.
     pub(super) async fn commit(
         &self,
         group: &GroupName,
@@ -34,7 +33,7 @@ impl Coordinator {
             .await
     }
 
-    /// The same where the group has no commit yet, also in partitions of other members.
+    /// Commits initial offsets in partitions without a commit, including partitions of other members.
     pub(super) async fn begin_at(
         &self,
         slot: &Slot,
@@ -85,12 +84,12 @@ impl Coordinator {
                 results.into_iter().try_for_each(|(_, result)| result)
             }
             Some(Err(error)) => Err(error),
-            // The broker was closed, or answered what was not asked.
+            // The coordinator stopped, or returned an unexpected response type.
             Some(Ok(_)) | None => Err(Error::NotPersisted),
         }
     }
 
-    /// Commits for a consumer as the member that it was last known as.
+    /// Commits offsets for a consumer, fenced by its cached membership.
     pub(super) async fn commit_as(
         &self,
         slot: &Slot,
@@ -102,14 +101,14 @@ impl Coordinator {
         Self::outcome_for(slot, membership, committed)
     }
 
-    /// What a consumer is told of its commit.
+    /// Converts the result of a commit into the consumer's error type.
     fn outcome_for(
         slot: &Slot,
         membership: &Membership,
         committed: Result<(), Error>,
     ) -> Result<(), GroupError> {
         committed.map_err(|error| {
-            // It is a member no longer, or not as which it speaks.
+            // The cached membership is stale.
             if matches!(error, Error::UnknownMember | Error::FencedInstance) {
                 slot.forget(membership);
             }
@@ -120,7 +119,7 @@ impl Coordinator {
         })
     }
 
-    /// What the group has committed.
+    /// Returns the group's committed offsets, merged with the progress gossiped by other coordinators.
     pub(super) fn commits(
         &self,
         group: &GroupName,
@@ -144,13 +143,13 @@ impl Coordinator {
         known
     }
 
-    /// A consumer as a member. After a restart the coordinator still knows it by its name.
+    /// Returns a consumer's cached membership, or looks it up by consumer name, as after a restart.
     pub(super) fn known_membership(&self, slot: &Slot) -> Result<Arc<Membership>, GroupError> {
         let known = slot.membership().or_else(|| self.described(slot));
         known.ok_or_else(|| GroupError::NotMember(slot.consumer.as_str().to_owned()))
     }
 
-    /// Returns the same member in a later generation that it has not heard of yet.
+    /// Returns the member's current membership if the group has rebalanced since `before`.
     pub(super) fn since_rebalanced(
         &self,
         slot: &Slot,
@@ -160,7 +159,7 @@ impl Coordinator {
         (now.member == before.member && now.generation != before.generation).then_some(now)
     }
 
-    /// What the coordinator says of a consumer, if it is a member.
+    /// Looks up a consumer's membership in the state machine.
     fn described(&self, slot: &Slot) -> Option<Arc<Membership>> {
         let described = self.ask_now(Request::Describe(slot.group.clone()));
         let Some(Ok(Answer::Description(group))) = described else {
@@ -203,7 +202,7 @@ impl Groups {
         }
     }
 
-    /// Lets a group without members go on from these positions.
+    /// Sets the offsets of a group that has no members.
     pub(super) async fn set_positions(
         &self,
         coordinator: &Coordinator,
@@ -224,7 +223,7 @@ impl Groups {
         Ok(())
     }
 
-    /// The topic that a cursor belongs to.
+    /// Returns the topic of a cursor, and validates the cursor against it.
     pub(super) async fn topic_of(&self, cursor: &Cursor) -> Result<Arc<Topic>, FetchError> {
         self.topics.look_for(cursor.topic()).await?;
         let topic = self
@@ -235,7 +234,7 @@ impl Groups {
         Ok(topic)
     }
 
-    /// Commits for a member, and counts it.
+    /// Commits offsets for a member, and updates the gossiped progress and the commit counter.
     pub(super) async fn commit_positions(
         &self,
         coordinator: &Coordinator,
@@ -256,7 +255,7 @@ impl Groups {
 
 pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
     let id = |index| topic.partition_id(index);
-    // An end that is not known yet is nothing that anybody has read up to.
+    // An unresolved end is a placeholder, not an offset that can be committed.
     let positions = cursor.positions().iter().filter(|(_, at)| !is_to_come(*at));
     positions
         .map(|(index, offset)| (id(*index), *offset))

@@ -1,8 +1,8 @@
-//! Drives the pure machine for the groups of one partition of `__groups`.
+//! Drives the group state machine for one partition of `__groups`.
 //!
-//! Requests enter under one lock, and each answer returns through a channel. Records are appended to the log under the
-//! same lock, so the order of tickets is the order of the log. One task waits until they are committed, reports that in
-//! order, and runs the timers.
+//! Requests enter under one lock, and each response returns through a channel. Records are appended to the log under
+//! the same lock, so tickets are in log order. One task waits for the writes to commit, reports them in order, and runs
+//! the timers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,33 +21,33 @@ use super::slot::Slots;
 use crate::node::Node;
 use crate::topic::Topic;
 
-/// The groups of one partition of `__groups`, while this node leads it.
+/// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
-    /// The leader epoch in which this coordinator began.
+    /// The leader epoch in which this coordinator started.
     epoch: LeaderEpoch,
     pub(super) machine: Mutex<Machine>,
-    /// The consumers that doors spoke for.
+    /// Cached state of the consumers that have sent requests.
     pub(super) slots: Slots,
     /// The records that consumers have received and not committed.
     pub(super) ledgers: Ledgers,
-    /// Names that several programs use.
+    /// Consumer names that several clients use at once.
     pub(super) shared: Shared,
     pub(super) node: Arc<Node>,
     pub(super) log: Log,
-    /// What other coordinators know of the groups.
+    /// Offsets in gossip topics, shared with the coordinators on other nodes.
     pub(super) progress: Arc<Progress>,
-    /// Positions that may still be committed before earlier ones are on disk.
+    /// Limits the number of committed positions that are not yet on disk.
     permits: Arc<Semaphore>,
     pub(super) task: TaskInputs,
 }
 
-/// What wakes [`Coordinator::drive`].
+/// The events that wake [`Coordinator::drive`].
 #[derive(Debug)]
 pub(super) struct TaskInputs {
-    /// Notified when the machine's deadline has moved closer.
+    /// Notified when the state machine's deadline has moved earlier.
     pub(super) sooner: Notify,
-    /// Writes that were handed to the log. The task takes the receiver.
+    /// Writes submitted to the log. The driver task takes the receiver.
     pub(super) written: Mutex<Option<mpsc::UnboundedReceiver<Written>>>,
     pub(super) stopped: watch::Sender<bool>,
 }
@@ -57,31 +57,30 @@ pub(super) struct Machine {
     pub(super) coordinator: ::groups::Coordinator,
     answers: BTreeMap<Token, Asked>,
     last_token: u64,
-    /// Writes that were handed to the log and not yet reported.
+    /// Number of submitted writes whose outcome the state machine has not seen yet.
     pub(super) in_flight: usize,
-    /// While the log is to be rewritten: writes that wait for that.
+    /// Writes that are held back during a log rewrite; `None` at other times.
     pub(super) held: Option<VecDeque<(Ticket, Vec<StateRecord>)>>,
     writes: mpsc::UnboundedSender<Written>,
-    /// Nobody waits for the disk any more, so nothing may be asked.
+    /// True once the driver task is stopping. New requests then fail.
     is_stopped: bool,
 }
 
-/// A request without an answer yet.
+/// A request that awaits its response.
 #[derive(Debug)]
 struct Asked {
     answer: oneshot::Sender<Answered>,
-    /// Given back with the answer, even if nobody waits for that any more.
+    /// Released with the response, even if the caller was cancelled.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// A write that was handed to the log, and the batches whose outcome decides its own.
+/// A write submitted to the log. It succeeds if all its batches are committed.
 #[derive(Debug)]
 pub(crate) struct Written {
     pub(super) ticket: Ticket,
     pub(super) batches: Vec<Pending>,
 }
 
-/// What the coordinator answers.
 type Answered = Result<Answer, ::groups::Error>;
 
 impl Coordinator {
@@ -119,12 +118,12 @@ impl Coordinator {
         }
     }
 
-    /// Whether this node still leads the partition in the epoch in which this coordinator began.
+    /// Returns whether this node still leads the partition in the epoch in which this coordinator started.
     pub(crate) fn is_current(&self) -> bool {
         !*self.task.stopped.borrow() && self.log.is_led_in(self.epoch)
     }
 
-    /// Tells the coordinator how many partitions a topic has now; 0 once it is gone.
+    /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
     pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
         self.tell(Input::PartitionsChanged {
             topic: topic.id,
@@ -134,7 +133,7 @@ impl Coordinator {
         self.slots.notify_all();
     }
 
-    /// How many groups there are.
+    /// Returns the number of groups.
     pub(crate) fn count(&self) -> usize {
         match self.ask_now(Request::List) {
             Some(Ok(Answer::List(list))) => list.len(),
@@ -142,7 +141,7 @@ impl Coordinator {
         }
     }
 
-    /// Fails all waiting requests, and all later ones.
+    /// Fails all pending and future requests.
     pub(crate) fn stop(&self) {
         let mut machine = self.machine.lock();
         machine.is_stopped = true;
@@ -152,7 +151,7 @@ impl Coordinator {
         self.slots.notify_all();
     }
 
-    /// Forgets consumers that have not been heard of for long.
+    /// Drops the cached state of inactive consumers.
     pub(crate) fn forget_silent(&self) {
         self.slots.forget_silent(self.node.now());
         let catalog = self.node.catalog();
@@ -161,23 +160,23 @@ impl Coordinator {
         self.shared.forget();
     }
 
-    /// Asks and waits. `None` when the coordinator is stopped meanwhile.
+    /// Submits a request and waits for the response. Returns `None` if the coordinator stops first.
     pub(crate) async fn ask(&self, request: Request) -> Option<Answered> {
         self.request(request).await.ok()
     }
 
-    /// Asks something that is answered at once.
+    /// Submits a request that the state machine handles without waiting for the disk.
     pub(crate) fn ask_now(&self, request: Request) -> Option<Answered> {
         self.request(request).try_recv().ok()
     }
 
-    /// The same for a commit of this many positions, once there is room for them.
+    /// Submits a commit of this many positions once the in-flight limit allows it, and waits for the response.
     pub(crate) async fn ask_with_permits(
         &self,
         request: Request,
         positions: usize,
     ) -> Option<Answered> {
-        // More than there is would wait indefinitely.
+        // Requesting more permits than exist would wait forever.
         let positions = positions.min(COMMIT_POSITIONS_IN_FLIGHT_MAX);
         let permits = u32::try_from(positions).unwrap_or(u32::MAX);
         let permits = Arc::clone(&self.permits).acquire_many_owned(permits).await;
@@ -213,7 +212,7 @@ impl Coordinator {
         self.step(&mut self.machine.lock(), input);
     }
 
-    /// Lets the coordinator do one thing, and carries out what it wants done.
+    /// Feeds one input to the state machine, and executes its outputs.
     pub(super) fn step(&self, machine: &mut Machine, input: Input) {
         let before = machine.coordinator.deadline();
         machine.coordinator.handle(self.node.now(), input);
@@ -221,7 +220,7 @@ impl Coordinator {
             match output {
                 Output::Reply { token, result } => {
                     if let Some(asked) = machine.answers.remove(&token) {
-                        // The caller may have gone away.
+                        // The caller may have been cancelled.
                         let _ = asked.answer.send(result);
                     }
                 }
@@ -241,7 +240,7 @@ impl Coordinator {
         }
     }
 
-    /// Hands a write to the log. One that is refused at once is reported like one that fails later.
+    /// Submits a write to the log. Immediate failures are reported through the same queue as later ones.
     pub(super) fn write(&self, machine: &mut Machine, ticket: Ticket, records: Vec<StateRecord>) {
         let batches = self.log.append(
             &*self.node.store,
@@ -249,7 +248,7 @@ impl Coordinator {
             records.into_iter(),
         );
         machine.in_flight += 1;
-        // Nobody listens any more once the broker is closed.
+        // The receiver is gone once the coordinator has stopped.
         let _ = machine.writes.send(Written { ticket, batches });
     }
 }

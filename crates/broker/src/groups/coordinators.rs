@@ -1,4 +1,4 @@
-//! The coordinators of this node: one for each partition of `__groups` that it leads.
+//! Starts and stops this node's coordinators: one for each partition of `__groups` that it leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,60 +23,60 @@ use crate::topic::Topic;
 use crate::topics::applied::Inventory;
 use crate::topics::internal::GROUPS_ID;
 
-/// How often to check whether a partition that this node leads can be served.
+/// Interval between checks for a newly led partition to become ready.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// How often it is tried again to read a log that could not be read.
+/// Delay before a failed log replay is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a coordinator may take to start before its clients are told.
+/// Maximum time that a request waits for a coordinator to start.
 const START_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Why a coordinator is not there, although this node leads its partition.
+/// The error text for a partition that this node leads, but whose coordinator has not started.
 const NOT_READ_YET: &str = "this node has not read yet what it knows of its groups: copies on other nodes \
     may be needed for that";
 
-/// The coordinators that run, by their partitions.
+/// The running coordinators, by partition.
 #[derive(Debug, Default)]
 pub(crate) struct Coordinators {
     running: RwLock<BTreeMap<PartitionIndex, Arc<Coordinator>>>,
-    /// Changes when one has started.
+    /// Advances whenever a coordinator starts.
     started: Revision,
 }
 
-/// Whether all coordinators run that should.
+/// The result of an attempt to start all missing coordinators.
 enum Appointed {
     All,
-    /// Some wait until everything in their partition is committed.
+    /// Some partitions are not fully committed yet.
     Soon,
-    /// The log of some cannot be read.
+    /// Some logs could not be read.
     Later,
 }
 
 impl Coordinators {
-    /// All that run, in the order of their partitions.
+    /// Returns the running coordinators in partition order.
     pub(crate) fn all(&self) -> Vec<Arc<Coordinator>> {
         let running = self.running.read();
         let current = running.values().filter(|groups| groups.is_current());
         current.cloned().collect()
     }
 
-    /// How many groups there are.
+    /// Returns the number of groups that this node coordinates.
     pub(crate) fn groups(&self) -> usize {
         self.all().iter().map(|groups| groups.count()).sum()
     }
 
-    /// Tells them how many partitions a topic has now; 0 once it is gone.
+    /// Reports a topic's new partition count to all coordinators; 0 means that the topic was deleted.
     pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
         for groups in self.all() {
             groups.partitions_changed(topic, count);
         }
     }
 
-    /// Forgets consumers that have not been heard of for long.
+    /// Drops the cached state of inactive consumers.
     pub(crate) fn forget_silent(&self) {
         self.all().iter().for_each(|groups| groups.forget_silent());
     }
 
-    /// Fails all waiting requests.
+    /// Stops all coordinators, and fails their pending requests.
     pub(crate) fn stop(&self) {
         let running = std::mem::take(&mut *self.running.write());
         running.values().for_each(|groups| groups.stop());
@@ -93,7 +93,7 @@ impl Coordinators {
         groups.filter(|groups| groups.is_current()).cloned()
     }
 
-    /// Ends those that another node has taken over, or this one in a later epoch.
+    /// Stops the coordinators whose leader epoch has ended.
     fn end_deposed(&self) {
         let mut running = self.running.write();
         running.retain(|_, groups| {
@@ -107,7 +107,7 @@ impl Coordinators {
 }
 
 impl Groups {
-    /// Starts and ends coordinators as the leadership of their partitions moves, until it is stopped.
+    /// Starts and stops coordinators as the leadership of their partitions moves, until shutdown.
     pub(crate) async fn run_coordinators(self: Arc<Self>, mut stopped: News) {
         let mut news = self.topics.applied.news();
         let mut drivers = JoinSet::new();
@@ -130,7 +130,7 @@ impl Groups {
         while drivers.join_next().await.is_some() {}
     }
 
-    /// The coordinator of a group whose partition this node leads. One that is about to start is waited for.
+    /// Returns the coordinator of a partition that this node leads, waiting for it to start if necessary.
     pub(crate) async fn local_coordinator(
         &self,
         index: PartitionIndex,
@@ -157,19 +157,19 @@ impl Groups {
             tokio::select! {
                 biased;
                 () = started.changed() => {}
-                // This node may have handed the group over to another one.
+                // Leadership may have moved to another node.
                 Ok(()) = changes.changed() => {}
                 () = sleep_until(until) => return unavailable(NOT_READ_YET),
             }
         }
     }
 
-    /// All coordinators of this node; those that are about to start are waited for.
+    /// Returns all coordinators of this node, waiting for those that are starting.
     pub(crate) async fn local_coordinators(&self) -> Vec<Arc<Coordinator>> {
         let topic = self.topics.any_by_id(GROUPS_ID);
         let partitions = topic.iter().flat_map(|topic| topic.partitions.iter());
         let mine = partitions.filter(|partition| self.leads_groups(partition.index));
-        // All at once: without a majority none may start.
+        // Wait concurrently: without a majority, every wait may time out.
         let found = join_all(mine.map(|partition| self.local_coordinator(partition.index))).await;
         let mut all = Vec::new();
         for found in found {
@@ -182,7 +182,7 @@ impl Groups {
         all
     }
 
-    /// This node, if some of its coordinators have not started.
+    /// Reports this node as unresponsive if some of its coordinators have not started.
     pub(crate) fn late_coordinators(&self) -> Option<SilentCoordinator> {
         let topic = self.topics.any_by_id(GROUPS_ID)?;
         let is_late = |index| self.leads_groups(index) && self.coordinators.at(index).is_none();
@@ -227,11 +227,11 @@ impl Groups {
         appointed
     }
 
-    /// Restores the groups of a partition that this node has begun to lead.
+    /// Restores the groups of a partition whose leader this node has become.
     async fn start_coordinator(&self, replica: Arc<Replica>) -> Result<Arc<Coordinator>, String> {
         let (id, epoch) = (replica.id, replica.leader_epoch());
         let (records, bytes) = self.read_back_groups(id).await?;
-        // So that no topic is made or deleted between the look at them and the start.
+        // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
         let inventory = self.topics.applied.inventory.lock().await;
         let groups = self.restored(records, &inventory, epoch, Log::new(replica, bytes));
         self.coordinators.begin(id.index, &groups);
@@ -240,7 +240,7 @@ impl Groups {
         Ok(groups)
     }
 
-    /// A coordinator that begins with these records.
+    /// Creates a coordinator from replayed state records.
     pub(super) fn restored(
         &self,
         records: Restoring,
@@ -256,7 +256,7 @@ impl Groups {
             ..Options::default()
         };
         let catalog = self.node.catalog();
-        // The catalog of a node that was away may be behind: only what it says was deleted is lost.
+        // The local catalog may be stale, so drop commits only for topics that it lists as deleted.
         let coordinator = records.start_keeping(
             self.node.now(),
             options,
@@ -291,7 +291,7 @@ impl Groups {
         }
     }
 
-    /// Topics that groups may read: those of the catalog, and those in the store that it does not know yet.
+    /// Returns the topics that groups may read: those in the catalog, and stored ones that it does not list yet.
     fn known_topics(&self, inventory: &Inventory) -> Vec<(TopicId, TopicName, u32)> {
         let catalog = self.node.catalog();
         let agreed = catalog.topics().filter(|topic| topic.name.is_of_users());

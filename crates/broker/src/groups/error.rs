@@ -1,4 +1,4 @@
-//! What the coordinator's refusals mean to a caller of the broker.
+//! Converts the state machine's errors into [`GroupError`]s.
 
 use ::groups::Error;
 use model::limits::{
@@ -8,7 +8,7 @@ use model::limits::{
 
 use crate::error::GroupError;
 
-/// `group` and `consumer` are who was spoken of.
+/// Converts an error of a request about `group` and `consumer`.
 pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError {
     match error {
         Error::InvalidName(_) => GroupError::InvalidName,
@@ -31,7 +31,7 @@ pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError 
     }
 }
 
-/// Which limit it is, and what to do.
+/// Returns a message that names the exceeded limit and the remedy.
 fn reached(error: &Error) -> String {
     match error {
         Error::GroupFull => format!(
@@ -55,7 +55,7 @@ fn reached(error: &Error) -> String {
     }
 }
 
-/// The coordinator was stopped before there was an answer.
+/// Returns the error for a request whose coordinator stopped before responding.
 pub(super) fn stopping() -> GroupError {
     let why = "it is stopping, or another node coordinates the group by now";
     GroupError::CoordinatorUnavailable(why.to_owned())

@@ -1,5 +1,5 @@
-//! Groups that read a topic which has changed its mode: all members read what came before the change to its end, and commit that,
-//! before any of them goes on.
+//! Moves groups from a predecessor topic to its successor after a mode change. All members must read and commit the
+//! predecessor to its end before any member continues in the successor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Groups {
         })
     }
 
-    /// Returns the successor of a topic if an answer is empty and at the end of all `assigned` partitions.
+    /// Returns the successor of a topic if a response is empty and at the end of all `assigned` partitions.
     pub(super) fn successor_after(
         &self,
         topic: &Topic,
@@ -59,7 +59,7 @@ impl Groups {
         (next.name == topic.name).then_some(next.id)
     }
 
-    /// The topic that a group reads under this name, and where it begins in partitions without a commit.
+    /// Returns the oldest topic of this name that the group has not finished, and the start for uncommitted partitions.
     async fn topic_of_group(
         &self,
         coordinator: &Coordinator,
@@ -105,7 +105,7 @@ impl Groups {
         Ok((current, start))
     }
 
-    /// Whether a group has committed everything that there will ever be.
+    /// Returns whether `commits` have reached the final offset of every partition of a predecessor.
     fn is_finished(&self, topic: &Topic, commits: &BTreeMap<PartitionId, Offset>) -> bool {
         let partitions = self
             .topics

@@ -1,4 +1,4 @@
-//! When the log of groups is to be rewritten.
+//! Decides when a groups log has grown enough to be rewritten.
 
 use std::time::Duration;
 
@@ -6,20 +6,20 @@ use model::Instant;
 use model::limits::GROUPS_LOG_BYTES_MAX;
 use parking_lot::Mutex;
 
-/// After a rewrite that failed the next is tried no sooner.
+/// Delay before a failed rewrite is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// How large the log is, and how much of it lives.
+/// The total and the live size of a groups log.
 #[derive(Debug)]
 pub(super) struct Growth(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Bytes of the log; while it is rewritten, those of the new part.
+    /// The size of the log; during a rewrite, only that of the new part.
     bytes: u64,
-    /// While it is rewritten: bytes of the old part.
+    /// The size of the old part during a rewrite.
     old_bytes: u64,
-    /// What the log held when it was last rewritten: all of it lived.
+    /// The size right after the last rewrite, when all records were live.
     live_bytes: u64,
     /// The earliest time for the next rewrite.
     not_before: Instant,
@@ -37,27 +37,26 @@ impl Growth {
         self.0.lock().bytes += bytes;
     }
 
-    /// Whether the log has grown enough to be rewritten, and may be at this time.
     pub(super) fn wants_rewrite(&self, now: Instant) -> bool {
         let state = self.0.lock();
         let enough = GROUPS_LOG_BYTES_MAX.max(state.live_bytes.saturating_mul(4));
         state.bytes > enough && now >= state.not_before
     }
 
-    /// What is added from now on is what the log is to begin with.
+    /// Starts counting appended bytes towards the new part of the log.
     pub(super) fn begin_rewrite(&self) {
         let mut state = self.0.lock();
         state.old_bytes += std::mem::take(&mut state.bytes);
     }
 
-    /// The old part is gone, and what was added since is everything that lives.
+    /// Records that the old part was deleted, so that only live records remain.
     pub(super) fn end_rewrite(&self) {
         let mut state = self.0.lock();
         state.live_bytes = state.bytes;
         state.old_bytes = 0;
     }
 
-    /// The old part is still needed, or at least still there.
+    /// Counts the old part again, and delays the next rewrite.
     pub(super) fn fail_rewrite(&self, now: Instant) {
         let mut state = self.0.lock();
         state.bytes += std::mem::take(&mut state.old_bytes);

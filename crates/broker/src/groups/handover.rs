@@ -24,8 +24,8 @@ pub(super) struct Ledgers(Mutex<BTreeMap<GroupName, Arc<Ledger>>>);
 pub(super) struct Ledger {
     /// Locked before the coordinator's machine, never after it.
     deliveries: Mutex<Deliveries>,
-    /// A commit is invisible until it is stored. Owners share this lock, because their partitions differ. Late commits
-    /// and resets take it exclusively, so that none moves another back.
+    /// Orders commits, which are invisible until stored. Partition owners share the lock, because their partitions
+    /// differ. Late commits and resets take it exclusively, so that no commit undoes another.
     pub(super) commits: RwLock<()>,
 }
 
@@ -37,12 +37,12 @@ struct View<'a> {
 }
 
 impl Ledgers {
-    /// Returns a group's ledger. For a group without one it is an empty ledger that is not kept.
+    /// Returns a group's ledger, or a temporary empty one if the group has none.
     pub(super) fn of(&self, group: &GroupName) -> Arc<Ledger> {
         self.0.lock().get(group).cloned().unwrap_or_default()
     }
 
-    /// Forgets silent consumers, deleted topics, and groups without consumers.
+    /// Forgets inactive consumers, deleted topics, and groups without consumers.
     pub(super) fn prune(&self, now: Instant, is_deleted: impl Fn(TopicId) -> bool) {
         self.0.lock().retain(|_, ledger| {
             ledger.deliveries.lock().prune(now, &is_deleted) || Arc::strong_count(ledger) > 1
@@ -51,7 +51,7 @@ impl Ledgers {
 }
 
 impl Ledger {
-    /// Forgets all deliveries. Cursors from before no longer commit late.
+    /// Forgets all deliveries, so that earlier cursors can no longer be committed late.
     pub(super) fn clear(&self) {
         *self.deliveries.lock() = Deliveries::default();
     }
@@ -85,8 +85,8 @@ impl Coordinator {
         self.with_deliveries(slot, |deliveries, now| deliveries.claim(now, claim, &view))
     }
 
-    /// Records an answer, whose records the member holds if it `will_commit` them. Returns false if the answer must
-    /// not be sent.
+    /// Records a poll response. If `will_commit`, its records count as held by the member until it commits them.
+    /// Returns false if the response must not be sent.
     ///
     /// A member that reads ahead keeps reassigned partitions in its cursor until it has finished them, so that a commit
     /// of any later cursor completes their handover.

@@ -1,4 +1,4 @@
-//! What keeps a group from being changed for longer than somebody waits.
+//! Detects that a group cannot be changed until failed nodes return, so that requests can fail fast.
 
 use model::{NodeId, PartitionIndex};
 
@@ -9,8 +9,7 @@ use crate::remote::GroupAsk;
 use crate::topics::internal::GROUPS_ID;
 
 impl Groups {
-    /// Refuses a change of a group that cannot be made durable before nodes come back. Readers of the group
-    /// wait instead: for them that may be soon enough.
+    /// Rejects a reset or deletion that cannot be persisted while nodes are down. Polls and commits wait instead.
     pub(crate) fn check_hindrance(&self, ask: &GroupAsk) -> Result<(), GroupError> {
         match ask {
             GroupAsk::Reset { group, .. } | GroupAsk::Delete { group } => {
@@ -27,7 +26,7 @@ impl Groups {
         self.hindrance_of(partition_of(topic, group))
     }
 
-    /// The same for all groups of a partition of `__groups`.
+    /// Returns the reason why a partition of `__groups` cannot accept writes until nodes return, if there is one.
     pub(super) fn hindrance_of(&self, index: PartitionIndex) -> Option<String> {
         let catalog = self.node.catalog();
         let state = catalog.topic_by_id(GROUPS_ID)?.partition(index)?;

@@ -1,4 +1,4 @@
-//! Lists of groups: each node tells of those that it coordinates.
+//! Lists all groups by querying every coordinator node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::remote::{Remote, nobody, unfitting};
 use crate::topics::internal::GROUPS_ID;
 
 impl Groups {
-    /// The groups of all nodes that answer, by name.
+    /// Returns the groups of all responding nodes, sorted by name.
     pub(crate) async fn all_groups(&self) -> GroupList {
         let (elsewhere, mut silent) = self.remote.groups_elsewhere().await;
         let (mine, _) = self.local_groups(None, usize::MAX).await;
@@ -27,7 +27,7 @@ impl Groups {
 }
 
 impl Remote {
-    /// The groups that other nodes coordinate, and the coordinators that do not answer.
+    /// Returns the groups that other nodes coordinate, and the coordinators that did not respond.
     async fn groups_elsewhere(&self) -> (Vec<GroupDescription>, Vec<SilentCoordinator>) {
         let catalog = self.cluster.catalog();
         let states = catalog.topic_by_id(GROUPS_ID);
@@ -47,7 +47,7 @@ impl Remote {
         (groups.into_iter().flatten().collect(), silent.collect())
     }
 
-    /// The groups that a node coordinates, as far as it answers.
+    /// Fetches a node's groups page by page. On failure, returns the pages received so far and the reason.
     async fn groups_of(
         &self,
         node: NodeId,

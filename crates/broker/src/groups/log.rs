@@ -1,7 +1,7 @@
-//! What a coordinator stores: the records of its partition of the internal topic `__groups`.
+//! A coordinator's log: its partition of the internal topic `__groups`.
 //!
-//! The log is rewritten when it has grown: everything that is known goes to its end, and then
-//! all before that is deleted. A crash in between leaves a log that says the same things twice.
+//! When the log has grown too large it is rewritten: the whole live state is appended, and all earlier records are
+//! deleted. A crash between the two steps leaves only harmless duplicates.
 
 use std::sync::Arc;
 
@@ -16,22 +16,21 @@ use super::growth::Growth;
 use crate::api::Acks;
 use crate::replica::{Appended, Replica};
 
-/// The name that people see in messages.
 pub(crate) const GROUPS_TOPIC: &str = "__groups";
 
-/// How much is read at once when a log is read back.
+/// Read size during a replay.
 const READ_BYTES: usize = 1 << 20;
 
-/// What was read of a log.
+/// The summary of a log replay.
 #[derive(Debug)]
 pub(super) struct ReadBack {
-    /// How many bytes the records take.
+    /// The total size of the batches read.
     pub(super) bytes: u64,
-    /// Where some were damaged, and passed over.
+    /// The start offsets of damaged ranges, which were skipped.
     pub(super) damaged: Vec<Offset>,
 }
 
-/// Reads the records of a log back, in their order.
+/// Replays a log's records in order.
 pub(super) fn read_back(
     store: &dyn Store,
     id: PartitionId,
@@ -79,15 +78,15 @@ fn read_batch(
     Ok(())
 }
 
-/// The log, for appending.
+/// The write handle of a coordinator's log.
 #[derive(Debug)]
 pub(super) struct Log {
-    /// None if nothing is kept.
+    /// `None` for the fallback coordinator, which persists nothing.
     replica: Option<Arc<Replica>>,
     pub(super) growth: Growth,
 }
 
-/// A batch on its way to the disk, or what was wrong with it.
+/// An append that is in flight, or was rejected.
 #[derive(Debug)]
 pub(crate) enum Pending {
     Accepted(oneshot::Receiver<Appended>),
@@ -95,7 +94,7 @@ pub(crate) enum Pending {
 }
 
 impl Pending {
-    /// Waits until the batch is on disk, or will never be.
+    /// Waits until the batch is committed or has failed.
     pub(crate) async fn committed(self) -> Result<(), String> {
         match self {
             Self::Accepted(outcome) => match outcome.await {
@@ -116,7 +115,7 @@ impl Log {
         }
     }
 
-    /// A log that forgets everything at once.
+    /// Creates a log that discards all records.
     pub(super) fn of_nothing() -> Self {
         Self {
             replica: None,
@@ -128,13 +127,13 @@ impl Log {
         self.replica.as_ref().map(|replica| replica.id)
     }
 
-    /// Whether this node leads the partition in this epoch, and may serve it.
+    /// Returns whether this node leads the partition in this epoch and is ready to serve it.
     pub(super) fn is_led_in(&self, epoch: LeaderEpoch) -> bool {
         let replica = self.replica.as_ref();
         replica.is_none_or(|it| it.serves() && it.leader_epoch() == epoch)
     }
 
-    /// One past the last durable record.
+    /// Returns the offset after the last committed record.
     pub(crate) fn end(&self) -> Offset {
         let end = self.replica.as_ref().map(|replica| replica.end());
         end.unwrap_or_default()
@@ -163,7 +162,7 @@ impl Log {
         let mut pending = Vec::with_capacity(batches.len());
         for batch in batches {
             self.growth.add(batch.bytes().len() as u64);
-            // Small and few: they do not count against the budget of publishers.
+            // These batches are small and few, so they bypass the memory budget for publishes.
             match replica.append(store, batch, Acks::All, ()) {
                 Ok(outcome) => pending.push(Pending::Accepted(outcome)),
                 Err(error) => {

@@ -1,8 +1,7 @@
-//! Members: how a consumer joins a group, stays and leaves.
+//! Group membership: joins, heartbeats and leaves.
 //!
-//! A consumer's name is its instance id, so the coordinator knows it even after a restart of the
-//! node. A join runs in a task of its own: a caller that goes away does not leave the consumer half
-//! joined, and the next call finds it a member.
+//! A consumer's name is its instance id (Kafka's static membership), so the coordinator recognizes it after a node
+//! restart. A join runs in its own task, so a cancelled request cannot leave the consumer half joined.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,21 +21,21 @@ use crate::api::{Assignment, GroupSubscribe};
 use crate::error::GroupError;
 
 impl Coordinator {
-    /// A consumer that need not be known, whose name and whose group's name must be possible.
+    /// Validates the names, and returns the consumer's slot, or a temporary one if the consumer is unknown.
     pub(super) fn known_slot(&self, group: &str, consumer: &str) -> Result<Arc<Slot>, GroupError> {
         let group = name::<GroupName>(group)?;
         let consumer = name::<InstanceId>(consumer)?;
         Ok(self.slots.known(&group, &consumer, self.node.now()))
     }
 
-    /// The same for a consumer that is going to join.
+    /// Validates the names, and returns the slot of a joining consumer, creating it if necessary.
     pub(super) fn slot(&self, group: &str, consumer: &str) -> Result<Arc<Slot>, GroupError> {
         let group = new_name::<GroupName>(group)?;
         let consumer = new_name::<InstanceId>(consumer)?;
         Ok(self.slots.slot(&group, &consumer, self.node.now()))
     }
 
-    /// Says that the member lives. `Ok(None)` when it must join (again).
+    /// Sends a heartbeat. Returns the current membership, or `None` if the consumer must rejoin.
     pub(super) async fn heartbeat(
         &self,
         slot: &Slot,
@@ -58,8 +57,8 @@ impl Coordinator {
         }
     }
 
-    /// Makes the consumer a member that reads at least `topics`, or confirms that it is one. To be
-    /// called while holding [`Slot::joining`].
+    /// Joins the group for at least `topics`, unless the consumer is already such a member. The caller must hold
+    /// [`Slot::joining`].
     async fn join(
         &self,
         slot: &Slot,
@@ -105,7 +104,7 @@ impl Coordinator {
             },
             member_id_required: false,
         }));
-        // The others have to join again, and should not find out only at their next heartbeat.
+        // Wake the other members' polls, so that they rejoin now and not at their next heartbeat.
         slot.changed.notify_waiters();
         match answer.await.map_err(|_| stopping())? {
             Ok(Answer::Joined(joined)) => Ok(slot.remember(Membership {
@@ -131,7 +130,7 @@ impl Coordinator {
                 instance: Some(slot.consumer.clone()),
             }],
         });
-        // First, so that a call that comes now is one of a new member.
+        // Retire the slot first, so that a concurrent request joins as a new member.
         slot.leave();
         self.with_deliveries(slot, |it, _| it.leave(&slot.consumer));
         self.slots.remove(slot);
@@ -154,8 +153,8 @@ impl Coordinator {
         self.leave(&slot).await
     }
 
-    /// Joins to the end even if the caller goes away. Of several calls for one consumer the first
-    /// joins; the others wait for it here, where they can still go away, and find it a member.
+    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer queue up
+    /// here, where they can still be cancelled, and then find the join done.
     pub(super) async fn join_group(
         self: &Arc<Self>,
         slot: &Arc<Slot>,
@@ -197,7 +196,7 @@ impl Groups {
         Ok(self.assignment(&membership))
     }
 
-    /// What a member has been given, by name; topics deleted a moment ago are left out.
+    /// Returns a member's assignment by topic name, omitting deleted topics and predecessors.
     pub(super) fn assignment(&self, membership: &Membership) -> Assignment {
         Assignment {
             generation: membership.generation,
@@ -205,7 +204,7 @@ impl Groups {
         }
     }
 
-    /// Partitions sorted by their topics' names.
+    /// Groups partitions by topic name, sorted.
     pub(super) fn by_topic(
         &self,
         partitions: &[PartitionId],
@@ -224,12 +223,11 @@ impl Groups {
     }
 }
 
-/// Whether a group can have this name.
 pub(crate) fn check_name(group: &str) -> Result<(), GroupError> {
     name::<GroupName>(group).map(drop)
 }
 
-/// The name of a group or a consumer. Control characters would reach terminals and logs.
+/// Parses a group or consumer name. Rejects control characters, which would reach terminals and logs.
 pub(super) fn name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
     if text.chars().any(char::is_control) {
         return Err(GroupError::InvalidName);
@@ -254,7 +252,7 @@ pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError>
     }
 }
 
-/// A heartbeat's answer may bring news of the assignment.
+/// Updates the cached membership from a heartbeat response.
 fn updated(slot: &Slot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
     let partitions = alive.partitions.unwrap_or_default();
     if alive.generation == membership.generation && partitions == membership.partitions {

@@ -1,7 +1,7 @@
-//! Commits of consumers: in the partitions that they own, and late ones in partitions that they owned before.
+//! Commits by consumers: regular commits in partitions that they own, and late commits in those they used to own.
 //!
-//! A cursor says that its consumer has processed everything from an earlier commit up to it. That stays true after a
-//! rebalance or a timeout, so a late commit is safe if it moves forward and the group was not reset meanwhile.
+//! A cursor says that its consumer has processed all records from an earlier commit up to the cursor. That stays true
+//! after a rebalance or a timeout, so a late commit is safe if it moves forward and the group has not been reset.
 
 use ::groups::Request;
 use model::{Offset, PartitionId};
@@ -14,7 +14,7 @@ use super::slot::{Membership, Slot};
 use crate::error::GroupError;
 
 impl Groups {
-    /// Commits the cursor of a poll. It never moves a commit back.
+    /// Commits the `done` cursor of a poll. Never moves a committed offset back.
     pub(super) async fn commit_done(
         &self,
         coordinator: &Coordinator,
@@ -35,7 +35,8 @@ impl Groups {
         self.finish_commit(coordinator, slot, &positions, result)
     }
 
-    /// Commits on request, in owned partitions also backwards. Refuses a late commit that another member has overtaken.
+    /// Handles a commit request, which may rewind owned partitions. Rejects a late commit that another member has
+    /// overtaken.
     pub(super) async fn commit_explicitly(
         &self,
         coordinator: &Coordinator,
@@ -61,7 +62,7 @@ impl Groups {
         self.finish_commit(coordinator, slot, &positions, result)
     }
 
-    /// Commits the positions in the member's own partitions. Returns whether those were all.
+    /// Commits the positions in the member's own partitions. Returns whether that covered all positions.
     async fn commit_owned(
         &self,
         coordinator: &Coordinator,
@@ -88,7 +89,7 @@ impl Groups {
         match commit(&membership, may_rewind).await {
             Err(GroupError::Rebalanced) => match coordinator.since_rebalanced(slot, &membership) {
                 Some(current) => {
-                    // The request is a heartbeat even if nothing is left to commit.
+                    // The request counts as a heartbeat even if nothing is left to commit.
                     let (group, fence) = (slot.group.clone(), slot.fence(&current));
                     coordinator.ask_now(Request::Heartbeat { group, fence });
                     // Another member may have read further in between.

@@ -1,7 +1,7 @@
-//! Reads as a member of a group.
+//! Polls a topic as a member of a group.
 //!
-//! Each poll is a heartbeat, and so is each few seconds of a poll that waits. A rebalance or a handover ends
-//! the wait: the member joins again and answers at once with what it holds now.
+//! Each poll is a heartbeat, and a waiting poll sends another every few seconds. A rebalance or a partition handover
+//! ends the wait: the member rejoins, and the poll returns at once with the new assignment.
 
 mod positions;
 mod wait;
@@ -31,14 +31,14 @@ use crate::node::budget::AnswerMemory;
 use crate::read::{Decoder, Purpose, Read, Scan};
 use crate::topic::Topic;
 
-/// The longest wait of a member in a predecessor topic.
+/// Maximum wait of a poll in a predecessor topic.
 const FORMER_WAIT_MAX: Duration = Duration::from_millis(500);
-/// The approximate overhead of a record in an answer.
+/// The approximate overhead of a record in a response.
 const RECORD_BYTES_BESIDE: usize = 64;
-/// The least time that a poll gives a join.
+/// Minimum time that a poll waits for a join.
 const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
 
-/// One attempt to answer a poll, with one assignment.
+/// One attempt to serve a poll under a fixed assignment.
 struct Attempt<'a> {
     coordinator: &'a Coordinator,
     slot: &'a Slot,
@@ -48,13 +48,13 @@ struct Attempt<'a> {
     options: &'a MemberOptions,
     claim: Claim<'a>,
     grant: Grant,
-    /// Until when to wait for records; `None` to answer with what there is.
+    /// The end of the wait for records; `None` to respond without waiting.
     deadline: Option<Instant>,
 }
 
 impl Coordinator {
-    /// Joins if need be; `None` when the deadline passes before the group is complete. The join goes
-    /// on then, and the next poll finds it done.
+    /// Joins the group if necessary. Returns `None` if the rebalance outlasts the deadline; the join then continues in
+    /// the background for the next poll.
     pub(super) async fn member_by(
         self: &Arc<Self>,
         slot: &Arc<Slot>,
@@ -64,7 +64,7 @@ impl Coordinator {
     ) -> Result<Option<Arc<Membership>>, GroupError> {
         let topics = BTreeSet::from([topic]);
         let join = self.join_group(slot, topics, poll.session_timeout, false);
-        // Even a poll that does not wait gives the disk the time to store a new member.
+        // Even a poll without a wait must allow time to persist a new member.
         let until = deadline.max(Instant::now() + JOIN_WAIT_MIN);
         timeout_at(until, Box::pin(join)).await.ok().transpose()
     }
@@ -85,7 +85,7 @@ impl Groups {
         if let Some(nothing) = Box::pin(begun).await? {
             return Ok(nothing);
         }
-        // Only now: a consumer that cannot join is not remembered.
+        // Create the slot only now, so that an invalid poll leaves no state behind.
         let slot = coordinator.slot(&poll.group, &poll.consumer)?;
         if slot.was_before(&poll.topic) {
             poll.start = Start::Earliest;
@@ -112,8 +112,8 @@ impl Groups {
         }
     }
 
-    /// Joins the group, and reads the member's partitions of one topic. A member that never commits continues in the
-    /// topic's successor on its own, because the group's commits will not get there.
+    /// Joins the group, and reads the member's partitions of one topic. A member that never commits moves to the
+    /// topic's successor on its own, because the group's commits will never reach the end.
     #[expect(clippy::too_many_arguments, reason = "the state of one poll")]
     async fn poll_topic(
         &self,
@@ -128,7 +128,7 @@ impl Groups {
         let after = options.after.as_ref().filter(|it| it.topic() == topic.id);
         coordinator.with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
         if topic.is_former() {
-            // Once the others have read their part, all go on in the next one.
+            // Wait only briefly: the group moves to the successor as soon as the other members finish.
             deadline = deadline.min(Instant::now() + FORMER_WAIT_MAX);
         }
         let name = topic.agreed().name.clone();
@@ -176,8 +176,8 @@ impl Groups {
         }
     }
 
-    /// Sets the session timeout, waits for the topic, and commits what the member has finished. Returns the answer if
-    /// the topic does not come in time.
+    /// Sets the session timeout, waits for the topic to exist, and commits the `done` cursor. Returns an empty response
+    /// if the topic is not created in time.
     async fn begin_poll(
         &self,
         coordinator: &Arc<Coordinator>,
@@ -206,7 +206,7 @@ impl Groups {
         Ok(None)
     }
 
-    /// Reads the granted partitions. Returns `None` if the assignment or the grant has changed meanwhile.
+    /// Reads the granted partitions. Returns `None` if the assignment or the grant changed during the read.
     async fn read_as_member(
         &self,
         attempt: &Attempt<'_>,
@@ -220,7 +220,7 @@ impl Groups {
             grant,
             ..
         } = attempt;
-        // After the claim, so that they include the last commit of the previous owner.
+        // Fetch the offsets after the claim, so that they include the previous owner's last commit.
         let positions = Box::pin(self.member_positions(attempt)).await?;
         let (positions, paused) = match grant.max_records {
             0 => (Vec::new(), positions),
@@ -251,7 +251,7 @@ impl Groups {
         }
         memory.shrink_to(bytes + RECORD_BYTES_BESIDE * records);
         if poll.auto_commit {
-            // If this fails the records are not handed out: the new owner of the partitions gets them.
+            // If the commit fails, the records are not returned; the partitions' new owner reads them instead.
             let positions = positions_of(topic, &polled.cursor);
             Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
                 .await?;
@@ -264,13 +264,13 @@ impl Groups {
 }
 
 impl Attempt<'_> {
-    /// Returns whether the member waits for a commit: of a previous owner, or its own.
+    /// Returns whether records are withheld until a previous owner, or the member itself, commits.
     fn is_withheld(&self) -> bool {
         self.grant.partitions.len() < self.claim.assigned.len() || self.grant.max_records == 0
     }
 }
 
-/// The answer to a consumer whose group is still rebalancing. A member that reads ahead keeps its place.
+/// Returns the empty response for a group that is still rebalancing. A member that reads ahead keeps its cursor.
 fn nothing_yet(topic: &Topic, options: &MemberOptions) -> GroupPolled {
     let cursor = options.after.clone();
     GroupPolled {

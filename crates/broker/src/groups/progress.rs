@@ -1,9 +1,8 @@
-//! How far groups have read gossiped topics, as every node knows it.
+//! Replicates groups' committed offsets in gossip topics to every node.
 //!
-//! The coordinator of a group writes what is committed to its own log of the internal topic `__progress`, a gossiped
-//! topic that every node keeps. So a node that the network has cut off from the coordinator can go on with the group
-//! where it was, and both sides know of each other's commits once they are in touch again. The further commit counts:
-//! everything before it has been handled, on one side or the other.
+//! A coordinator writes such commits to its origin log of `__progress`, an internal gossip topic that every node
+//! stores. So a node that is partitioned from the coordinator can resume the group at its last known offsets. When the
+//! partition heals, the higher commit wins: one side or the other has processed all records before it.
 
 mod record;
 mod returned;
@@ -37,30 +36,30 @@ const SETTINGS: TopicSettings = TopicSettings {
     segment_bytes: Some(1 << 20),
     max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
 };
-/// Commits of this time are written together.
+/// The delay during which commits are collected into one write.
 const GATHER: Duration = Duration::from_millis(100);
-/// How often a node looks whether there is something to write that could not be written before.
+/// Interval between retries of failed writes.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How far a group has read one log. Of two marks the greater counts.
+/// A group's offset in one origin log. In a conflict, the greater value wins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Mark {
-    /// How often somebody has moved the group back.
+    /// The number of rewinds and deletions. Compared first, so that a rewind beats a higher, older offset.
     resets: u32,
     offset: Option<Offset>,
 }
 
 type Marks = BTreeMap<PartitionId, Mark>;
 
-/// What this node knows of the progress of groups.
+/// This node's view of all groups' offsets in gossip topics.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     groups: Mutex<BTreeMap<GroupName, Marks>>,
-    /// Groups whose marks have changed here and are not written yet.
+    /// Groups with local changes that are not written to `__progress` yet.
     unwritten: Mutex<BTreeSet<GroupName>>,
-    /// Up to where the logs of other nodes have been read.
+    /// The next offset to read in each log of `__progress`.
     read: Mutex<BTreeMap<PartitionIndex, Offset>>,
-    /// Nodes that have told all they know since they could be reached.
+    /// Nodes whose progress has been pulled since they last became reachable.
     heard: Mutex<BTreeSet<NodeId>>,
     /// Notified when there is something to read or write.
     changed: Arc<Notify>,
@@ -74,7 +73,7 @@ impl Progress {
         }
     }
 
-    /// The further of what a coordinator and all others know.
+    /// Raises a coordinator's `commits` to the gossiped offsets where those are higher.
     pub(super) fn merge(
         &self,
         group: &GroupName,
@@ -100,7 +99,7 @@ impl Progress {
         }
     }
 
-    /// The group has handled everything before these positions.
+    /// Advances the group's offsets. Never moves one back.
     pub(super) fn advance(&self, group: &GroupName, positions: &Positions) {
         self.change(group, positions, |mark, offset| Mark {
             offset: mark.offset.max(Some(offset)),
@@ -108,7 +107,7 @@ impl Progress {
         });
     }
 
-    /// Somebody wants the group to go on from these positions, which may be further back.
+    /// Sets the group's offsets, which may rewind them.
     pub(super) fn set(&self, group: &GroupName, positions: &Positions) {
         self.change(group, positions, |mark, offset| Mark {
             resets: mark.resets + u32::from(mark.offset > Some(offset)),
@@ -116,7 +115,7 @@ impl Progress {
         });
     }
 
-    /// There is no such group any more. One of its name begins again.
+    /// Clears a deleted group's offsets, so that a new group of the same name starts afresh.
     pub(super) fn forget(&self, group: &GroupName) {
         let mut groups = self.groups.lock();
         let Some(marks) = groups.get_mut(group).filter(|marks| !marks.is_empty()) else {
@@ -182,7 +181,7 @@ impl Progress {
 }
 
 impl Groups {
-    /// Tells others how far groups are, and learns it from them, until it is stopped.
+    /// Writes local progress to `__progress` and reads that of other nodes, until shutdown.
     pub(crate) async fn exchange_progress(self: Arc<Self>, mut stopped: News) {
         loop {
             self.note_absent();
@@ -198,7 +197,7 @@ impl Groups {
         }
     }
 
-    /// Keeps of these positions those in gossiped topics.
+    /// Returns the positions that belong to gossip topics.
     pub(super) fn in_gossiped(&self, positions: &Positions) -> Positions {
         let mut positions = positions.clone();
         positions.retain(|(id, _)| self.topics.gossiped_by_id(id.topic).is_some());
@@ -232,10 +231,10 @@ impl Groups {
         }
     }
 
-    /// Writes what has changed here. What cannot be written now is written later.
+    /// Writes local changes to `__progress`. Failed writes are retried later.
     pub(super) async fn tell_progress(&self) {
         let groups = std::mem::take(&mut *self.progress.unwritten.lock());
-        // A node without others has nobody to tell.
+        // A single node need not share its progress.
         if groups.is_empty() || self.node.catalog().nodes().count() < 2 {
             return;
         }
@@ -274,7 +273,7 @@ impl Groups {
             .topics
             .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
         made.await.map_err(|error| error.to_string())?;
-        // Only the newest record of each group counts. Older nodes keep all of them.
+        // Only each group's newest record matters. Skip compaction while older nodes do not support it.
         if self
             .remote
             .know_version(VERSION_OF_COMPACTION)

@@ -1,7 +1,7 @@
-//! Groups, whichever node is asked: each has one coordinator, and everything about it happens there.
+//! Routes group requests from any node to the group's coordinator.
 //!
-//! The coordinator is the leader of the partition of the internal topic `__groups` that the group's name
-//! hashes to. The topic is made together with the first group.
+//! The coordinator is the leader of the `__groups` partition that the group's name hashes to. That topic is created
+//! together with the first group.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,16 +23,16 @@ use crate::seams::ProposeError;
 use crate::topics::change::creation;
 use crate::topics::internal::GROUPS_ID;
 
-/// How long a coordinator has for what needs no wait.
+/// Upper limit on the timeout of a request to a remote coordinator, not counting a poll's own wait.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(10);
-/// How long the cluster has to agree on the topic of coordinators.
+/// Timeout for creating `__groups`.
 const MAKE_PATIENCE: Duration = Duration::from_secs(5);
-/// How long the next coordinator is waited for after one has failed.
+/// Maximum time that a request is retried after its coordinator fails.
 const FAILOVER_PATIENCE: Duration = Duration::from_secs(5);
-/// How long after a failure the next coordinator is asked, if nothing is heard.
+/// Delay between retries, unless the catalog changes sooner.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Who coordinates a group.
+/// The location of a group's coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Location {
     Local(PartitionIndex),
@@ -44,8 +44,8 @@ enum Location {
 }
 
 impl Groups {
-    /// Asks the group's coordinator, which may be this node. After a failure the next one is asked, where
-    /// other nodes have copies of what it knew: what is asked twice is done once.
+    /// Sends a request to the group's coordinator, which may be this node. If the coordinator fails and can be
+    /// replaced, retries with the next one; group requests are idempotent.
     pub(crate) async fn ask_group(&self, mut ask: GroupAsk) -> Result<GroupAnswer, GroupError> {
         self.check_hindrance(&ask)?;
         // Set at the first failure, which may come late in a long poll.
@@ -55,7 +55,7 @@ impl Groups {
             let answer = tokio::select! {
                 biased;
                 answer = Box::pin(self.ask_group_once(&ask)) => answer,
-                // Its coordinator may never answer: what it wants to keep is not on enough disks.
+                // Switch to the fallback coordinator: the regular one may never get its writes committed.
                 () = self.until_stand_in(&ask) => continue,
             };
             let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_PATIENCE);
@@ -103,7 +103,6 @@ impl Groups {
         answer.unwrap_or_else(|trouble| Err(unavailable(trouble)))
     }
 
-    /// Asks a coordinator, which may be this node.
     async fn ask_coordinator(
         &self,
         who: Location,
@@ -125,7 +124,7 @@ impl Groups {
         !self.node.is_closed() && state.is_some_and(|state| state.replicas.len() > 1)
     }
 
-    /// What the coordinator answers, as the one. Records are not read before there is `memory` for them.
+    /// Handles a request on this node, which is the group's coordinator. A poll reserves `memory` before reading.
     pub(crate) async fn answer_group(
         &self,
         index: PartitionIndex,
@@ -190,7 +189,7 @@ impl Groups {
             let (known, topic) = (self.node.catalog(), self.topics.by_name(&name));
             let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
             let answer = {
-                // By reference, so that a waiting poll holds one copy.
+                // Pass the future by reference, so that a waiting poll stores it only once.
                 let answer = pin!(self.group_poll(coordinator, &mut poll, &options, memory));
                 coordinator
                     .watching((&group, &consumer, &name), answer)
@@ -200,7 +199,7 @@ impl Groups {
                 Err(GroupError::Fetch(FetchError::UnknownTopic(_)))
                     if self.topics.would_create(&name) && is_gone() =>
                 {
-                    // Once the topic is gone, its positions no longer count.
+                    // The topic was deleted, so its cursors are void.
                     (poll.done, options.after) = (None, None);
                     poll.start = Start::Earliest;
                     poll.wait = until.saturating_duration_since(Instant::now());
@@ -215,8 +214,7 @@ impl Groups {
         }
     }
 
-    /// Creates `__groups`, if there is none. A node that holds groups from a time before there was such a
-    /// topic coordinates all of them.
+    /// Creates `__groups` if it does not exist. A node with groups from an earlier release leads all its partitions.
     pub(crate) async fn create_groups_topic(&self) -> Result<(), ProposeError> {
         let cluster = &self.node.cluster;
         if cluster.catalog().topic_by_id(GROUPS_ID).is_some() {
@@ -227,7 +225,7 @@ impl Groups {
         let name = name.map_err(|_| ProposeError::Refused(Refusal::UnknownTopic))?;
         let places = match home {
             Some(_) => None,
-            // They come later, if there are none now.
+            // If no placement is available now, replicas are added later.
             None => {
                 let places = self.topics.places(GROUPS_ID, GROUPS_PARTITIONS, None).await;
                 places.ok().flatten()
@@ -237,7 +235,7 @@ impl Groups {
         let places = (GROUPS_PARTITIONS, places);
         let made = cluster.propose(creation(GROUPS_ID, new, places, now, home));
         match made.await {
-            // Somebody else has made it a moment ago.
+            // Another request created the topic concurrently.
             Err(ProposeError::Refused(Refusal::TopicExists(_))) => {
                 if home.is_some() {
                     tracing::error!(
@@ -251,14 +249,13 @@ impl Groups {
         }
     }
 
-    /// Whether an earlier release has kept groups here.
+    /// Returns whether this node has groups in the legacy log of an earlier release.
     pub(crate) fn has_old_groups(&self) -> bool {
         let bounds = self.node.store.bounds(old_log());
         bounds.is_ok_and(|bounds| bounds.start < bounds.end)
     }
 
-    /// Who coordinates the group that is spoken of; nobody, if there is no group in the cluster and this
-    /// request makes none.
+    /// Locates the request's coordinator. Returns `None` if `__groups` does not exist and the request creates no group.
     async fn coordinator(&self, ask: &GroupAsk) -> Result<Option<Location>, GroupError> {
         if let Some(node) = self.stand_in(ask) {
             return Ok(Some(self.stand_in_at(node)));
@@ -269,7 +266,7 @@ impl Groups {
         }
     }
 
-    /// The same as long as this node knows of no group at all.
+    /// Locates the coordinator when the local catalog lacks `__groups`, and creates the topic if the request needs it.
     async fn first_coordinator(&self, ask: &GroupAsk) -> Result<Option<Location>, GroupError> {
         let group = ask.group();
         self.topics.refresh().await.map_err(FetchError::from)?;
@@ -290,7 +287,7 @@ impl Groups {
         known.map(Some).map_err(unavailable)
     }
 
-    /// A node that stands in, as a coordinator.
+    /// Returns the location of the fallback coordinator on `node`.
     fn stand_in_at(&self, node: NodeId) -> Location {
         let (index, epoch) = (STAND_IN, LeaderEpoch(0));
         match node == self.node.id() {
@@ -305,7 +302,7 @@ impl Groups {
 }
 
 impl Remote {
-    /// Who coordinates a group; `None` while the topic that says so does not exist.
+    /// Locates a group's coordinator. Returns `None` if `__groups` does not exist.
     fn coordinator(&self, group: &str) -> Option<Result<Location, Trouble>> {
         let catalog = self.cluster.catalog();
         let topic = catalog.topic_by_id(GROUPS_ID)?;
@@ -339,10 +336,11 @@ impl Remote {
             return Err(nobody());
         };
         let patience = ask.wait() + COORDINATOR_PATIENCE.min(self.patience(node) * 2);
-        // An earlier release does not understand the second way to poll. By the first one some records come again.
+        // Earlier releases do not understand the newer poll requests. Retry with an older one, which may redeliver
+        // records.
         let plainly = match &ask {
             GroupAsk::PollAfter(poll, _) => Some(GroupAsk::Poll(poll.clone())),
-            // A plain poll would commit where the group begins.
+            // A plain poll would commit initial offsets, so a member that never commits must not send one.
             GroupAsk::PollWith(poll, options) if !options.never_commits => {
                 Some(GroupAsk::poll(poll.clone(), options.after.clone().into()))
             }
@@ -362,7 +360,7 @@ impl Remote {
     }
 }
 
-/// The partition whose leader coordinates a group.
+/// Returns the partition whose leader coordinates a group.
 pub(crate) fn partition_of(topic: &Topic, group: &str) -> PartitionIndex {
     let count = u32::try_from(topic.partitions.len()).unwrap_or(1);
     wire::partition_for_key(group.as_bytes(), count.max(1))

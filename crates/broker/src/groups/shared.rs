@@ -1,7 +1,8 @@
-//! Two programs that use one consumer name: the group takes them for one member, so both get the same messages.
+//! Detects two clients that use the same consumer name. The group treats them as one member, so both get the same
+//! messages.
 //!
-//! A program waits for one answer of a topic at a time, and a poll that it gives up ends here too. So two polls that go on
-//! side by side are of two programs.
+//! A client has at most one poll per topic in flight, and a poll that it abandons is cancelled here too. So polls that
+//! overlap for long, or repeatedly, come from different clients.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,32 +20,31 @@ use super::coordinator::Coordinator;
 use crate::error::GroupError;
 use crate::remote::message::groups::Visit;
 
-/// Two polls that wait side by side for so long are of two programs.
+/// Two polls that overlap for this long come from different clients.
 const TOGETHER: Duration = Duration::from_millis(1500);
-/// So are polls of which one was answered beside another one so often, within [`REMEMBERED`].
+/// This many responses during an overlap, each within [`REMEMBERED`] of the last, also indicate two clients.
 const ANSWERS: u32 = 10;
-/// How long a name counts as shared after that was last seen. The log says it again after a longer pause.
+/// The time for which a name stays flagged after a detection. The warning repeats only after a longer gap.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// Who reads what.
 type Reader = (GroupName, InstanceId, TopicName);
 
-/// The consumers that read now, or that were found to be two.
+/// The consumers that have a poll in flight or were recently flagged as duplicates.
 #[derive(Debug, Default)]
 pub(super) struct Shared(Mutex<BTreeMap<Reader, Polls>>);
 
 #[derive(Debug, Default)]
 struct Polls {
     open: usize,
-    /// How many were answered while another one was open, and when the last was.
+    /// The number of polls that completed while another poll was open.
     beside: u32,
     last_beside: Option<Instant>,
-    /// When it was last certain that there are two programs.
+    /// The time of the last detection.
     seen: Option<Instant>,
 }
 
 impl Polls {
-    /// It is certain. Whether that is news.
+    /// Records a detection. Returns true if the name was not flagged already.
     fn see(&mut self, now: Instant) -> bool {
         let before = self.seen.replace(now);
         before.is_none_or(|before| now.duration_since(before) >= REMEMBERED)
@@ -54,7 +54,7 @@ impl Polls {
         is_recent(self.seen, now)
     }
 
-    /// Whether there is nothing left to remember.
+    /// Returns whether the entry can be dropped.
     fn is_over(&self, now: Instant) -> bool {
         self.open == 0 && !self.is_shared(now) && !is_recent(self.last_beside, now)
     }
@@ -64,7 +64,7 @@ fn is_recent(seen: Option<Instant>, now: Instant) -> bool {
     seen.is_some_and(|seen| now.duration_since(seen) < REMEMBERED)
 }
 
-/// One poll, for as long as it goes on.
+/// A guard that counts one poll as open until it is dropped.
 #[derive(Debug)]
 pub(super) struct Polling<'a> {
     shared: &'a Shared,
@@ -105,13 +105,13 @@ impl Shared {
         }
     }
 
-    /// Forgets what was long ago.
+    /// Drops expired entries.
     pub(super) fn forget(&self) {
         let now = Instant::now();
         self.0.lock().retain(|_, polls| !polls.is_over(now));
     }
 
-    /// The names of a group that two programs use.
+    /// Returns the group's consumer names that are flagged as duplicates.
     pub(super) fn of(&self, group: &GroupName) -> Vec<InstanceId> {
         let (now, polls) = (Instant::now(), self.0.lock());
         let shared = polls.iter().filter(|(_, polls)| polls.is_shared(now));
@@ -123,14 +123,14 @@ impl Shared {
 }
 
 impl Polling<'_> {
-    /// Looks at the polls of the same reader; whether two programs have now been found.
+    /// Runs `check` on the state of this poll's consumer and topic, and returns its result.
     fn look(&self, look: impl FnOnce(&mut Polls, Instant) -> bool) -> bool {
         let mut polls = self.shared.0.lock();
         let known = polls.get_mut(&self.reader);
         known.is_some_and(|known| look(known, Instant::now()))
     }
 
-    /// Returns when the poll has gone on for long beside one that was there before. That one does not look, too.
+    /// Completes if this poll overlaps an earlier one for [`TOGETHER`]. Only the later poll runs the timer.
     async fn until_together(&self) {
         let is_beside = || self.look(|polls, _| polls.open > 1);
         if !is_beside() {
@@ -142,7 +142,7 @@ impl Polling<'_> {
         }
     }
 
-    /// It was answered.
+    /// Records that the poll has completed. Returns true if that newly flags the name.
     fn answered(&self) -> bool {
         self.look(|polls, now| {
             if polls.open < 2 {
@@ -181,8 +181,8 @@ impl Drop for Polling<'_> {
 }
 
 impl Coordinator {
-    /// Answers a poll, and looks meanwhile whether another program uses the same name. The poll is borrowed, because
-    /// each future that owned it would hold a copy.
+    /// Runs a poll while watching for another client with the same consumer name. The future is borrowed, because each
+    /// async function that owned it would store another copy.
     pub(crate) async fn watching<T>(
         &self,
         (group, consumer, topic): (&str, &str, &TopicName),
@@ -199,7 +199,7 @@ impl Coordinator {
 }
 
 impl Groups {
-    /// What this node has heard of the consumers of a group. A name that two programs use stands there twice.
+    /// Returns this node's activity records for a group's consumers. A duplicate name is encoded by listing it twice.
     pub(crate) fn visits_of(&self, group: &str) -> Vec<Visit> {
         let mut visits = self.visits.of(group);
         let Ok(name) = group.parse() else {
@@ -223,7 +223,7 @@ mod tests {
 
     use super::*;
 
-    /// A poll that takes `time` milliseconds. `limit` is how long its program waits.
+    /// Runs a poll that takes `time` milliseconds, and that its client abandons after `limit`.
     async fn poll(shared: &Shared, topic: &str, time: u64, limit: u64) {
         let reader = (
             "g".parse().unwrap(),
@@ -248,12 +248,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_two_programs_that_read_the_same_share_a_name() {
-        // The topic of the second program; how long a poll takes, and its program waits for it; the pause after it.
+        // Columns: second client's topic, poll duration, client timeout, pause between polls, expected detection.
         let cases = [
             ("t", 9000, 9999, 0, true),
             ("t", 50, 9999, 10, true),
             ("u", 9000, 9999, 0, false),
-            // Polls that are given up are no polls of others.
+            // Abandoned polls do not count as a second client.
             ("none", 9000, 3000, 0, false),
             ("none", 50, 9999, 10, false),
         ];

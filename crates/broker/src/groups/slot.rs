@@ -1,7 +1,7 @@
-//! What is known of consumers between their calls.
+//! Per-consumer state that is kept between requests.
 //!
-//! A consumer's slot says which member it was last known as. It is only a memory: the coordinator
-//! decides, and a slot that is lost or wrong costs one more question.
+//! A slot caches the consumer's last known membership. The state machine is authoritative, so a lost or stale slot only
+//! costs an extra request to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::error::refused;
 use crate::error::GroupError;
 
-/// Consumers by group and name.
+/// The slots of all consumers, by group and consumer name.
 #[derive(Debug, Default)]
 pub(super) struct Slots(Mutex<BTreeMap<GroupName, GroupSlots>>);
 
@@ -27,7 +27,7 @@ struct GroupSlots {
     consumers: BTreeMap<InstanceId, Arc<Slot>>,
 }
 
-/// What all consumers of a group share.
+/// The notifier and the lock that all slots of a group share.
 type Shared = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
 
 impl GroupSlots {
@@ -36,46 +36,46 @@ impl GroupSlots {
     }
 }
 
-/// One consumer.
+/// The cached state and the locks of one consumer.
 #[derive(Debug)]
 pub(super) struct Slot {
     pub(super) group: GroupName,
     pub(super) consumer: InstanceId,
-    /// Notified when somebody joined or left the group, or a topic changed.
+    /// Notified when a member joins or leaves the group, or a topic changes.
     pub(super) changed: Arc<Notify>,
-    /// Held while it is decided where the group begins in a topic.
+    /// Held while the group's initial offsets in a topic are committed.
     pub(super) beginning: Arc<tokio::sync::Mutex<()>>,
     /// Held during a join.
     pub(super) joining: Arc<tokio::sync::Mutex<()>>,
-    /// Held during a commit, which the next one does not see until it is stored.
+    /// Serializes the consumer's commits, because a commit is invisible to the next one until it is stored.
     pub(super) committing: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// As the coordinator last said; `None` when it said that there is no such member.
+    /// The last known membership; `None` if the consumer is not known to be a member.
     membership: Option<Arc<Membership>>,
-    /// The consumer has left: a poll that still waits for it must not join again.
+    /// True once the consumer has left, so that a poll that is still waiting does not rejoin.
     has_left: bool,
     heard: Instant,
-    /// Topics that did not exist when the consumer wanted to read them.
+    /// Topics that did not exist yet when the consumer subscribed to them.
     was_before: BTreeSet<TopicName>,
 }
 
-/// What a consumer is as a member.
+/// A consumer's member id, generation, subscription and assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Membership {
     pub(super) member: MemberId,
     pub(super) generation: u32,
     pub(super) session_timeout: Duration,
     pub(super) topics: BTreeSet<TopicName>,
-    /// In order.
+    /// Sorted.
     pub(super) partitions: Arc<[PartitionId]>,
 }
 
 impl Slots {
-    /// The slot of a consumer that is known; else one that nobody else sees, to speak once.
+    /// Returns a known consumer's slot, or else a temporary slot that is not stored.
     pub(super) fn known(
         &self,
         group: &GroupName,
@@ -93,7 +93,7 @@ impl Slots {
         }
     }
 
-    /// The slot of a consumer that joins.
+    /// Returns the slot of a joining consumer, creating it if necessary.
     pub(super) fn slot(&self, group: &GroupName, consumer: &InstanceId, now: Instant) -> Arc<Slot> {
         let mut groups = self.0.lock();
         let slots = groups.entry(group.clone()).or_default();
@@ -111,7 +111,7 @@ impl Slots {
             .for_each(|slots| slots.changed.notify_waiters());
     }
 
-    /// Drops a consumer that is no member.
+    /// Removes the slot of a consumer that is no longer a member.
     pub(super) fn remove(&self, slot: &Slot) {
         slot.state.lock().membership = None;
         let mut groups = self.0.lock();
@@ -127,15 +127,13 @@ impl Slots {
         }
     }
 
-    /// How many consumers are remembered.
     #[cfg(test)]
     pub(super) fn count(&self) -> usize {
         let groups = self.0.lock();
         groups.values().map(|slots| slots.consumers.len()).sum()
     }
 
-    /// Drops consumers that cannot be members any more: one that was silent longer than the longest
-    /// session has expired.
+    /// Drops unused slots that have been idle for longer than the maximum session timeout.
     pub(super) fn forget_silent(&self, now: Instant) {
         let is_recent = |slot: &Arc<Slot>| {
             Arc::strong_count(slot) > 1 || now.since(slot.state.lock().heard) < SESSION_TIMEOUT_MAX
@@ -175,17 +173,17 @@ impl Slot {
         self.state.lock().membership.clone()
     }
 
-    /// Notes that the consumer has come before a topic. It has a place in the group for it, so these are few.
+    /// Records that the consumer subscribed before the topic existed. The subscription limit bounds this set.
     pub(super) fn note_before(&self, topic: &TopicName) {
         self.state.lock().was_before.insert(topic.clone());
     }
 
-    /// Whether the consumer is to get the topic from its first record on.
+    /// Returns whether the consumer subscribed before the topic existed, and so reads it from the first record.
     pub(super) fn was_before(&self, topic: &TopicName) -> bool {
         self.state.lock().was_before.contains(topic)
     }
 
-    /// From now on the consumer is spoken for by another slot, if it comes back.
+    /// Retires the slot. A consumer that rejoins gets a new one.
     pub(super) fn leave(&self) {
         self.state.lock().has_left = true;
     }
@@ -194,7 +192,7 @@ impl Slot {
         self.state.lock().has_left
     }
 
-    /// Forgets what the coordinator no longer takes; what another call has learned since stays.
+    /// Drops a membership that the state machine rejected, unless another request has cached a newer one.
     pub(super) fn forget(&self, refused: &Membership) {
         let mut state = self.state.lock();
         let same = |known: &Arc<Membership>| {

@@ -1,8 +1,8 @@
-//! Groups whose coordinator is out of reach, or has lost too many copies to make anything durable.
+//! The fallback coordinator, which keeps groups reading gossip topics while their regular coordinator is unreachable or
+//! has too few replicas to commit.
 //!
-//! They read gossiped topics all the same: one of the nodes that reach each other stands in for the coordinators. It goes
-//! on where the groups were, as far as [`super::progress`] tells, and keeps its members in memory only. Once their own
-//! coordinator can work again, it sends them back.
+//! The reachable node with the lowest id takes this role. It resumes from the offsets in [`super::progress`], and keeps
+//! members in memory only. Once the regular coordinator works again, it rejects requests so that members return there.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use crate::remote::GroupAsk;
 use crate::seams::Cluster;
 use crate::topics::internal::GROUPS_ID;
 
-/// In the place of a partition of `__groups`: the one that stands in.
+/// The pseudo partition of `__groups` that addresses the fallback coordinator.
 pub(crate) const STAND_IN: PartitionIndex = PartitionIndex(u32::MAX);
-/// How often those who wait for a coordinator look whether it can still work.
+/// Interval at which a pending request checks whether it must switch to the fallback coordinator.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// How often it looks whether it is still needed.
+/// Interval at which the fallback coordinator checks whether it is still needed.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Groups {
-    /// The node that stands in for the coordinator of a group, if one does: the first that answers.
+    /// Returns the fallback coordinator's node if the request is about gossip topics and its group needs one.
     pub(crate) fn stand_in(&self, ask: &GroupAsk) -> Option<NodeId> {
         match self.is_about_gossip(ask) {
             true => self.stand_in_of(ask.group()),
@@ -52,7 +52,7 @@ impl Groups {
         }
     }
 
-    /// The same, whatever the group reads.
+    /// Returns the fallback coordinator's node if the group needs one, regardless of the group's topics.
     pub(crate) fn stand_in_of(&self, group: &str) -> Option<NodeId> {
         if !is_needed(&*self.node.cluster, Some(group)) {
             return None;
@@ -62,7 +62,7 @@ impl Groups {
         nodes.find(|id| *id == me || !self.node.cluster.is_down(*id))
     }
 
-    /// Waits until a node has to stand in for the coordinator that is asked now; indefinitely if one does already.
+    /// Waits until the request must switch to the fallback coordinator. Never completes if it already uses that one.
     pub(crate) async fn until_stand_in(&self, ask: &GroupAsk) {
         if !self.is_about_gossip(ask) || self.stand_in(ask).is_some() {
             pending::<()>().await;
@@ -72,7 +72,7 @@ impl Groups {
         }
     }
 
-    /// This node as the one that stands in.
+    /// Returns this node's fallback coordinator, starting it if necessary.
     pub(crate) async fn local_stand_in(&self, group: &str) -> Result<Arc<Coordinator>, GroupError> {
         if self.node.is_closed() {
             return Err(stopping());
@@ -106,7 +106,7 @@ async fn until_needless(cluster: &dyn Cluster) {
     }
 }
 
-/// Whether the coordinator of a group, or of any, cannot work.
+/// Returns whether the regular coordinator of `group` (of any group, if `None`) is unavailable.
 fn is_needed(cluster: &dyn Cluster, group: Option<&str>) -> bool {
     if !cluster.has_majority() {
         return true;

@@ -1,4 +1,4 @@
-//! The task beside the coordinator: waits for the disk, keeps the time, rewrites the log.
+//! A coordinator's background task: reports write outcomes, runs timers, and rewrites the log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::coordinator::{Coordinator, Written};
 use super::log::Pending;
 use crate::blocking::unblock;
 
-/// Sleep of a coordinator that has nothing to wait for.
+/// The sleep of a coordinator without a deadline.
 const LONG: Duration = Duration::from_secs(3600);
 
 impl Coordinator {
@@ -34,7 +34,7 @@ impl Coordinator {
     /// Waits for one event and handles it.
     async fn handle_next(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
         tokio::select! {
-            // Time before writes, of which there may always be one more.
+            // Timers come before writes, so that a steady stream of writes cannot starve them.
             biased;
             () = self.task.sooner.notified() => {}
             () = tokio::time::sleep(self.until_deadline().min(LONG)) => self.tell(Input::Tick),
@@ -50,7 +50,7 @@ impl Coordinator {
         deadline.map_or(LONG, |deadline| deadline.since(self.node.now()))
     }
 
-    /// Tells the coordinator what became of a write.
+    /// Waits for a write's outcome, and reports it to the state machine.
     async fn report(&self, write: Written) {
         let ticket = write.ticket;
         let input = match committed(write.batches).await {
@@ -65,9 +65,8 @@ impl Coordinator {
         self.step(&mut machine, input);
     }
 
-    /// Writes everything known to the end of the log and deletes what was before. Writes that come
-    /// meanwhile wait, so that none of them stands in the part that goes. When it fails the log says
-    /// some things twice, and it is tried again.
+    /// Appends the whole live state to the log, and deletes all earlier records. New writes are held back until the
+    /// state is appended, so that none lands in the deleted part. A failure leaves duplicates, and is retried.
     async fn rewrite(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
         self.machine.lock().held = Some(VecDeque::new());
         while self.machine.lock().in_flight > 0 {
@@ -90,8 +89,8 @@ impl Coordinator {
         }
     }
 
-    /// Appends everything known, and behind it what was held back. Gives the offset at which that
-    /// begins: all writes before were reported, so it is the end.
+    /// Appends the live state, then the held writes. Returns the offset at which the state starts, which is the
+    /// committed end because no write is in flight.
     fn write_all(&self) -> (Offset, Vec<Pending>) {
         let mut machine = self.machine.lock();
         let first = self.log.end();
@@ -124,7 +123,7 @@ impl Coordinator {
     }
 }
 
-/// Waits for the outcome of all batches: all on disk, or why the first that is not is not.
+/// Waits for all batches, and returns the first error.
 async fn committed(batches: Vec<Pending>) -> Result<(), String> {
     let mut result = Ok(());
     for batch in batches {

@@ -1,4 +1,4 @@
-//! What is kept between calls, and that nobody who waits is forgotten.
+//! Tests of per-consumer state, cancelled polls and wakeups.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ use crate::seams::{OsEntropy, SystemClock};
 use crate::services::Services;
 use crate::tasks::Tasks;
 
-/// A broker with one topic, `t`.
+/// Starts a broker with one topic, `t`.
 async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let disk = Arc::new(RealDisk::open(dir.path()).unwrap());
@@ -139,7 +139,7 @@ async fn who_cannot_join_is_not_remembered() {
     assert_eq!(groups.slots.count(), 0);
 }
 
-/// A consumer that asks again and again while its group is not complete costs one join, not many.
+/// A consumer that polls repeatedly during a rebalance starts only one join task.
 #[tokio::test]
 async fn polls_that_went_away_leave_one_join_behind() {
     let (services, _tasks, _dir) = broker(Duration::from_secs(20)).await;
@@ -151,7 +151,7 @@ async fn polls_that_went_away_leave_one_join_behind() {
     assert_eq!(Handle::current().metrics().num_alive_tasks(), before + 1);
 }
 
-/// A late refusal of an old membership says nothing of the one that another call has learned since.
+/// A late rejection of an old membership must not drop a newer one that another request has cached.
 #[tokio::test]
 async fn only_what_was_refused_is_forgotten() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
@@ -169,8 +169,7 @@ async fn only_what_was_refused_is_forgotten() {
     assert_eq!(slot.membership(), None);
 }
 
-/// A waiting member hears of a rebalance at once, and not only at its next sign of life, also when
-/// records of others come at the same moment.
+/// A waiting poll notices a rebalance before its next heartbeat, even if a wakeup for records comes at the same time.
 #[tokio::test]
 async fn news_of_a_rebalance_is_not_lost_beside_records() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
@@ -187,7 +186,7 @@ async fn news_of_a_rebalance_is_not_lost_beside_records() {
             assert!(begun.elapsed() < wait, "the poll never waits");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        // It has looked around and sleeps now; nothing below lets it run.
+        // Let the poll go to sleep. The code below does not yield to it until both notifications are sent.
         tokio::time::sleep(Duration::from_millis(20)).await;
         let started = Instant::now();
         let groups = coordinator(&services, &group).await;

@@ -1,5 +1,5 @@
-//! When clients of this node last spoke for their groups, and from where: for people who look for a consumer that is
-//! stuck. Kept in memory only.
+//! Tracks the address and the last poll and commit of this node's consumers, to help operators find a stuck consumer.
+//! Kept in memory only.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,19 +18,19 @@ use crate::remote::message::groups::Visit;
 #[derive(Debug, Default)]
 struct Known {
     visit: Visit,
-    /// Whether its last answer held records, which its next poll commits.
+    /// True if the last response contained records, which the next poll commits.
     has_some: bool,
-    /// Topics that did not exist when it began to read them. It gets them from the first record on, also if the
-    /// coordinator of the group hears of it later than of the topic.
+    /// Topics that did not exist at the consumer's first poll. It reads them from the first record, even if the
+    /// coordinator learns of the topic before it learns of the consumer.
     was_before: BTreeSet<TopicName>,
 }
 
-/// Consumers by group and name.
+/// The activity of this node's consumers, by group and consumer name.
 #[derive(Debug, Default)]
 pub(crate) struct Visits(Mutex<BTreeMap<String, BTreeMap<String, Known>>>);
 
 impl Visits {
-    /// Notes something about a consumer. One that is not known yet is `made`, or else passed over.
+    /// Updates a consumer's entry. A missing entry is created only if `may_create`.
     fn note(&self, group: &str, consumer: &str, made: bool, change: impl FnOnce(&mut Known)) {
         let mut groups = self.0.lock();
         if let Some(known) = groups.get_mut(group).and_then(|it| it.get_mut(consumer)) {
@@ -45,14 +45,14 @@ impl Visits {
         }
     }
 
-    /// Everybody who has spoken for a group here.
+    /// Returns the activity of a group's consumers on this node.
     pub(crate) fn of(&self, group: &str) -> Vec<Visit> {
         let groups = self.0.lock();
         let consumers = groups.get(group).into_iter().flatten();
         consumers.map(|(_, known)| known.visit.clone()).collect()
     }
 
-    /// Forgets consumers whose sessions are over.
+    /// Drops consumers that have been idle for longer than the maximum session timeout.
     pub(crate) fn forget_silent(&self, now: Timestamp) {
         let session = i64::try_from(SESSION_TIMEOUT_MAX.as_millis()).unwrap_or(i64::MAX);
         let oldest = now.as_millis().saturating_sub(session);
@@ -65,14 +65,14 @@ impl Visits {
 }
 
 impl Groups {
-    /// Reads as a member of a group, for a client of this node.
+    /// Polls as a member of a group for a client of this node, and records the activity.
     pub(crate) async fn group_poll_of(
         &self,
         client: Option<SocketAddr>,
         mut poll: GroupPoll,
         mut options: MemberOptions,
     ) -> Result<GroupPolled, GroupError> {
-        // Nothing was read of a topic that was to come, and nothing counts of one that is gone.
+        // A cursor has nothing to commit if its topic did not exist yet, or has been deleted.
         if let Some(done) = &poll.done
             && (done.awaits_topic()
                 || self.topics.would_create(&poll.topic) && self.topics.is_of_none(done))
@@ -96,8 +96,8 @@ impl Groups {
         let is_done = (poll.done.as_ref()).is_some_and(|done| !done.positions().is_empty());
         let auto_commit = poll.auto_commit;
         let begun = self.node.time();
-        // The answer may take long, and what was done is committed before anything is read. A name that is refused is not
-        // remembered.
+        // Record the commit now, because it happens before a possibly long wait. Create no entry yet: the names may be
+        // invalid.
         let mut before = None;
         self.visits.note(&group, &consumer, false, |known| {
             if known.was_before.contains(&topic) {
@@ -134,7 +134,7 @@ impl Groups {
         Ok(self.read.with_away(polled))
     }
 
-    /// Commits for a client of this node.
+    /// Commits for a client of this node, and records the activity.
     pub(crate) async fn commit_of(&self, commit: Commit) -> Result<(), GroupError> {
         if commit.cursor.awaits_topic() {
             return Ok(());
@@ -151,7 +151,7 @@ impl Groups {
         Ok(())
     }
 
-    /// The group that a request is answered with, and all that its coordinator does not know.
+    /// Sends a request that returns a group description, and adds lags and member activity to it.
     pub(crate) async fn group_in_full(
         &self,
         ask: GroupAsk,
@@ -162,8 +162,7 @@ impl Groups {
         Ok(group)
     }
 
-    /// Adds where the members of a group are and when they last spoke, as far as nodes answer: a client may speak to
-    /// any of them.
+    /// Adds each member's address and last request time. Queries all nodes, because a client may use any of them.
     async fn add_visits(&self, group: &mut GroupDescription) {
         let others = self.node.others();
         let asked = others.iter().map(|id| self.remote.visits(*id, &group.name));
@@ -171,7 +170,7 @@ impl Groups {
         told.push(self.visits_of(&group.name));
         let (mut newest, mut shared) = (BTreeMap::<String, Visit>::new(), BTreeSet::new());
         for visits in &told {
-            // A node that names a consumer twice has found two programs of that name.
+            // A node lists a consumer twice to report that two clients use its name.
             let mut named = BTreeSet::new();
             let again = visits.iter().filter(|visit| !named.insert(&visit.consumer));
             shared.extend(again.map(|visit| visit.consumer.clone()));

@@ -1,5 +1,5 @@
-//! The table `provisional`: topics that were created without a majority. It is created with its first row, so that earlier
-//! releases still open the database. Rows are never deleted: a node that was away asks for their stage.
+//! The table `provisional`: topics that were created without a majority. It is created on first use, so that earlier
+//! releases still open the database. Rows are never deleted, because a returning node may query a topic's stage.
 
 use catalog::ProvisionalTopic;
 use model::{Timestamp, TopicId, TopicName};
@@ -25,9 +25,9 @@ pub(crate) struct Entry {
 /// The stage of a provisional topic on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// The node's own messages are in no topic of the catalog yet.
+    /// The node's own messages are not yet in any topic of the catalog.
     Open,
-    /// The catalog has the topic.
+    /// The topic was added to the catalog.
     Adopted,
     /// The node has republished its own messages to the topic that took the name.
     Merged,

@@ -1,4 +1,4 @@
-//! Rows of `hark.db` as values.
+//! Converts between rows of `hark.db` and Rust values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,16 +13,16 @@ use crate::api::TopicSettings;
 pub(super) const SELECT_TOPICS: &str = "SELECT id, name, partitions, created_ms, applied, \
      retention_ms, retention_bytes, segment_bytes, max_message_bytes FROM topics ORDER BY name";
 
-/// What `hark.db` has of ages.
+/// The contents of the tables `lifetime` and `ages`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct SavedAges {
-    /// An encoded [`Lifetime`]; none where an older release has run.
+    /// An encoded [`Lifetime`](crate::ages::Lifetime); `None` on a new node or after an older release.
     pub(crate) lifetime: Option<Vec<u8>>,
-    /// Encoded [`Marks`].
+    /// Encoded [`Marks`](crate::ages::Marks).
     pub(crate) logs: BTreeMap<PartitionId, Vec<u8>>,
 }
 
-/// A row of [`SELECT_TOPICS`], without the partitions that are held.
+/// Decodes a row of [`SELECT_TOPICS`], leaving `held` empty.
 pub(super) fn topic(row: &Row<'_>) -> rusqlite::Result<TopicRow> {
     let name: String = row.get(1)?;
     let name = name.parse::<TopicName>().map_err(|error| odd(1, error))?;
@@ -43,8 +43,7 @@ pub(super) fn topic(row: &Row<'_>) -> rusqlite::Result<TopicRow> {
     })
 }
 
-/// Settings in the order of the columns. What SQLite's signed integers cannot hold becomes the most
-/// that they can.
+/// Returns the settings in column order, saturated to SQLite's signed integers.
 pub(super) fn settings(settings: &TopicSettings) -> [Option<i64>; 4] {
     let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     let retention = settings.retention.map(|time| time.as_millis());
@@ -56,7 +55,7 @@ pub(super) fn settings(settings: &TopicSettings) -> [Option<i64>; 4] {
     ]
 }
 
-/// A row of `topic, partition`.
+/// Decodes the columns `topic, partition`.
 pub(super) fn partition(row: &Row<'_>) -> rusqlite::Result<PartitionId> {
     Ok(PartitionId {
         topic: TopicId::from_bytes(row.get(0)?),
@@ -64,7 +63,7 @@ pub(super) fn partition(row: &Row<'_>) -> rusqlite::Result<PartitionId> {
     })
 }
 
-/// A row of `topic, partition, up_to, state`.
+/// Decodes the columns `topic, partition, up_to, state`.
 pub(super) fn producers(row: &Row<'_>) -> rusqlite::Result<SavedProducers> {
     Ok(SavedProducers {
         partition: partition(row)?,

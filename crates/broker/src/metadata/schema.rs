@@ -1,4 +1,4 @@
-//! The tables of `hark.db`, and how the file is opened.
+//! The schema of `hark.db` and its migrations.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use statedb::StateDb;
 
 use crate::error::OpenError;
 
-/// What `PRAGMA user_version` says.
+/// The schema version, stored in `PRAGMA user_version`.
 const VERSION: i64 = 4;
 
 const TABLES: &str = "
@@ -31,8 +31,7 @@ CREATE TABLE producers (
 ) STRICT, WITHOUT ROWID;
 ";
 
-/// Since version 3. Two topics may have one name: one that was deleted while this node was away, and
-/// the one that was made then.
+/// Since version 3. Names are not unique: a topic may be deleted and recreated while this node is down.
 const TOPICS: &str = "
 CREATE TABLE topics (
     id BLOB PRIMARY KEY CHECK (length(id) = 16),
@@ -52,15 +51,15 @@ CREATE TABLE held (
 ) STRICT, WITHOUT ROWID;
 ";
 
-/// From version 1: the store had been told of the built-in defaults, which is what NULL means.
+/// Migrates from version 1. NULL stands for the built-in defaults, which that version applied to the store.
 const DEFAULTS: &str = "
 ALTER TABLE node ADD COLUMN default_retention_ms INTEGER;
 ALTER TABLE node ADD COLUMN default_retention_bytes INTEGER;
 ALTER TABLE node ADD COLUMN default_segment_bytes INTEGER;
 ";
 
-/// From version 2, before and after the tables of topics are made: a node held all partitions of every
-/// topic, and belonged to no cluster.
+/// Migrates from version 2, followed by [`TOPICS`] and [`BRING_OVER`]. In that version a node held all partitions of
+/// every topic, and belonged to no cluster.
 const SET_ASIDE: &str = "
 ALTER TABLE node ADD COLUMN cluster BLOB CHECK (length(cluster) = 16);
 ALTER TABLE topics RENAME TO topics_before;
@@ -75,13 +74,13 @@ WITH RECURSIVE numbers (number) AS (
 ) INSERT INTO held SELECT id, number FROM topics JOIN numbers ON number < partitions;
 ";
 
-/// From version 3: nothing says of which start it is, and a broker has used it.
+/// Migrates from version 3: the last boot is unknown, and a broker has opened the database.
 const START: &str = "
 ALTER TABLE node ADD COLUMN boot BLOB CHECK (length(boot) = 16);
 ALTER TABLE node ADD COLUMN opened INTEGER NOT NULL DEFAULT 1;
 ";
 
-/// Older programs of the same version do without these: they leave them as they are, and so one can go back to them.
+/// Added without a new schema version: older releases ignore these tables, so a rollback stays possible.
 const AGES: &str = "
 CREATE TABLE IF NOT EXISTS lifetime (
     one INTEGER PRIMARY KEY CHECK (one = 1),
@@ -95,8 +94,8 @@ CREATE TABLE IF NOT EXISTS ages (
 ) STRICT, WITHOUT ROWID;
 ";
 
-/// Opens the database, makes its tables if it is new and may be, brings up an older one, and refuses
-/// a newer one.
+/// Opens the database. Creates a missing one if `new_identity` is given, migrates an older one, and rejects a newer
+/// one.
 pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateDb, OpenError> {
     let mut database = control("opening it", StateDb::open(path))?;
     let version = control("reading its version", version_of(database.connection()))?;
@@ -129,7 +128,7 @@ fn add_ages(database: &mut StateDb) -> rusqlite::Result<()> {
     Ok(())
 }
 
-/// There is none, and none may be made.
+/// Returns the error for a missing database on a node that has run before.
 fn missing() -> OpenError {
     OpenError::Foreign(
         "hark.db is missing or empty, but this node has run before, so acknowledged records would \
@@ -155,7 +154,6 @@ fn make(database: &mut StateDb, storage_id: [u8; 16]) -> rusqlite::Result<()> {
     })
 }
 
-/// Brings up a database of an older version.
 fn bring_up(database: &mut StateDb, version: i64) -> rusqlite::Result<()> {
     let steps: &[&str] = match version {
         1 => &[DEFAULTS, SET_ASIDE, TOPICS, BRING_OVER, START],
@@ -174,7 +172,7 @@ fn set_version(change: &Transaction<'_>) -> rusqlite::Result<()> {
     change.pragma_update(None, "user_version", VERSION)
 }
 
-/// Names what was tried beside what SQLite said.
+/// Adds the failed step to an SQLite error.
 fn control<T>(what: &'static str, result: rusqlite::Result<T>) -> Result<T, OpenError> {
     result.map_err(|source| OpenError::Control { what, source })
 }

@@ -1,4 +1,4 @@
-//! What is written is there after a reopen, and older databases are brought up.
+//! Tests of persistence across a reopen, and of schema migrations.
 
 use rusqlite::Connection;
 
@@ -31,7 +31,7 @@ fn topics_are_there_after_a_reopen() {
     metadata.hold(&row("a")).unwrap();
     let held = rows(&metadata).remove(0).settings;
     let expected = TopicSettings {
-        // SQLite's integers are signed: a setting that they cannot hold becomes the most they can.
+        // SQLite's integers are signed, so larger settings saturate.
         retention_bytes: Some(i64::MAX as u64),
         ..row("a").settings
     };
@@ -178,7 +178,7 @@ fn new_defaults_concern_the_topics_that_follow_them() {
     }
 }
 
-/// The tables as version 1 made them, with one topic; version 2 added columns to the first.
+/// The schema of version 1, with one topic. Version 2 added columns to `node`.
 const VERSION_1: &str = "
     CREATE TABLE node (
         one INTEGER PRIMARY KEY CHECK (one = 1),

@@ -1,4 +1,4 @@
-//! Tells a cluster of the topics that this node made before it belonged to it.
+//! Imports the topics, groups and producer ids that this node created before it joined a cluster.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::metadata::{Metadata, MetadataError, TopicRow};
 use crate::seams::ProposeError;
 use crate::topics::applied::Inventory;
 
-/// How long the cluster is waited for. Closing the broker may take as long.
+/// Timeout of each proposal. A shutdown may be delayed by this long.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl Reconciler {
-    /// Sees to it that the catalog has the topics that were made alone, and that it gives out no
-    /// producer id that was given out then. False when it is to be tried again.
+    /// Adds this node's standalone topics to the catalog, and reserves the producer ids that it allocated. Returns
+    /// false if the import must be retried.
     pub(super) async fn import(&self, catalog: &Catalog, inventory: &mut Inventory) -> bool {
         let Some(cluster) = catalog.cluster().filter(|_| inventory.is_import_due) else {
             return true;
@@ -41,8 +41,7 @@ impl Reconciler {
     }
 
     async fn import_to(&self, cluster: ClusterId, inventory: &Inventory) -> Result<(), String> {
-        // Before anybody finds the topics: an id that is given out twice would be taken for its first
-        // owner there.
+        // Do this before the topics become visible: a reissued id would be mistaken for its original producer.
         self.skip_producer_ids().await?;
         let mut is_all_taken = true;
         for row in inventory.rows.values() {
@@ -60,13 +59,13 @@ impl Reconciler {
         Ok(())
     }
 
-    /// False when the catalog refuses the topic: it stays as it is, and the next start tries again.
+    /// Returns false if the catalog rejects the topic. Its data is kept, and the next boot retries.
     async fn import_topic(&self, row: &TopicRow) -> Result<bool, String> {
         let catalog = self.node.catalog();
         if catalog.is_id_used(row.id) {
             return Ok(true);
         }
-        // A part of a topic was not made alone.
+        // A standalone node holds all partitions, so this topic came from a cluster.
         if row.held.len() != row.partitions as usize {
             return Ok(false);
         }
@@ -96,7 +95,7 @@ impl Reconciler {
         }
     }
 
-    /// Groups stay where their commits are.
+    /// Creates `__groups` on this node if it has legacy groups, so that their commits carry over.
     async fn import_groups(&self) -> Result<(), String> {
         if !self.groups.has_old_groups() {
             return Ok(());
@@ -105,13 +104,13 @@ impl Reconciler {
         made.map_err(|error| error.to_string())
     }
 
-    /// Takes the producer ids that were given out alone from those that the cluster will give out.
+    /// Advances the cluster's producer id counter past the ids that this node has already allocated.
     async fn skip_producer_ids(&self) -> Result<(), String> {
         let next = self.node.metadata.run(Metadata::next_producer_id).await;
         let next = next.map_err(failed)?;
         let mut given = 0;
         while given < next {
-            // The first is taken alone: it may lie behind all of them already.
+            // Allocate a single id first: the counter may already be high enough.
             let count = if given == 0 { 1 } else { next - given };
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             match self.propose(Command::TakeProducerIds { count }).await {

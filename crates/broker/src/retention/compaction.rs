@@ -1,8 +1,8 @@
-//! Compaction: of each key a topic keeps the newest record.
+//! Log compaction: keeps only the newest record of each key.
 //!
-//! Every node works on its own copies, one log after the other, once enough was written since the last time. It goes
-//! through what is new, notes where each key stands last, and rewrites finished parts without the records that are
-//! followed by a newer one. Only what is committed counts: nothing newer can be taken back. Offsets never change.
+//! Each node compacts its own replicas, one at a time, once enough new data has been written. It scans the new records
+//! for the last offset of each key, and rewrites the finished parts of the log without superseded records. Only
+//! committed records supersede others, because they cannot be truncated. Offsets never change.
 
 mod newest;
 mod survivors;
@@ -22,20 +22,20 @@ use crate::replica::Replica;
 use crate::revision::{News, every};
 use crate::topic::Topic;
 
-/// How long a record stays that says that its key was deleted. A copy that was away for longer may not hear of it.
+/// The retention of tombstones. A replica that is down for longer may miss the deletion.
 const DELETIONS_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// What is known of a log since this start.
+/// The compaction progress of one log since startup.
 #[derive(Debug, Default)]
 struct Known {
-    /// Where its finished parts ended at the last look. What is younger may still be sent again by its producers.
+    /// The end of the finished parts at the previous pass. Newer batches stay intact, because producers may retry them.
     finished: Offset,
-    /// Before this, no key stands twice.
+    /// The offset before which each key occurs only once.
     clean: Offset,
 }
 
 impl Retention {
-    /// Compacts from time to time until it is stopped.
+    /// Compacts periodically until shutdown.
     pub(crate) async fn compact_regularly(self: Arc<Self>, mut stopped: News) {
         let mut ticks = every(self.node.options.retention_interval);
         let mut known = BTreeMap::new();
@@ -80,11 +80,11 @@ impl Retention {
         let clean = bytes(&|part| part.offsets.end <= known.clean);
         let new = bytes(&|part| part.offsets.end > known.clean && part.offsets.end <= finished);
         let is_full = self.node.store.health() == Health::Full;
-        // So it writes at most a few times as much as publishers do, unless it makes room for them.
+        // Wait for enough new data to bound write amplification, unless the disk is full.
         if new == 0 || 2 * new < clean && !is_full {
             return Ok(());
         }
-        // What a start has to know of producers must not depend on batches that are rewritten.
+        // Snapshot the producer state first: a restart cannot rebuild it from rewritten batches.
         if !self.topics.save_producers().await {
             return Err("the producers are not saved".to_owned());
         }
@@ -118,7 +118,7 @@ impl Retention {
         Ok(())
     }
 
-    /// Those that are committed and end here or before.
+    /// Returns the finished parts that are fully committed and end at or before `end`.
     async fn finished_parts(&self, log: &Replica, end: Offset) -> Result<Vec<Part>, String> {
         let (id, end) = (log.id, end.min(log.end()));
         let mut parts = self
@@ -129,11 +129,11 @@ impl Retention {
         Ok(parts)
     }
 
-    /// Rewrites the parts that lose records, the oldest first, so that a key's deletion never goes before what it
-    /// deletes. Small ones that follow each other become one.
+    /// Rewrites the parts that lose records, oldest first, so that a tombstone is never removed before the records that
+    /// it deletes. Merges small adjacent parts.
     ///
-    /// On a full disk each part is written alone, because only a little fits, and those that do not fit stay as they
-    /// are. So deletions stay too.
+    /// On a full disk, each part is rewritten separately to save space, and parts that do not fit stay unchanged.
+    /// Tombstones are therefore kept.
     async fn rewrite(&self, pass: &Pass, finished: Offset) -> Result<(), String> {
         let segment_bytes = pass.topic.effective().of_store().segment_bytes_max();
         let (mut run, mut is_complete) = (Run::default(), true);
@@ -164,7 +164,7 @@ impl Retention {
         }
     }
 
-    /// False if there is no room for what stays.
+    /// Replaces a run of parts with its surviving records. Returns false if the disk has no room for them.
     async fn replace(&self, pass: &Pass, run: Run) -> Result<bool, String> {
         if !run.is_changed && run.parts < 2 {
             return Ok(true);
@@ -183,7 +183,7 @@ impl Retention {
         .await
     }
 
-    /// Does something with what stays of these offsets, off the async workers.
+    /// Runs `work` on the surviving batches of `offsets`, on a blocking thread.
     async fn surviving<T: Send + 'static>(
         &self,
         pass: &Pass,
@@ -192,11 +192,11 @@ impl Retention {
     ) -> Result<T, String> {
         let (topic, newest) = (Arc::clone(&pass.topic), Arc::clone(&pass.newest));
         let start = pass.log.start();
-        // What a deletion is for may stand in another log, or in what the topic was before.
+        // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
         let is_all =
             !pass.is_full && topic.places_keys() && self.topics.topics_before(&topic).is_empty();
         let retention = topic.effective().retention;
-        // An older one of the same key may have to stay on a full disk, and would be the newest then.
+        // On a full disk, keep expired records: an older record of the key may survive, and would become the newest.
         let retention = retention.filter(|_| !pass.is_full);
         let deletions_kept = is_all.then_some(DELETIONS_KEPT);
         let older_than =
@@ -226,20 +226,20 @@ impl Retention {
     }
 }
 
-/// One walk over the finished parts of a log.
+/// One compaction pass over the finished parts of a log.
 struct Pass {
     topic: Arc<Topic>,
     log: Arc<Replica>,
     newest: Arc<Newest>,
-    /// The disk was full when it began.
+    /// True if the disk was full when the pass started.
     is_full: bool,
 }
 
-/// Parts that follow each other and become one.
+/// Adjacent parts that are merged into one.
 #[derive(Debug)]
 struct Run {
     offsets: Range<Offset>,
-    /// What stays of them.
+    /// The size of the surviving records.
     bytes: u64,
     parts: usize,
     is_changed: bool,

@@ -1,9 +1,9 @@
-//! Messages that a node has taken for a gossiped topic after that had been changed to leader mode, because it did not know of
-//! the change.
+//! Republishes late messages: those that a node accepted for a gossip topic before learning of its change to leader
+//! mode.
 //!
-//! They lie in epochs that began after the change, at higher offsets than the topic that came next begins with. So that no
-//! partition goes back, the node publishes them to the topic that has the name now, and takes them out of the old log. Each
-//! batch has an identity that follows from the log: after a crash the same ones come again, and are taken once.
+//! Late messages lie in epochs that started after the change, at offsets above the successor's start. To keep offsets
+//! increasing, the node republishes them to the successor and truncates the old log. Producer ids and sequence numbers
+//! derive from the log, so a repeat after a crash is deduplicated.
 
 use std::sync::Arc;
 
@@ -15,17 +15,17 @@ use crate::error::PublishError;
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
-/// What a log has from after the change.
+/// The boundary between an origin log's regular and late messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Late {
-    /// Where the log ended before.
+    /// The end offset of the log before the change.
     pub(super) end: Offset,
-    /// The first message that came later.
+    /// The offset of the first late message.
     first: Offset,
 }
 
 impl Late {
-    /// Finds it by the offsets between the epochs of a log.
+    /// Finds the boundary among the offset ranges skipped between epochs.
     pub(super) fn find(left_out: &[(Offset, Offset)], limit: Offset) -> Option<Self> {
         let late = left_out.iter().filter(|(_, first)| *first > limit);
         let (end, first) = late.min()?;
@@ -37,7 +37,7 @@ impl Late {
 }
 
 impl Switching {
-    /// Publishes what this node has taken too late, if anything, and takes it out of the log.
+    /// Republishes a log's late messages, if any, and truncates them from the log.
     pub(super) async fn move_late(
         &self,
         topic: &GossipedTopic,
@@ -48,7 +48,7 @@ impl Switching {
         else {
             return Ok(());
         };
-        // Deleted with everything, if there is none.
+        // Without a successor the topic was deleted, so the messages are dropped.
         if let Some(next) = self.topics.by_name(&topic.name) {
             let (offsets, seed) = (late.first..log.synced_end(), late.first.get());
             let count = self.publish.republish(log.id, offsets, seed, &next).await?;
@@ -60,7 +60,7 @@ impl Switching {
         self.take_back(topic, log, late.end).await
     }
 
-    /// Drops the copies of what other nodes have taken too late, once these have published it again.
+    /// Truncates late messages from replicas of other nodes' logs, once their origin has republished them.
     pub(super) async fn drop_late_copies(&self) {
         let mut topics = self.topics.gossiped();
         topics.retain(|topic| topic.is_former());
@@ -107,7 +107,7 @@ mod tests {
     fn epochs_that_began_after_the_change_are_late() {
         let offset = |at| Offset::new(at).unwrap();
         let range = |(end, first)| (offset(end), offset(first));
-        // Newest first, as they are found at the start.
+        // Newest first, the order in which they are found at startup.
         let epochs = [(205, 301), (120, 201), (0, 101)].map(range);
         for (limit, expected) in [
             (100, Some((0, 101))),

@@ -1,5 +1,4 @@
-//! What time it is in the cluster. Nodes tell each other what their clocks say, so that a wrong one is noticed, is named,
-//! and deletes nothing; see [`Votes`].
+//! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot expire records. See [`Votes`].
 
 mod votes;
 
@@ -18,17 +17,16 @@ use super::Watchdog;
 use crate::remote::version::VERSION_OF_CLOCKS;
 use crate::revision::News;
 
-/// How often the clocks are compared.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
-/// The same after a start, until all that are up have answered.
+/// The comparison interval during the first [`FIRST_TIME`] after startup, until all live nodes have responded.
 const FIRST_INTERVAL: Duration = Duration::from_millis(500);
 const FIRST_TIME: Duration = Duration::from_secs(60);
-/// The most other nodes that are asked: enough to know which clock is right, however large the cluster is.
+/// Maximum number of nodes queried. That is enough to outvote a wrong clock in a cluster of any size.
 const ASKED_MAX: usize = 8;
-/// A clock that is further from the others than this is wrong.
+/// The minimum skew at which a clock counts as wrong.
 const OFF_MIN_MS: i64 = 1_000;
 
-/// The clocks of this node and of others.
+/// Readings of this node's and other nodes' clocks.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     known: Mutex<Known>,
@@ -37,28 +35,28 @@ pub(crate) struct Clocks {
 #[derive(Debug, Default)]
 struct Known {
     votes: Votes,
-    /// Those of the others that are asked.
+    /// The nodes whose clocks this node queries.
     asked: Vec<NodeId>,
-    /// Nodes that are known to understand the question.
+    /// The nodes whose release is known to support the time request.
     understand: BTreeSet<NodeId>,
-    /// What the log has last said of this node's clock, in milliseconds ahead.
+    /// The skew of this node's clock that was last logged, in milliseconds ahead.
     told: i64,
 }
 
 impl Clocks {
-    /// When this run of the node began, as far as the clocks agree. At that time the monotonic one was 0.
+    /// Returns bounds on the cluster time at which this process started, when its monotonic clock was 0.
     pub(crate) fn began(&self) -> Range {
         let known = self.known.lock();
         known.votes.began(&known.asked)
     }
 
-    /// The latest that it can be now; `None` if that is not known.
+    /// Returns an upper bound on the current cluster time, if one is known.
     pub(crate) fn latest(&self, now: Instant) -> Option<Timestamp> {
         let began = self.began().latest?;
         Some(began.after(now.since(Instant::ZERO)))
     }
 
-    /// By how many milliseconds the clock of this machine has to be corrected.
+    /// Returns the milliseconds to add to the local wall clock, or 0 if its skew is tolerable.
     fn correction(&self, wall: Timestamp, now: Instant) -> i64 {
         let began = wall.as_millis().saturating_sub(millis(now));
         let Range { earliest, latest } = self.began();
@@ -71,13 +69,13 @@ impl Clocks {
         }
     }
 
-    /// By how many milliseconds the clock of this node is ahead of the others.
+    /// Returns how many milliseconds this node's clock is ahead of the other nodes' clocks.
     pub(crate) fn ahead(&self, me: NodeId) -> i64 {
         let ahead = self.known.lock().votes.ahead(me);
         ahead.get(&me).copied().unwrap_or_default()
     }
 
-    /// Nodes whose clocks are wrong, and by how many milliseconds they are ahead of the others.
+    /// Returns the nodes with wrong clocks, and how many milliseconds each is ahead.
     pub(crate) fn off(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
         let mut ahead = self.known.lock().votes.ahead(me);
         ahead.retain(|_, ahead| ahead.abs() >= OFF_MIN_MS);
@@ -86,12 +84,12 @@ impl Clocks {
 }
 
 impl Watchdog {
-    /// Compares the clocks until it is stopped.
+    /// Compares the clocks periodically until shutdown.
     pub(crate) async fn watch_clocks(self: Arc<Self>, mut stopped: News) {
         loop {
             let compared = async {
                 let have_all_answered = self.compare_clocks().await;
-                // Some may be of an earlier release, and never will.
+                // Limit the fast retries, because nodes of earlier releases never respond.
                 let is_new = self.node.now() < Instant::ZERO.after(FIRST_TIME);
                 let pause = match is_new && !have_all_answered {
                     true => FIRST_INTERVAL,
@@ -107,9 +105,9 @@ impl Watchdog {
         }
     }
 
-    /// Looks at this node's clock, and notes who else is to be asked.
+    /// Reads the local clock, warns if it has jumped, and selects the nodes to query.
     pub(crate) fn look_at_clock(&self) {
-        // The nodes after this one, then from the first on: each node asks another set.
+        // Take the next nodes in id order, wrapping around, so that each node queries a different set.
         let mut asked = self.node.others();
         asked.sort_by_key(|id| *id < self.node.id());
         asked.truncate(ASKED_MAX);
@@ -128,7 +126,7 @@ impl Watchdog {
         }
     }
 
-    /// Whether all nodes that are up have answered.
+    /// Queries the other clocks and updates the local correction. Returns whether all live nodes responded.
     async fn compare_clocks(&self) -> bool {
         self.look_at_clock();
         let asked = self.clocks.known.lock().asked.clone();
@@ -161,7 +159,7 @@ impl Watchdog {
         true
     }
 
-    /// Says in the log that this node's clock is wrong, once, and that it is right again.
+    /// Logs once when this node's clock becomes wrong, and once when it is right again.
     fn tell_of_clock(&self) {
         let off = self.clocks.off(self.node.id());
         let ahead = off.get(&self.node.id()).copied().unwrap_or_default();
@@ -172,7 +170,7 @@ impl Watchdog {
             (_, 0) => tracing::info!(
                 "the clock of this machine agrees with those of the other nodes again"
             ),
-            // It drifts, or the answers took longer.
+            // Do not warn again unless the skew has doubled: small changes come from drift or latency.
             (told, ahead) if told.signum() == ahead.signum() && told.abs() > ahead.abs() / 2 => {
                 self.clocks.known.lock().told = told;
             }

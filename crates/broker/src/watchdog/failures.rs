@@ -1,9 +1,9 @@
-//! Notices that another node has ended or fallen silent, long before membership would tell.
+//! Detects a crashed or hung node much sooner than the membership protocol does.
 //!
-//! A leader and its followers notice when a connection breaks or a request does not come. Then each of them
-//! asks the machine of that node. If nobody listens there, its process has ended. If somebody does, the node is
-//! asked for a sign of life. What was found is told to the controller, which looks for itself and takes the node out:
-//! others lead what it led. If the node was the controller, all others are told, so that the next one is elected first.
+//! A leader or follower suspects a node when a connection breaks or a request is overdue. If nothing listens on the
+//! node's port, its process has exited; otherwise the node is pinged. A failure is reported to the controller, which
+//! verifies it and fences the node, so that its partitions get new leaders. If the controller itself has failed, all
+//! nodes are notified, so that they elect a new controller first.
 
 use std::time::Duration;
 
@@ -14,23 +14,21 @@ use tokio::time::{sleep, timeout};
 
 use super::Watchdog;
 
-/// How long a node has to give a sign of life to the node that missed it first.
+/// The ping timeout on the node that first suspects a failure.
 const FIRST_PATIENCE: Duration = Duration::from_millis(200);
-/// The same for a node that was told of it: the other one has waited already.
+/// The ping timeout when verifying another node's report. Shorter, because the reporter has already waited.
 const SECOND_PATIENCE: Duration = Duration::from_millis(100);
-/// How many round trips a sign of life may take on top: it may need a new connection.
+/// Round trips added to a timeout, because a ping may need a new connection.
 const ROUND_TRIPS: u32 = 4;
-/// Steps in which a sign of life is waited for.
+/// The slice in which a ping timeout is counted down.
 const STEP: Duration = Duration::from_millis(10);
-/// Between the first two looks at whether a process has ended. Its port may close a moment after its connections.
+/// The initial delay between checks for an exited process, whose port may close shortly after its connections.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
-/// How long the election of the next controller is waited for.
 const ELECTION_PATIENCE: Duration = Duration::from_secs(1);
-/// Between two looks at who is the controller.
 const ELECTION_LOOK: Duration = Duration::from_millis(5);
 
 impl Watchdog {
-    /// Another node does not answer, or does not ask.
+    /// Checks a suspected node, and has it fenced if it has failed.
     pub(crate) async fn check_alive(&self, node: NodeId) {
         let catalog = self.node.catalog();
         let Some(known) = catalog.node(node).filter(|known| !known.fenced) else {
@@ -70,7 +68,7 @@ impl Watchdog {
         }
     }
 
-    /// Another node says that a node is gone. Believed once it is seen from here too.
+    /// Handles another node's failure report, after verifying the failure from this node.
     pub(crate) async fn hear_of_end(&self, node: NodeId, incarnation: Incarnation) {
         let catalog = self.node.catalog();
         let is_news = catalog.node(node).is_some_and(|known| !known.fenced);
@@ -79,8 +77,8 @@ impl Watchdog {
         }
     }
 
-    /// Takes part in the election of the next controller if the last one is gone. If this node is the
-    /// controller by then, it takes the other one out.
+    /// Joins the election of a new controller if `node` was the controller. Then fences `node` if this node is the
+    /// controller.
     async fn elect_without(&self, node: NodeId, incarnation: Incarnation) {
         if self.controller_but(node).is_none() {
             self.node.cluster.heed_end(node).await;
@@ -99,13 +97,13 @@ impl Watchdog {
         }
     }
 
-    /// The controller, unless it is this one.
+    /// Returns the current controller, unless that is the node `gone`.
     fn controller_but(&self, gone: NodeId) -> Option<NodeId> {
         let controller = self.node.cluster.overview().controller;
         controller.filter(|controller| *controller != gone)
     }
 
-    /// Whether the process of a node has ended, or gives no sign of life.
+    /// Returns whether a node's process has exited or does not respond to pings.
     async fn is_gone(&self, node: NodeId, patience: Duration) -> bool {
         tokio::select! {
             biased;
@@ -114,7 +112,7 @@ impl Watchdog {
         }
     }
 
-    /// Returns once the process of a node has ended.
+    /// Waits until a node's process has exited.
     async fn end_of(&self, node: NodeId) {
         let mut pause = LOOK_AGAIN;
         while !self.node.cluster.has_ended(node).await {
@@ -126,15 +124,15 @@ impl Watchdog {
     async fn is_silent(&self, node: NodeId, patience: Duration) -> bool {
         let patience = patience + self.node.round_trip(node) * ROUND_TRIPS;
         let answers = async {
-            // A connection that was just lost fails at once, and is made again meanwhile.
+            // A ping fails at once on a connection that just broke, so retry while it reconnects.
             while !self.node.cluster.answers(node, patience).await {
                 sleep(ELECTION_LOOK).await;
             }
         };
         tokio::pin!(answers);
         let mut left = patience;
-        // On a busy machine this node's own timers are late. Such time counts only as far as it was asked for, so
-        // that the other node, which may be as busy, has more of it.
+        // Count down in small steps. On an overloaded machine the timers fire late, which extends the timeout for a
+        // peer that may be just as overloaded.
         while !left.is_zero() {
             let step = STEP.min(left);
             if timeout(step, &mut answers).await.is_ok() {

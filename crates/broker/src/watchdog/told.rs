@@ -1,4 +1,4 @@
-//! When the log says that the disk is full, or no longer.
+//! Decides when to log that the disk is full or has room again.
 
 use std::time::Duration;
 
@@ -6,22 +6,21 @@ use model::Instant;
 
 use crate::api::Condition;
 
-/// A disk that fills up again within this time was never said to have room: at the brink that would be a line each time.
+/// The time for which the disk must have room before that is logged, so that a nearly full disk cannot flood the log.
 const HAS_SPACE_FOR: Duration = Duration::from_secs(5);
 
-/// Something for the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum News {
     IsFull,
     HasSpace,
 }
 
-/// Says each of them once.
+/// Debounces the store's condition into one event per change.
 #[derive(Debug, Default)]
 pub(super) struct Teller {
-    /// Whether the log says that the disk is full.
+    /// True if the last event was [`News::IsFull`].
     is_full: bool,
-    /// Since when the store takes records again.
+    /// The time since which the store has accepted records again.
     well_since: Option<Instant>,
 }
 
@@ -39,7 +38,7 @@ impl Teller {
                 self.is_full = !is_over;
                 is_over.then_some(News::HasSpace)
             }
-            // What has stopped says so by itself.
+            // A stopped store logs its own error.
             Condition::Ok | Condition::Stopped => None,
         }
     }

@@ -1,5 +1,5 @@
-//! Reading a gossiped topic on any node. One that does not keep the topic subscribes, and gets what others have before the
-//! first read is answered, as far as that is quick.
+//! Subscribes a node on demand when a client reads a gossip topic there. The first read waits briefly while the node
+//! pulls the existing records from other nodes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -15,17 +15,17 @@ use super::is_quiet;
 use crate::gossip::Gossip;
 use crate::topic::GossipedTopic;
 
-/// How long other nodes have to say how far their logs are.
+/// Timeout for other nodes to report their log end offsets.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
-/// How long the first reader waits for what other nodes have. The rest comes while it reads.
+/// Maximum time that the first read waits for the catch-up. Remaining records arrive in the background.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
-/// How long after a failure other nodes are asked again.
+/// Minimum interval between catch-up attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How many nodes are asked at once, and how many logs are pulled at once.
+/// Maximum number of nodes that are queried, and of logs that are pulled concurrently.
 const ASKED_AT_ONCE: usize = 4;
 
 impl Gossip {
-    /// A topic is about to be read here.
+    /// Records a read of the topic on this node, and catches up first if the local logs may be incomplete.
     pub(crate) async fn attend(&self, topic: &GossipedTopic) {
         if is_quiet() {
             return;
@@ -40,7 +40,7 @@ impl Gossip {
         }
     }
 
-    /// Gets what other nodes have of a topic. Without an answer readers find what is here.
+    /// Pulls the records that other nodes have. If they do not respond, consumers get only the local records.
     async fn get_what_there_is(&self, topic: &GossipedTopic) {
         let until = Deadline::now() + CATCH_UP_PATIENCE;
         let Ok(mut last) = timeout_at(until, topic.gossip.demand.asking.lock()).await else {
@@ -52,11 +52,11 @@ impl Gossip {
             return;
         }
         *last = Some(now);
-        // From now on it gets what is new.
+        // Join the topic first, so that new records are pushed to this node.
         self.enter_topic(topic);
         let others = self.others_nearest_first(topic);
         if others.is_empty() {
-            // A node that is down has what it has; it tells that when it is back.
+            // Nodes that are down announce their records when they return.
             topic.gossip.demand.is_whole.store(true, Ordering::Release);
             return;
         }
@@ -90,7 +90,7 @@ impl Gossip {
             .store(is_whole, Ordering::Release);
     }
 
-    /// How far the logs of nodes are that are further than here.
+    /// Queries a few nodes for the end offsets of the logs in which they are ahead of this node.
     async fn ask_how_far(
         &self,
         topic: &GossipedTopic,

@@ -1,9 +1,9 @@
-//! What a node writes to its log of `__subscriptions`: all that it is subscribed to.
+//! The record format of `__subscriptions`. Each record lists all subscriptions of one node.
 //!
 //! | field | |
 //! |---|---|
 //! | version | one byte, 1 |
-//! | for each topic | its identity, 16 bytes; why: 1 by command, 2 because it is read |
+//! | for each topic | id, 16 bytes; reason, one byte: 1 explicit, 2 read by clients |
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,15 @@ use model::TopicId;
 const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 17;
 
-/// Why a node is subscribed to a topic.
+/// The reason why a node is subscribed to a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Why {
-    /// Somebody asked for it.
+    /// A client requested the subscription.
     Asked,
-    /// It is read there.
+    /// Clients read the topic on that node.
     Read,
 }
 
-/// What a node is subscribed to.
 pub(super) type Subscriptions = BTreeMap<TopicId, Why>;
 
 pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
@@ -38,7 +37,7 @@ pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
     out.freeze()
 }
 
-/// `None` for what a newer version has written.
+/// Returns `None` if the record is malformed or has a newer version.
 pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
     let (&VERSION, entries) = bytes.split_first()? else {
         return None;
@@ -57,7 +56,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
     entries.filter(|_| rest.is_empty())
 }
 
-/// Any bytes as such a record, and what is understood written again.
+/// Decodes and re-encodes a record, for fuzzing.
 #[cfg(feature = "testing")]
 pub(crate) fn reread(bytes: &[u8]) -> Option<Bytes> {
     decode(bytes).map(|subscriptions| encode(&subscriptions))

@@ -1,4 +1,4 @@
-//! Drops the logs of topics that this node need not keep any more, once their homes have them.
+//! Drops the local logs of topics that this node no longer subscribes to, once the assigned replicas have them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::gossip::Gossip;
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
-/// How long the homes have to say that they have it.
+/// Timeout for the assigned replicas to confirm that they store a log.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
 
 impl Gossip {
@@ -26,7 +26,7 @@ impl Gossip {
         }
     }
 
-    /// The logs of other nodes, if this one keeps the topic for nobody. What it has written itself it keeps.
+    /// Returns the replicas of other nodes' logs if this node need not store the topic. Its own log is never dropped.
     fn unwanted_logs(&self, topic: &GossipedTopic) -> Vec<Arc<Replica>> {
         if self.keepers(topic).contains(&self.node.id()) {
             return Vec::new();
@@ -34,7 +34,7 @@ impl Gossip {
         self.logs_of_others(topic).collect()
     }
 
-    /// None before this node knows which log is its own.
+    /// Returns the replicas of other nodes' logs, or nothing until this node knows its own slot.
     fn logs_of_others(&self, topic: &GossipedTopic) -> impl Iterator<Item = Arc<Replica>> {
         let own = self.node.own_slot();
         topic
@@ -46,7 +46,7 @@ impl Gossip {
         self.logs_of_others(topic).next().is_some()
     }
 
-    /// Whether all homes of a topic have these logs as far as they are here.
+    /// Returns whether every assigned replica of the topic has these logs up to their local end offsets.
     async fn are_at_home(&self, topic: &GossipedTopic, logs: &[Arc<Replica>]) -> bool {
         let patience = ANSWER_PATIENCE + self.node.farthest() * 2;
         let (homes, until) = (self.topics.homes(topic), Instant::now() + patience);
@@ -60,7 +60,7 @@ impl Gossip {
 
     async fn release(&self, topic: &GossipedTopic, logs: &[Arc<Replica>]) {
         let mut inventory = self.topics.applied.inventory.lock().await;
-        // Somebody may have begun to read it.
+        // A client may have started reading the topic since the check.
         if self.node.is_closed() || self.unwanted_logs(topic).is_empty() {
             return;
         }

@@ -55,7 +55,7 @@ impl Groups {
             start if is_first_read => start,
             start if *start == Start::Earliest || topic.gains_partitions() => &Start::Earliest,
             start if never_commits => start,
-            // Where that is will be known when the leader answers again.
+            // Skip these partitions until their leaders respond and the initial offsets can be committed.
             _ => return Ok(positions.into_iter().collect()),
         };
         positions.extend(self.read.positions(topic, &unknown, start).await?);

@@ -1,4 +1,4 @@
-//! Waits for records, and sends the member's heartbeats meanwhile.
+//! Waits for records while sending the member's heartbeats.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::read::{Decoder, Output as _, Read};
 type GroupRead = Box<Read<Decoder>>;
 
 impl Groups {
-    /// Waits for records. Returns `None` if the member may read other partitions now, or must join again to learn which.
+    /// Waits for records. Returns `None` if the member's readable partitions have changed or it must rejoin.
     pub(super) async fn wait_as_member(
         &self,
         attempt: &Attempt<'_>,

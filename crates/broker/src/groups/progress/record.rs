@@ -1,6 +1,6 @@
-//! What a record of `__progress` says: how far one group has read the logs of gossiped topics. Its key is the group.
+//! The record format of `__progress`. The key is a group's name, and the value lists its offsets in gossip topics.
 //!
-//! All integers big-endian.
+//! All integers are big-endian.
 //!
 //! | field | |
 //! |---|---|
@@ -29,7 +29,7 @@ pub(super) fn encode(marks: &BTreeMap<PartitionId, Mark>) -> Bytes {
     out.freeze()
 }
 
-/// `None` for what a newer version has written.
+/// Returns `None` if the record is malformed or has a newer version.
 pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, Mark>> {
     let (&VERSION, entries) = bytes.split_first()? else {
         return None;
@@ -52,7 +52,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, Mark>> {
     marks.filter(|_| rest.is_empty())
 }
 
-/// Any bytes as such a record, and what is understood written again.
+/// Decodes and re-encodes a record, for fuzzing.
 #[must_use]
 pub fn reread_progress(bytes: &[u8]) -> Option<Bytes> {
     decode(bytes).map(|marks| encode(&marks))

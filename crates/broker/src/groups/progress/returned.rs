@@ -1,4 +1,4 @@
-//! Nodes that come back after a cut: what groups have read there is asked for before anything is delivered twice.
+//! Pulls group progress from nodes that return after a network partition, to avoid delivering records twice.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,11 +15,10 @@ use crate::read::{Decoder, Scan};
 use crate::topic::GossipedTopic;
 use crate::topics::internal::PROGRESS_ID;
 
-/// How long they are waited for.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 impl Groups {
-    /// Leaves out what members on the other side of a cut have handled.
+    /// Drops the scanned records that members on the other side of a network partition have already committed.
     pub(in crate::groups) async fn leave_out_handled(
         &self,
         coordinator: &Coordinator,
@@ -43,7 +42,7 @@ impl Groups {
         }
     }
 
-    /// Asks all nodes that have come back since the last time. False if there are none.
+    /// Pulls the progress of all nodes that have become reachable again. Returns false if there are none.
     async fn hear_returned(&self) -> bool {
         let Some(topic) = self.topics.gossiped_by_id(PROGRESS_ID) else {
             return false;
@@ -55,13 +54,13 @@ impl Groups {
         let asked = returned
             .iter()
             .map(|node| self.hear_progress_of(*node, &topic));
-        // Without an answer some messages may come twice.
+        // On a timeout, some records may be delivered twice.
         let _ = timeout(PATIENCE, join_all(asked)).await;
         self.learn_progress().await;
         true
     }
 
-    /// Nodes that can be reached and have not been asked since they could not.
+    /// Returns the reachable nodes whose progress has not been pulled since they were last down.
     fn returned(&self) -> Vec<NodeId> {
         let others = self.node.others().into_iter();
         let others: BTreeSet<NodeId> = others
@@ -89,9 +88,9 @@ impl Groups {
         self.progress.heard.lock().insert(node);
     }
 
-    /// Records nodes that have gone away.
+    /// Records which nodes are down, so that their progress is pulled when they return.
     pub(super) fn note_absent(&self) {
-        // They are no longer among those that were asked.
+        // Called for its side effect of pruning the set.
         let _ = self.returned();
     }
 }

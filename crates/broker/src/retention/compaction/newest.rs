@@ -1,4 +1,4 @@
-//! Where each key stands last.
+//! The offset map of a compaction pass: the last offset of each key.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -7,23 +7,22 @@ use std::ops::Range;
 use model::{Offset, PartitionId};
 use seglog::Store;
 
-/// Most keys that are noted at a time: about 64 MB of memory. The rest comes in another round.
+/// Maximum number of keys per pass, about 64 MB of memory. Further keys take another pass.
 const KEYS_MAX: usize = 1_000_000;
-/// How much is read at once.
 const READ_BYTES: usize = 4 << 20;
 
-/// The newest offset of each key in a part of a log. Of a key two independent hashes are kept, which is enough for no
-/// two to be the same.
+/// The newest offset of each key in an offset range. Keys are stored as two independent 64-bit hashes, which makes
+/// collisions negligible.
 #[derive(Debug, Default)]
 pub(super) struct Newest {
     offsets: HashMap<(u64, u64), Offset>,
     hashers: (RandomState, RandomState),
-    /// How far it was read.
+    /// The offset up to which the log was scanned.
     pub(super) end: Offset,
 }
 
 impl Newest {
-    /// Reads these offsets, or as many as there is room for.
+    /// Scans `offsets`, stopping early once the map has [`KEYS_MAX`] keys.
     pub(super) fn find(
         store: &dyn Store,
         id: PartitionId,
@@ -39,7 +38,7 @@ impl Newest {
             for batch in &batches {
                 let header = batch.header();
                 if header.last_offset >= offsets.end {
-                    // Not committed yet.
+                    // This batch is not committed yet.
                     newest.end = offsets.end;
                     return Ok(newest);
                 }
@@ -61,7 +60,7 @@ impl Newest {
         Ok(newest)
     }
 
-    /// Whether a newer record has this key.
+    /// Returns whether a record after `offset` has the same key.
     pub(super) fn replaces(&self, key: &[u8], offset: Offset) -> bool {
         let newest = self.offsets.get(&self.hash(key));
         newest.is_some_and(|newest| offset < *newest)

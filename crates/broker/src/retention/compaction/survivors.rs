@@ -1,4 +1,4 @@
-//! What stays of a part of a log: batches that stand for the same offsets, with gaps where records were.
+//! Produces the compacted form of an offset range: the surviving records, and gap batches for the removed offsets.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -9,39 +9,38 @@ use wire::{Batch, BatchBuilder, Gap};
 
 use super::newest::Newest;
 
-/// How much is read at once.
 const READ_BYTES: usize = 1 << 20;
 
-/// Gives the batches one after the other.
+/// An iterator over the compacted batches of an offset range.
 pub(super) struct Survivors<'a> {
     pub(super) store: &'a dyn Store,
     id: PartitionId,
-    /// The first offset that the log keeps.
+    /// The log's start offset.
     start: Offset,
     next: Offset,
     end: Offset,
     judge: Option<Judge<'a>>,
-    /// Offsets without records that no batch stands for yet.
+    /// Removed offsets for which no gap batch has been emitted yet.
     gap: Option<Gap>,
     ready: VecDeque<Batch>,
     is_changed: bool,
 }
 
-/// What is too old to stay.
+/// The offsets before which records have expired.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    /// Records before this offset that say that their key was deleted.
+    /// Tombstones before this offset are dropped.
     pub(super) drop_deletions_before: Offset,
-    /// All records before this offset. Retention removes whole segments, and one that compaction rewrites together with newer
-    /// records would never go.
+    /// All records before this offset are dropped. Retention deletes only whole segments, so records that compaction
+    /// keeps merging with newer ones would otherwise never expire.
     pub(super) drop_before: Offset,
 }
 
-/// Decides what stays.
+/// The filter that decides which records survive.
 struct Judge<'a> {
     newest: &'a Newest,
     limits: Limits,
-    /// Whether the batch that begins at an offset must stay as it is.
+    /// Returns whether the batch at a base offset must stay unchanged.
     is_whole: &'a dyn Fn(Offset) -> bool,
 }
 
@@ -51,7 +50,7 @@ impl Judge<'_> {
             return false;
         }
         let Some(key) = &record.key else { return true };
-        // Beyond its end nobody has looked for what a deletion is for.
+        // Keep tombstones beyond the scanned range: the records that they delete may still exist.
         let is_over = record.value.is_none()
             && offset < self.newest.end
             && offset < self.limits.drop_deletions_before;
@@ -60,7 +59,7 @@ impl Judge<'_> {
 }
 
 impl<'a> Survivors<'a> {
-    /// All that there is.
+    /// Creates an iterator that keeps all records.
     pub(super) const fn new(
         store: &'a dyn Store,
         id: PartitionId,
@@ -80,7 +79,7 @@ impl<'a> Survivors<'a> {
         }
     }
 
-    /// Leaves out what is replaced or too old.
+    /// Makes the iterator drop superseded and expired records.
     pub(super) fn judge(
         &mut self,
         newest: &'a Newest,
@@ -94,7 +93,7 @@ impl<'a> Survivors<'a> {
         });
     }
 
-    /// Whether anything was given that is not as it was.
+    /// Returns whether any batch was rewritten so far.
     pub(super) const fn is_changed(&self) -> bool {
         self.is_changed
     }
@@ -134,8 +133,8 @@ impl<'a> Survivors<'a> {
         }
     }
 
-    /// What stays of a batch; `None` when that is all of it, or when it cannot be decoded. Who has written it is left
-    /// out: of the numbers that its producer gave, some would be missing.
+    /// Returns the surviving records as new batches, or `None` if the batch is unchanged or cannot be decoded. The
+    /// producer id is dropped, because its sequence numbers would have gaps.
     fn thinned(&self, batch: &Batch) -> Option<Vec<Batch>> {
         let (header, judge) = (batch.header(), self.judge.as_ref()?);
         let records = compress::records(batch).ok()?;
@@ -205,7 +204,7 @@ impl Iterator for Survivors<'_> {
         while self.ready.is_empty() && self.next < self.end {
             let from = self.next.max(self.start);
             if from >= self.end {
-                // All of it was deleted meanwhile.
+                // The rest of the range was deleted concurrently.
                 self.leave_out(self.next..self.end, LeaderEpoch(0));
                 self.next = self.end;
                 continue;

@@ -1,22 +1,22 @@
-//! What time it is by the clocks of several nodes, when any of them may be wrong.
+//! Estimates the time from several clocks, any of which may be wrong.
 //!
-//! Each clock is told as the civil time at which this run of the node began, so that readings of different moments can be
-//! compared. The middle one of all is right as long as less than half of them are wrong. A clock that was not heard could
-//! say anything; so what comes out is a range, and who asks takes the end on which nothing is lost.
+//! Each reading is converted to the wall-clock time at which this process started, so that readings from different
+//! moments are comparable. The median is right while fewer than half of the clocks are wrong. A clock without a reading
+//! could have any value, so the result is a range, and callers use the bound that cannot lose data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::{Instant, NodeId, Timestamp};
 
-/// What was read of the clocks, in milliseconds since 1970.
+/// The clock readings, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Votes {
     own: Option<Own>,
     others: BTreeMap<NodeId, Heard>,
 }
 
-/// When this run began by the clock of this machine. It may be set while the node runs.
+/// The process's start time by the local clock: the current value, and its extremes if the clock has jumped.
 #[derive(Debug, Clone, Copy)]
 struct Own {
     now: i64,
@@ -24,15 +24,15 @@ struct Own {
     latest: i64,
 }
 
-/// The same by the clock of another one.
+/// This process's start time by another node's clock.
 #[derive(Debug, Clone, Copy)]
 struct Heard {
     began: i64,
-    /// How far off that may be, because of the way there and back.
+    /// The uncertainty: half the round-trip time.
     error: i64,
 }
 
-/// When something was, as far as the clocks agree; `None` for an end that is not known.
+/// Bounds on a point in time; `None` for an unknown bound.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Range {
     pub(crate) earliest: Option<Timestamp>,
@@ -40,7 +40,7 @@ pub(crate) struct Range {
 }
 
 impl Votes {
-    /// Reads the clock of this machine. Gives by how much it was set since the last time.
+    /// Records a reading of the local clock. Returns how many milliseconds it has jumped since the last reading.
     pub(crate) fn look(&mut self, wall: Timestamp, now: Instant) -> i64 {
         let began = wall.as_millis().saturating_sub(millis(now));
         let before = self.own.unwrap_or(Own {
@@ -56,19 +56,19 @@ impl Votes {
         began.saturating_sub(before.now)
     }
 
-    /// Another node said what time it is, in answer to a question.
+    /// Records another node's time, from a request that was sent at `asked` and answered at `now`.
     pub(crate) fn hear(&mut self, node: NodeId, time: Timestamp, asked: Instant, now: Instant) {
         let error = millis(now).saturating_sub(millis(asked)) / 2;
         let began = time.as_millis().saturating_sub(millis(now) - error);
         self.others.insert(node, Heard { began, error });
     }
 
-    /// Forgets nodes that are not among these.
+    /// Drops the readings of all nodes except `nodes`.
     pub(crate) fn keep(&mut self, nodes: &[NodeId]) {
         self.others.retain(|node, _| nodes.contains(node));
     }
 
-    /// When this run began, if these are the other nodes.
+    /// Returns bounds on this process's start time, from the local clock and the clocks of `others`.
     pub(crate) fn began(&self, others: &[NodeId]) -> Range {
         let heard = || others.iter().map(|node| self.others.get(node));
         let own = self.own.as_ref();
@@ -76,7 +76,7 @@ impl Votes {
         let latest = heard().map(|it| it.map(|it| it.began.saturating_add(it.error)));
         let mut earliest: Vec<_> = earliest.chain([own.map(|own| own.earliest)]).collect();
         let mut latest: Vec<_> = latest.chain([own.map(|own| own.latest)]).collect();
-        // One that is not known may be the earliest, or the latest.
+        // Assume the worst case for a missing reading: earliest for the lower bound, latest for the upper.
         earliest.sort_by_key(|time| time.unwrap_or(i64::MIN));
         latest.sort_by_key(|time| time.unwrap_or(i64::MAX));
         let count = others.len() + 1;
@@ -87,8 +87,7 @@ impl Votes {
         }
     }
 
-    /// By how many milliseconds the clock of each node is ahead of those of the others, where that is known; `me` is this
-    /// one. Negative if it is behind.
+    /// Returns how many milliseconds each node's clock is ahead of the median of the other clocks; negative if behind.
     pub(crate) fn ahead(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
         let own = self.own.map(|own| {
             (
@@ -105,7 +104,7 @@ impl Votes {
             let mut others: Vec<&Heard> = others.map(|(_, heard)| heard).collect();
             others.sort_by_key(|heard| heard.began);
             let last = others.len().checked_sub(1)?;
-            // Between the two in the middle nobody can say who is right.
+            // With an even number of other clocks, any value between the middle two counts as right.
             let (low, high) = (others.get(last / 2)?, others.get(last.div_ceil(2))?);
             let ahead = match heard.began {
                 began if began < low.began => {
@@ -122,7 +121,7 @@ impl Votes {
     }
 }
 
-/// Milliseconds since the run began.
+/// Returns the milliseconds since the process started.
 pub(super) fn millis(now: Instant) -> i64 {
     i64::try_from(Duration::from_nanos(now.as_nanos()).as_millis()).unwrap_or(i64::MAX)
 }
@@ -137,7 +136,7 @@ mod tests {
         Timestamp::from_millis(millis)
     }
 
-    /// Node 0 looks at its clock, and others have told theirs; each as milliseconds ahead of the right time.
+    /// Returns node 0's readings. Arguments are milliseconds ahead of the true time; `None` is a missing reading.
     fn votes(own: i64, others: &[Option<i64>]) -> (Votes, Vec<NodeId>) {
         let mut votes = Votes::default();
         votes.look(time(1_010_000 + own).unwrap(), NOW);
@@ -154,9 +153,9 @@ mod tests {
     fn no_single_clock_moves_the_time() {
         let (late, slow) = (Some(3_600_000), Some(-900_000));
         for (own, others, earliest, latest) in [
-            // Alone, its own clock is all that there is.
+            // A single node has only its own clock.
             (5, &[][..], Some(5), Some(5)),
-            // Two that differ: it may be either.
+            // Of two clocks that disagree, either may be right.
             (0, &[late], Some(0), late),
             (0, &[slow], slow, Some(0)),
             (0, &[None], None, None),
@@ -200,7 +199,7 @@ mod tests {
         let later = NOW.after(Duration::from_secs(5));
         assert_eq!(votes.look(time(20_000).unwrap(), NOW), 0);
         assert_eq!(votes.look(time(25_000).unwrap(), later), 0);
-        // A machine that has booted in the past learns the time.
+        // The machine booted with a clock in the past, which is now corrected.
         assert_eq!(votes.look(time(9_025_000).unwrap(), later), 9_000_000);
         let expected = Range {
             earliest: time(10_000),
@@ -215,7 +214,7 @@ mod tests {
         let asked = NOW;
         let now = NOW.after(Duration::from_secs(4));
         votes.look(time(24_000).unwrap(), now);
-        // Read right after the question came, or long after.
+        // The remote clock may be read at either end of the round trip.
         for read in [20_000, 24_000] {
             votes.hear(NodeId(1), time(read).unwrap(), asked, now);
             let ahead: Vec<i64> = votes.ahead(NodeId(0)).into_values().collect();
