@@ -19,15 +19,15 @@ use tokio::time::sleep;
 
 use self::log_in::Logins;
 pub(crate) use self::permit::{Claim, Permit, Right};
+use self::principal::Identity;
 pub use self::principal::Principal;
-use self::principal::Who;
 use crate::api::{LoginMode, LoginOptions};
 use crate::error::Denied;
 use crate::node::Node;
 use crate::remote::Remote;
 
 /// Maximum number of concurrent password checks, so that a flood of logins cannot starve publishers of CPU.
-const CHECKS_AT_ONCE: usize = 2;
+const CONCURRENT_CHECKS_MAX: usize = 2;
 
 /// The service that checks logins and rights, and manages users and rules.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Access {
             changes: watch::Sender::new(node.catalog()),
             rules: RwLock::default(),
             logins: Logins::default(),
-            checks: Arc::new(Semaphore::new(CHECKS_AT_ONCE)),
+            checks: Arc::new(Semaphore::new(CONCURRENT_CHECKS_MAX)),
             node,
             remote,
         })
@@ -115,9 +115,9 @@ impl Access {
         catalog: &Arc<Catalog>,
     ) -> Result<bool, Denied> {
         match &principal.0 {
-            Who::Owner => Ok(true),
-            Who::User(session) => session.is_admin(catalog, self.node.time()),
-            Who::Anonymous => match self.mode(options, catalog) {
+            Identity::Owner => Ok(true),
+            Identity::User(session) => session.is_admin(catalog, self.node.time()),
+            Identity::Anonymous => match self.mode(options, catalog) {
                 LoginMode::Required => Err(Denied::Login(
                     "log in first, with a name and a password, a token or a certificate".to_owned(),
                 )),
@@ -165,7 +165,7 @@ impl Access {
     }
 
     /// Wakes the callers of [`until_denied`](Self::until_denied) if users or rules have changed.
-    pub(crate) fn follow(&self, catalog: &Arc<Catalog>) {
+    pub(crate) fn on_catalog_change(&self, catalog: &Arc<Catalog>) {
         if !self.changes.borrow().shares_access_with(catalog) {
             self.changes.send_replace(Arc::clone(catalog));
         }

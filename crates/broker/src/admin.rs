@@ -26,8 +26,8 @@ use crate::topics::Topics;
 use crate::watchdog::Watchdog;
 
 /// Maximum wait for followers to apply a record deletion. A slower follower has left the in-sync set by then.
-const DELETE_PATIENCE: Duration = Duration::from_secs(5);
-const DELETE_INTERVAL: Duration = Duration::from_millis(2);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
+const DELETE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The service for administrative requests, which span the other services.
 #[derive(Debug)]
@@ -68,8 +68,8 @@ impl Admin {
             partitions: PartitionCounts {
                 all: partitions().count(),
                 led: topics.iter().map(|topic| topic.led_count()).sum(),
-                lacking: self.partitions_lacking(),
-                unavailable: self.partitions_away(),
+                lacking: self.under_replicated_partitions(),
+                unavailable: self.unavailable_partitions(),
             },
             groups: self.groups.coordinators.groups(),
             waits_for: self.node.registration.waits_for(),
@@ -85,18 +85,18 @@ impl Admin {
         before: Offset,
     ) -> Result<PartitionDescription, FetchError> {
         let topic = self.read.topic_to_read(name).await?;
-        for former in self.topics.topics_before(&topic).into_iter().rev() {
+        for predecessor in self.topics.topics_before(&topic).into_iter().rev() {
             let end = self
                 .topics
-                .succession(&former)
+                .succession(&predecessor)
                 .and_then(|after| after.end_of(index));
             let Some(end) = end.filter(|end| *end > Offset::ZERO) else {
                 continue;
             };
-            let deleted = self.delete_records_of(&former, index, before.min(end));
-            let left = Box::pin(deleted).await?;
+            let deleted = self.delete_records_of(&predecessor, index, before.min(end));
+            let remaining = Box::pin(deleted).await?;
             if before <= end {
-                return Ok(left);
+                return Ok(remaining);
             }
         }
         self.delete_records_of(&topic, index, before).await
@@ -109,7 +109,7 @@ impl Admin {
         before: Offset,
     ) -> Result<PartitionDescription, FetchError> {
         let partition = partition_in(topic, index)?;
-        let left = match partition.led() {
+        let remaining = match partition.led() {
             Some(partition) => self.delete_local_records(topic, partition, before).await,
             None => {
                 let topic = topic.id;
@@ -118,7 +118,7 @@ impl Admin {
             }
         };
         Ok(PartitionDescription {
-            held: Some(left?),
+            held: Some(remaining?),
             ..partition.describe()
         })
     }
@@ -145,7 +145,7 @@ impl Admin {
         self.topics.save_producers().await;
         let unknown = topic.name.to_string();
         let deleted = Arc::clone(&replica);
-        let left = self.node.on_disk(move |store| {
+        let remaining = self.node.on_disk(move |store| {
             let bounds = store.delete_before(replica.id, before);
             let bounds = bounds.map_err(|error| match error {
                 StoreError::Invalid(_) => FetchError::UnknownTopic(unknown),
@@ -154,21 +154,21 @@ impl Admin {
             replica.shrunk(store, bounds.start);
             Ok::<_, FetchError>(extent(&replica))
         });
-        let left = left.await??;
+        let remaining = remaining.await??;
         self.until_deleted(&deleted, before).await?;
-        Ok(left)
+        Ok(remaining)
     }
 
     /// Waits until all in-sync replicas have applied the deletion, so that a failover cannot bring the records back.
     async fn until_deleted(&self, replica: &Replica, before: Offset) -> Result<(), FetchError> {
-        let until = Instant::now() + DELETE_PATIENCE;
+        let until = Instant::now() + DELETE_TIMEOUT;
         self.topics.shared.copying.notify_waiters();
         while !replica.is_deleted_before(before) {
             if Instant::now() >= until || self.node.is_closed() {
                 let why = "the records are deleted on this node, but not yet on every in-sync copy";
                 return Err(FetchError::Unavailable(why.to_owned()));
             }
-            sleep(DELETE_INTERVAL).await;
+            sleep(DELETE_POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -44,7 +44,7 @@ pub(crate) struct Adoption {
 
 /// State kept between rounds, to avoid repeating work and warnings.
 #[derive(Default)]
-struct Progress {
+struct RoundState {
     /// Replicas of other nodes' logs that may now be dropped.
     settled: BTreeSet<PartitionId>,
     warned: BTreeSet<TopicId>,
@@ -54,7 +54,7 @@ impl Adoption {
     /// Resolves provisional topics until shutdown.
     pub(crate) async fn resolve_topics(self: Arc<Self>, mut stopped: News) {
         let mut changes = self.node.provisional.changes();
-        let mut progress = Progress::default();
+        let mut progress = RoundState::default();
         let work = async {
             loop {
                 self.until_provisional(&mut changes).await;
@@ -72,7 +72,7 @@ impl Adoption {
         }
     }
 
-    async fn resolve_round(&self, progress: &mut Progress) {
+    async fn resolve_round(&self, progress: &mut RoundState) {
         for entry in self.node.provisional.entries() {
             if !self.node.can_propose() {
                 return;
@@ -95,7 +95,11 @@ impl Adoption {
     }
 
     /// Advances the adoption or merge of one topic. Returns true once the topic is resolved.
-    async fn resolve(&self, entry: &Entry, progress: &mut Progress) -> Result<bool, PublishError> {
+    async fn resolve(
+        &self,
+        entry: &Entry,
+        progress: &mut RoundState,
+    ) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         if !self.node.cluster.catalog().is_id_used(topic.id) {
             let late = || TopicError::Unavailable("the cluster did not answer in time".to_owned());
@@ -136,7 +140,7 @@ impl Adoption {
     }
 
     /// Republishes this node's own log, then checks its replicas of other nodes' logs. Returns true when all are done.
-    async fn merge(&self, entry: &Entry, progress: &mut Progress) -> Result<bool, PublishError> {
+    async fn merge(&self, entry: &Entry, progress: &mut RoundState) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         let inventory = self.topics.applied.inventory.lock().await;
         let logs = inventory.rows.get(&topic.id).map(|row| row.held_ids());
@@ -167,8 +171,8 @@ impl Adoption {
         let catalog = self.node.catalog();
         let origin = catalog.nodes().find(|node| node.slot.0 == log.index.0);
         if let Some(origin) = origin.filter(|node| !node.awaits_disk) {
-            let asked = self.remote.announce(origin.id, catalog.revision(), topic);
-            match asked.await {
+            let request = self.remote.announce(origin.id, catalog.revision(), topic);
+            match request.await {
                 Err(_) | Ok(Some(Stage::Open)) => return Ok(false),
                 Ok(Some(Stage::Adopted | Stage::Merged)) => return Ok(true),
                 Ok(None) => {}

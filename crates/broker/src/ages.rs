@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use seglog::Bounds;
 
 pub(crate) use self::lifetime::{Lifetime, Moment};
-pub(crate) use self::marks::Marks;
+pub(crate) use self::marks::AgeMarks;
 use crate::metadata::rows::SavedAges;
 
-/// The node-wide state for record ages. Each replica holds its own [`Marks`].
+/// The node-wide state for record ages. Each replica holds its own [`AgeMarks`].
 #[derive(Debug)]
 pub(crate) struct Ages {
     pub(crate) lifetime: Mutex<Lifetime>,
@@ -43,15 +43,15 @@ impl Ages {
     }
 
     /// Returns the marks of a log that is being opened. Records after the last saved mark count as written at startup.
-    pub(crate) fn of(&self, id: PartitionId, bounds: Bounds) -> Marks {
+    pub(crate) fn of(&self, id: PartitionId, bounds: Bounds) -> AgeMarks {
         let saved = self.saved.lock().remove(&id);
         if saved.is_none() && self.is_first && bounds.start < bounds.end {
             self.unknown.lock().push((id, bounds.end));
         }
-        let marks = saved.and_then(|saved| Marks::decode(&saved, bounds.end));
+        let marks = saved.and_then(|saved| AgeMarks::decode(&saved, bounds.end));
         let mut marks = marks.unwrap_or_default();
         let begun = self.lifetime.lock().begun();
-        marks.found(bounds.end, begun);
+        marks.extend_to(bounds.end, begun);
         marks
     }
 }

@@ -54,7 +54,7 @@ impl Directory {
         let me = node.id();
         let before = profiles.get(&me).cloned();
         let before = before.unwrap_or_else(|| Arc::new(Profile::empty(me)));
-        let own = at_start(&before, node.options.node_name.clone(), awaited);
+        let own = profile_at_startup(&before, node.options.node_name.clone(), awaited);
         let directory = Self {
             profiles: Mutex::new(profiles),
             write_lock: tokio::sync::Mutex::default(),
@@ -121,7 +121,7 @@ impl Directory {
         let me = self.node.id();
         let newer = received.into_iter().filter_map(|profile| {
             if profile.node == me {
-                return recovered(&self.own(), profile);
+                return merge_own_profile(&self.own(), profile);
             }
             let known = self.profiles.lock().get(&profile.node).map(|it| it.version);
             (Some(profile.version) > known).then_some(profile)
@@ -179,7 +179,11 @@ impl Directory {
 
 /// Returns this node's profile at startup: the stored one, updated with the configured name and with the `awaited`
 /// table, which an earlier release may have changed.
-fn at_start(stored: &Profile, name: Option<String>, awaited: Vec<(NodeId, TopicName)>) -> Profile {
+fn profile_at_startup(
+    stored: &Profile,
+    name: Option<String>,
+    awaited: Vec<(NodeId, TopicName)>,
+) -> Profile {
     let mut own = Profile {
         name,
         ..stored.clone()
@@ -198,7 +202,7 @@ fn at_start(stored: &Profile, name: Option<String>, awaited: Vec<(NodeId, TopicN
 }
 
 /// Merges in a remote copy of this node's profile that is not older than the local one, as after a disk replacement.
-fn recovered(own: &Profile, mut copy: Profile) -> Option<Profile> {
+fn merge_own_profile(own: &Profile, mut copy: Profile) -> Option<Profile> {
     if copy.version < own.version || copy == *own {
         return None;
     }

@@ -9,7 +9,7 @@
 //! The [`Spread`] state machine decides which records go to which node, and this module performs its I/O. `interest`
 //! determines which nodes store a topic. Consumers read all origin logs from their local node.
 
-mod copies;
+mod acks;
 mod drained;
 mod extents;
 pub(crate) mod interest;
@@ -19,7 +19,7 @@ mod sending;
 mod serving;
 pub(crate) mod signing;
 
-pub(crate) use self::copies::Disks;
+pub(crate) use self::acks::RequiredDisks;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ use crate::topics::Topics;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
 /// Interval between checks for changes in the set of live nodes.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A broken connection reveals a failed node at once. These timeouts cover hung nodes and slow disks.
 const TIMINGS: Timings = Timings {
@@ -67,10 +67,10 @@ pub(crate) struct Gossip {
     machine: Mutex<Spread>,
     grown: Arc<Grown>,
     /// The state from which the members of topics were last computed.
-    seen: Mutex<Option<Seen>>,
+    membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
     /// an older release that cannot accept them on its behalf.
-    alone_until: AtomicU64,
+    only_old_peers_until: AtomicU64,
     pub(crate) interests: Interests,
     signing: Signing,
     /// Notified when `__progress` has grown.
@@ -79,7 +79,7 @@ pub(crate) struct Gossip {
 
 /// The inputs that determine the members of all gossip topics.
 #[derive(Debug, PartialEq, Eq)]
-struct Seen {
+struct MembershipInputs {
     /// The catalog revision that this node has applied.
     revision: u64,
     topics: usize,
@@ -98,8 +98,8 @@ impl Gossip {
         Arc::new(Self {
             machine: Mutex::new(Spread::new(node.id().into(), TIMINGS)),
             grown: Arc::clone(&topics.shared.grown),
-            seen: Mutex::default(),
-            alone_until: AtomicU64::new(0),
+            membership_inputs: Mutex::default(),
+            only_old_peers_until: AtomicU64::new(0),
             interests: Interests::default(),
             signing: Signing::new(data),
             progress_changed: Arc::default(),
@@ -114,12 +114,12 @@ impl Gossip {
     pub(crate) async fn spread_logs(self: Arc<Self>, mut stopped: News) {
         let mut tasks = JoinSet::new();
         loop {
-            self.look_who_takes_part();
-            self.hand_on_own();
-            self.tell_machine(Input::Tick);
+            self.update_members();
+            self.report_local_appends();
+            self.feed_machine(Input::Tick);
             while let Some(output) = self.next_output() {
                 let gossip = Arc::clone(&self);
-                tasks.spawn(async move { gossip.carry_out(output).await });
+                tasks.spawn(async move { gossip.execute(output).await });
             }
             while tasks.try_join_next().is_some() {}
             tokio::select! {
@@ -133,7 +133,7 @@ impl Gossip {
     }
 
     /// Feeds an input to the state machine, and wakes [`spread_logs`](Self::spread_logs) if that produced output.
-    pub(crate) fn tell_machine(&self, input: Input) {
+    pub(crate) fn feed_machine(&self, input: Input) {
         match &input {
             Input::Stored { log, .. } if log.topic == SUBSCRIPTIONS_ID => {
                 self.interests.changed.notify_one();
@@ -176,27 +176,27 @@ impl Gossip {
     fn until_deadline(&self) -> Duration {
         let deadline = self.machine.lock().deadline();
         let left = deadline.map(|deadline| deadline.since(self.node.now()));
-        left.unwrap_or(LOOK_INTERVAL).min(LOOK_INTERVAL)
+        left.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL)
     }
 
     /// Recomputes the members of each topic if topics, subscriptions or live nodes have changed.
-    fn look_who_takes_part(&self) {
-        if self.is_leaving_cluster() != self.interests.is_handed_on() {
+    fn update_members(&self) {
+        if self.is_leaving_cluster() != self.interests.is_handed_off() {
             self.interests.changed.notify_one();
         }
         let gossiped = self.topics.gossiped();
         if gossiped.is_empty() {
             return;
         }
-        let seen = Seen {
+        let membership_inputs = MembershipInputs {
             revision: self.topics.applied.revision(),
             topics: gossiped.len(),
             subscriptions: self.interests.version(),
             up: self.nodes_up(),
         };
-        if self.seen.lock().as_ref() != Some(&seen) {
-            gossiped.iter().for_each(|topic| self.enter_topic(topic));
-            *self.seen.lock() = Some(seen);
+        if self.membership_inputs.lock().as_ref() != Some(&membership_inputs) {
+            gossiped.iter().for_each(|topic| self.register_topic(topic));
+            *self.membership_inputs.lock() = Some(membership_inputs);
         }
     }
 
@@ -216,7 +216,7 @@ impl Gossip {
     }
 
     /// Reports a topic's members to the state machine, and on the first call also the end offsets of its local logs.
-    pub(crate) fn enter_topic(&self, topic: &GossipedTopic) {
+    pub(crate) fn register_topic(&self, topic: &GossipedTopic) {
         let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);
@@ -238,12 +238,12 @@ impl Gossip {
     }
 
     /// Reports local appends since the last call to the state machine, which then pushes them to other nodes.
-    fn hand_on_own(&self) {
+    fn report_local_appends(&self) {
         let grown = std::mem::take(&mut *self.grown.logs.lock());
         for id in grown {
             let log = self.topics.replica(id);
             if let Some(log) = log {
-                self.tell_machine(Input::Stored {
+                self.feed_machine(Input::Stored {
                     log: id,
                     end: log.synced_end(),
                     came: Came::Written,
@@ -253,11 +253,12 @@ impl Gossip {
     }
 
     /// Returns whether a recent attempt found only nodes too old to accept publishes on this node's behalf.
-    fn is_alone_among_old(&self, now: Instant) -> bool {
-        self.alone_until.load(Ordering::Relaxed) > now.as_nanos()
+    fn has_only_old_peers(&self, now: Instant) -> bool {
+        self.only_old_peers_until.load(Ordering::Relaxed) > now.as_nanos()
     }
 
-    pub(crate) fn be_alone_among_old(&self, until: Instant) {
-        self.alone_until.store(until.as_nanos(), Ordering::Relaxed);
+    pub(crate) fn assume_only_old_peers(&self, until: Instant) {
+        self.only_old_peers_until
+            .store(until.as_nanos(), Ordering::Relaxed);
     }
 }

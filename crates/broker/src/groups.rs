@@ -3,44 +3,44 @@
 //! As in Kafka, a group's name hashes to a partition of the internal topic `__groups`, whose leader is the group's
 //! coordinator. The coordinator restores its groups from that partition, and persists their state there.
 
+mod activity;
 mod admin;
-mod ahead;
-mod before_topic;
-mod beginning;
-mod carrying;
+mod blocked;
 mod commit;
+mod compat;
 mod coordinator;
 mod coordinators;
+mod duplicate_names;
 mod error;
-mod former;
+mod fallback;
 mod growth;
 mod handover;
-mod hindrance;
+mod initial_offsets;
+mod lag;
 mod list;
 mod log;
 mod member;
 mod member_commit;
+mod missing_topic;
 mod poll;
+mod predecessor;
 mod progress;
 mod route;
-mod shared;
 mod slot;
-mod stand_in;
 mod task;
 #[cfg(test)]
 mod tests;
-mod visits;
 
 use std::sync::Arc;
 
-pub(crate) use self::carrying::{carry_over, old_log};
+pub(crate) use self::activity::ConsumerActivity;
+pub(crate) use self::compat::{legacy_log, migrate_legacy_groups};
 pub(crate) use self::coordinators::Coordinators;
+pub(crate) use self::fallback::FALLBACK_PARTITION;
 pub(crate) use self::log::GROUPS_TOPIC;
 pub(crate) use self::member::check_name;
 pub(crate) use self::progress::Progress;
 pub use self::progress::reread_progress;
-pub(crate) use self::stand_in::STAND_IN;
-pub(crate) use self::visits::Visits;
 use crate::gossip::Gossip;
 use crate::node::Node;
 use crate::read::Reading;
@@ -60,7 +60,7 @@ pub(crate) struct Groups {
     pub(crate) coordinators: Coordinators,
     progress: Arc<Progress>,
     /// Recent activity of the consumers connected to this node.
-    pub(crate) visits: Visits,
+    pub(crate) visits: ConsumerActivity,
 }
 
 impl Groups {
@@ -75,7 +75,7 @@ impl Groups {
         Arc::new(Self {
             coordinators: Coordinators::default(),
             progress: Arc::new(Progress::new(Arc::clone(&gossip.progress_changed))),
-            visits: Visits::default(),
+            visits: ConsumerActivity::default(),
             node,
             remote,
             topics,

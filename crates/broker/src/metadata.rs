@@ -67,7 +67,7 @@ impl TopicRow {
 
 /// The identity of the node that `hark.db` belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Owner {
+pub(crate) struct DatabaseOwner {
     /// The id of the data directory.
     pub(crate) storage: StorageId,
     /// The last boot that used the database; `None` if no boot has been recorded.
@@ -120,13 +120,13 @@ impl Metadata {
         }
     }
 
-    pub(crate) fn owner(&self) -> rusqlite::Result<Owner> {
+    pub(crate) fn owner(&self) -> rusqlite::Result<DatabaseOwner> {
         let query = "SELECT storage_id, boot, cluster, opened FROM node";
         let database = self.database.lock();
         database.connection().query_row(query, [], |row| {
             let boot: Option<[u8; 16]> = row.get(1)?;
             let cluster: Option<[u8; 16]> = row.get(2)?;
-            Ok(Owner {
+            Ok(DatabaseOwner {
                 storage: StorageId::from_bytes(row.get(0)?),
                 boot: boot.map(BootId::from_bytes),
                 cluster: cluster.map(ClusterId::from_bytes),
@@ -136,7 +136,7 @@ impl Metadata {
     }
 
     /// Records the storage id and the current boot id.
-    pub(crate) fn set_start(&self, storage: StorageId, boot: BootId) -> rusqlite::Result<()> {
+    pub(crate) fn set_boot(&self, storage: StorageId, boot: BootId) -> rusqlite::Result<()> {
         let change = "UPDATE node SET storage_id = ?1, boot = ?2";
         let ids = [storage.as_bytes(), boot.as_bytes()];
         self.execute(change, ids)

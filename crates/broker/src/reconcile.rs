@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use crate::access::Access;
 use crate::error::{OpenError, TopicError};
 use crate::gossip::Gossip;
-use crate::groups::{Groups, carry_over, old_log};
+use crate::groups::{Groups, legacy_log, migrate_legacy_groups};
 use crate::node::Node;
 use crate::revision::News;
 use crate::topic::duplicates::{Duplicates, duplicates_id};
@@ -52,17 +52,17 @@ impl Reconciler {
     pub(crate) async fn follow_catalog(self: Arc<Self>, mut stopped: News) {
         let mut changes = self.node.cluster.changes();
         let mut provisional = self.node.provisional.changes();
-        let mut has_told = false;
+        let mut has_logged_unknown = false;
         loop {
             let catalog = Arc::clone(&changes.borrow_and_update());
-            self.access.follow(&catalog);
+            self.access.on_catalog_change(&catalog);
             let is_reconciled = self.reconcile(catalog).await;
             // Once this boot is registered, the local catalog includes all changes from before a crash.
-            if !has_told && self.node.registration.check().is_ok() {
-                has_told = true;
-                self.tell_unknown(&self.node.catalog()).await;
+            if !has_logged_unknown && self.node.registration.check().is_ok() {
+                has_logged_unknown = true;
+                self.log_unknown_topics(&self.node.catalog()).await;
             }
-            let is_done = is_reconciled && has_told;
+            let is_done = is_reconciled && has_logged_unknown;
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
@@ -82,16 +82,16 @@ impl Reconciler {
         }
         let is_imported = self.import(catalog, &mut inventory).await;
         let due = self.topics_due(catalog, &inventory);
-        let mut has_copies = self.copies_any(&due);
+        let mut has_followers = self.follows_any(&due);
         self.withdraw(catalog, &due, &mut inventory).await;
         for agreed in due.iter().filter_map(|id| catalog.topic_by_id(*id)) {
             let applied = self.apply_topic(agreed, &mut inventory).await;
-            self.note(agreed, applied);
+            self.record_outcome(agreed, applied);
         }
-        has_copies |= self.copies_any(&due);
+        has_followers |= self.follows_any(&due);
         self.add_slots(&mut inventory);
         self.topics.applied.done.raise(catalog.revision());
-        if has_copies {
+        if has_followers {
             self.topics.applied.copies.advance();
         }
         is_imported && inventory.undropped.is_empty() && self.topics.applied.is_complete()
@@ -120,24 +120,24 @@ impl Reconciler {
     }
 
     /// Returns whether this node is a follower of any partition of these topics.
-    fn copies_any(&self, topics: &BTreeSet<TopicId>) -> bool {
+    fn follows_any(&self, topics: &BTreeSet<TopicId>) -> bool {
         let me = self.node.id();
-        let is_copied = |topic: Arc<Topic>| {
+        let is_followed = |topic: Arc<Topic>| {
             let mut states = topic.partitions.iter().map(|partition| partition.agreed());
             states.any(|state| state.is_held_by(me) && !state.is_led_by(me))
         };
         let mut topics = topics.iter().filter_map(|id| self.topics.any_by_id(*id));
-        topics.any(is_copied)
+        topics.any(is_followed)
     }
 
-    fn note(&self, agreed: &catalog::Topic, applied: Result<(), Failure>) {
+    fn record_outcome(&self, agreed: &catalog::Topic, applied: Result<(), Failure>) {
         let mut failures = self.topics.applied.failures.lock();
         match applied {
             Ok(()) => {
                 failures.remove(&agreed.id);
             }
             Err(failure) => {
-                tracing::warn!(topic = %agreed.name, %failure, "could not create this node's part of a topic");
+                tracing::warn!(topic = %agreed.name, %failure, "could not create this node's replicas of a topic; retrying");
                 failures.insert(agreed.id, failure);
             }
         }
@@ -190,7 +190,7 @@ impl Reconciler {
     /// Drops a deleted topic from `hark.db` and the store. Returns false if that must be retried.
     async fn drop_topic(&self, id: TopicId, inventory: &mut Inventory) -> bool {
         if let Err(error) = self.node.metadata.run(move |db| db.delete_topic(id)).await {
-            tracing::warn!(%id, %error, "a deleted topic still stands in hark.db; tried again later");
+            tracing::warn!(%id, %error, "could not remove a deleted topic from hark.db; retrying");
             return false;
         }
         let Some(row) = inventory.rows.remove(&id) else {
@@ -211,31 +211,34 @@ impl Reconciler {
     }
 
     /// Drops the partitions that interrupted deletions and moves left in the store.
-    pub(crate) async fn drop_strays(&self, catalog: &Catalog) -> Result<(), TopicError> {
+    pub(crate) async fn drop_orphaned_partitions(
+        &self,
+        catalog: &Catalog,
+    ) -> Result<(), TopicError> {
         let inventory = self.topics.applied.inventory.lock().await;
         let mut deleted = self.node.store.partitions();
         deleted.retain(|id| {
             let row = inventory.rows.get(&id.topic);
             let is_held = row.is_some_and(|row| row.held.contains(&id.index));
             // In a topic that still exists, such a partition comes from an interrupted creation or move.
-            !is_held && *id != old_log() && catalog.is_id_used(id.topic)
+            !is_held && *id != legacy_log() && catalog.is_id_used(id.topic)
         });
         if deleted.is_empty() {
             return Ok(());
         }
         tracing::info!(
             partitions = deleted.len(),
-            "dropping what deleted topics and moved copies left"
+            "dropping partitions left by deleted topics and moved replicas"
         );
         self.node
             .change_store(move |store| store.drop_partitions(&deleted))
             .await
     }
     /// Logs an error for each stored topic that the catalog does not know.
-    async fn tell_unknown(&self, catalog: &Catalog) {
+    async fn log_unknown_topics(&self, catalog: &Catalog) {
         let inventory = self.topics.applied.inventory.lock().await;
         let stored = self.node.store.partitions().into_iter();
-        let stored = stored.filter(|id| *id != old_log()).map(|id| id.topic);
+        let stored = stored.filter(|id| *id != legacy_log()).map(|id| id.topic);
         let stored: BTreeSet<TopicId> = stored.chain(inventory.rows.keys().copied()).collect();
         for id in stored.iter().filter(|id| !catalog.is_id_used(**id)) {
             let name = inventory.rows.get(id).map(|row| row.name.as_str());
@@ -275,10 +278,10 @@ impl Reconciler {
         }
         let gossiped = topic.gossiped();
         let mine = match &gossiped {
-            Some(topic) => self.known_logs(topic, inventory),
+            Some(topic) => self.unopened_logs(topic, inventory),
             None => missing_replicas(&topic, me),
         };
-        let prefill = (topic.id == GROUPS_ID).then_some(carry_over as Prefill);
+        let prefill = (topic.id == GROUPS_ID).then_some(migrate_legacy_groups as Prefill);
         let opened = self
             .topics
             .open_replicas(&topic, agreed, &mine, inventory, prefill)
@@ -287,7 +290,7 @@ impl Reconciler {
             self.topics.insert(&topic);
             self.topics.note_copies(&topic);
             if let Some(topic) = &gossiped {
-                self.gossip.enter_topic(topic);
+                self.gossip.register_topic(topic);
             }
             let partitions = self.topics.partitions_of(agreed);
             if !topic.name.is_internal() {
@@ -331,7 +334,7 @@ impl Reconciler {
     }
 
     /// Returns the origin logs of a topic that are on disk but not open.
-    fn known_logs(&self, topic: &GossipedTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
+    fn unopened_logs(&self, topic: &GossipedTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
         let slots = self.node.catalog().slots();
         let held = inventory.rows.get(&topic.id).map(|row| &row.held);
         let held: Vec<PartitionIndex> = held.into_iter().flatten().copied().collect();
@@ -363,7 +366,7 @@ impl Reconciler {
     /// unreadable existing replica fails the startup.
     pub(crate) async fn open_topics(&self) -> Result<(), OpenError> {
         let catalog = self.node.cluster.catalog();
-        let dropped = self.drop_strays(&catalog).await;
+        let dropped = self.drop_orphaned_partitions(&catalog).await;
         dropped.map_err(|error| OpenError::Corrupt(error.to_string()))?;
         self.reconcile(catalog).await;
         // The first pass may have imported topics from before this node joined the cluster.

@@ -10,8 +10,8 @@ use model::{Instant, NodeId, Offset, PartitionId};
 use seglog::Aged;
 
 use crate::ages::Moment;
-use crate::ages::lifetime::Seen;
-use crate::ages::marks::{Mark, Spacing, millis_of};
+use crate::ages::lifetime::ClockReading;
+use crate::ages::marks::{AgeMark, Spacing, millis_of};
 use crate::blocking::unblock;
 use crate::node::Node;
 use crate::remote::Remote;
@@ -22,9 +22,9 @@ use crate::topics::Topics;
 use crate::watchdog::Watchdog;
 
 /// A segment is rolled after the retention time divided by this.
-const SEGMENT_SHARE: u32 = 4;
+const SEGMENT_AGE_DIVISOR: u32 = 4;
 /// Maximum number of logs in one request for age marks.
-const LOGS_ASKED_MAX: usize = 1_000;
+const LOGS_PER_REQUEST_MAX: usize = 1_000;
 /// Interval between saves of the node's lifetime while no marks change.
 const SAVE_INTERVAL_MS: i64 = 3_600_000;
 
@@ -39,15 +39,15 @@ pub(crate) struct Retention {
 
 /// The result of sampling the ages of all logs.
 #[derive(Debug, Default)]
-struct Looked {
+struct AgeScan {
     ages: BTreeMap<PartitionId, Aged>,
     unsaved: Vec<(PartitionId, Vec<u8>)>,
     /// Logs whose age marks must be fetched, by the node from which they were replicated.
-    elders: BTreeMap<NodeId, Vec<Arc<Replica>>>,
+    sources: BTreeMap<NodeId, Vec<Arc<Replica>>>,
 }
 
 /// The age thresholds of one topic.
-struct Limits {
+struct AgeLimits {
     spacing: Spacing,
     /// Records stored by the first moment have expired; records stored by the second cause their segment to roll.
     oldest: Option<(Moment, Moment)>,
@@ -57,16 +57,16 @@ impl Retention {
     /// Runs one retention pass, and updates the replicas' start offsets. Also clears the tail caches of topics without
     /// waiting readers.
     pub(crate) async fn retain(self: &Arc<Self>) {
-        self.watchdog.look_at_clock();
+        self.watchdog.sample_clock();
         let this = Arc::clone(self);
         let retained = unblock(move || {
-            let Looked {
+            let AgeScan {
                 ages,
                 unsaved,
-                elders,
-            } = this.look_at_ages();
+                sources,
+            } = this.scan_ages();
             if let Err(error) = this.node.store.retain(&ages) {
-                tracing::warn!(%error, "retention failed; it is tried again later");
+                tracing::warn!(%error, "retention failed; retrying at the next interval");
             }
             for topic in this.topics.with_internal() {
                 let is_read = !topic.waiters.is_empty();
@@ -79,13 +79,13 @@ impl Retention {
                     }
                 }
             }
-            (unsaved, elders)
+            (unsaved, sources)
         });
         match retained.await {
-            Ok((unsaved, elders)) => {
+            Ok((unsaved, sources)) => {
                 self.save_ages(unsaved).await;
-                for (node, logs) in elders {
-                    self.ask_for_ages(node, &logs).await;
+                for (node, logs) in sources {
+                    self.fetch_ages(node, &logs).await;
                 }
             }
             Err(_) => tracing::error!("retention did not finish"),
@@ -93,20 +93,20 @@ impl Retention {
     }
 
     /// Adds an age mark to every log, and finds its expired offsets. May block on the disk.
-    fn look_at_ages(&self) -> Looked {
+    fn scan_ages(&self) -> AgeScan {
         let now = || self.topics.ages.lifetime.lock().at(self.node.now());
         let run = self.node.now().since(Instant::ZERO);
         let uptime = self.node.clock.uptime().and_then(|uptime| {
             let since = uptime.since.checked_sub(run)?;
             Some(Uptime { since, ..uptime })
         });
-        let began = Seen {
+        let began = ClockReading {
             time: self.watchdog.clocks.began().earliest,
             uptime,
         };
         self.topics.ages.lifetime.lock().began_at(&began);
-        self.look_back(now());
-        let (mut looked, me) = (Looked::default(), self.node.id());
+        self.import_write_times(now());
+        let (mut scan, me) = (AgeScan::default(), self.node.id());
         let topics = self.topics.with_internal();
         // Internal topics have no time-based retention.
         for topic in topics.iter().filter(|topic| !topic.name.is_internal()) {
@@ -116,43 +116,43 @@ impl Retention {
                     continue;
                 };
                 // Each node counts as the leader of its own replicas of a gossip topic.
-                let decides = partition.agreed().is_led_by(me);
+                let is_leader = partition.agreed().is_led_by(me);
                 let bounds = (log.start(), log.synced_end());
                 // Read the clock after the end offset, so that no record is dated earlier than it arrived.
                 let now = now();
                 let mut marks = log.marks.lock();
-                marks.note(bounds, now, limits.spacing);
-                if let Some(elder) = marks.elder.take() {
-                    let logs = looked.elders.entry(elder).or_default();
+                marks.sample(bounds, now, limits.spacing);
+                if let Some(source_node) = marks.source_node.take() {
+                    let logs = scan.sources.entry(source_node).or_default();
                     logs.push(Arc::clone(&log));
                 }
                 let unsaved = marks.unsaved(now, limits.spacing);
-                looked.unsaved.extend(unsaved.map(|it| (log.id, it)));
+                scan.unsaved.extend(unsaved.map(|it| (log.id, it)));
                 if let Some((oldest, ending)) = limits.oldest {
-                    let too_old = match decides {
+                    let too_old = match is_leader {
                         true => marks.before(oldest).min(log.end()),
                         // A follower expires only records that the leader has deleted, which may remain in a segment.
                         false => log.start(),
                     };
                     let ending = marks.before(ending);
-                    looked.ages.insert(log.id, Aged { too_old, ending });
+                    scan.ages.insert(log.id, Aged { too_old, ending });
                 }
             }
         }
-        looked
+        scan
     }
 
     /// Fetches the age marks of logs replicated from `node`. Until that succeeds, ages count from the local arrival.
-    async fn ask_for_ages(&self, node: NodeId, logs: &[Arc<Replica>]) {
-        for logs in logs.chunks(LOGS_ASKED_MAX) {
+    async fn fetch_ages(&self, node: NodeId, logs: &[Arc<Replica>]) {
+        for logs in logs.chunks(LOGS_PER_REQUEST_MAX) {
             let ids = logs.iter().map(|log| log.id).collect();
-            let told = match self.remote.ages(node, ids).await {
-                Ok(told) => told,
+            let ages = match self.remote.ages(node, ids).await {
+                Ok(ages) => ages,
                 Err(why) => {
-                    tracing::debug!(%node, why, "the ages of copied messages are not known");
+                    tracing::debug!(%node, why, "could not fetch the ages of replicated records");
                     if self.node.catalog().node(node).is_some() {
                         for log in logs {
-                            log.marks.lock().elder.get_or_insert(node);
+                            log.marks.lock().source_node.get_or_insert(node);
                         }
                     }
                     continue;
@@ -160,40 +160,40 @@ impl Retention {
             };
             let lifetime = self.topics.ages.lifetime.lock();
             let now = lifetime.at(self.node.now());
-            for (log, told) in logs.iter().zip(told) {
-                let marks = told.into_iter().map(|(end, age)| Mark {
+            for (log, ages) in logs.iter().zip(ages) {
+                let marks = ages.into_iter().map(|(end, age)| AgeMark {
                     end,
                     at: lifetime.since(millis_of(age), now),
                 });
-                log.marks.lock().learn(marks);
+                log.marks.lock().merge(marks);
             }
         }
     }
 
     /// Returns the end offset and age of each mark in these logs, for a node that replicates them.
-    pub(crate) fn told_ages(&self, logs: &[PartitionId]) -> Vec<Vec<(Offset, Duration)>> {
+    pub(crate) fn ages_for_peer(&self, logs: &[PartitionId]) -> Vec<Vec<(Offset, Duration)>> {
         let lifetime = self.topics.ages.lifetime.lock();
         let now = lifetime.at(self.node.now());
-        let told = logs.iter().map(|&id| {
+        let ages = logs.iter().map(|&id| {
             let log = self.topics.replica(id);
             let Some(log) = log else { return Vec::new() };
             let marks = log.marks.lock();
-            let told = marks.all().iter().map(|mark| {
+            let ages = marks.all().iter().map(|mark| {
                 let age = lifetime.age(mark.at, now).max(0);
                 (mark.end, Duration::from_millis(age.unsigned_abs()))
             });
-            told.collect()
+            ages.collect()
         });
-        told.collect()
+        ages.collect()
     }
 
-    fn limits_of(&self, topic: &Topic, now: Moment) -> Limits {
+    fn limits_of(&self, topic: &Topic, now: Moment) -> AgeLimits {
         let retention = topic.effective().retention;
         let lifetime = self.topics.ages.lifetime.lock();
         let before = |time| lifetime.before(millis_of(time), now);
-        Limits {
+        AgeLimits {
             spacing: Spacing::of(retention),
-            oldest: retention.map(|time| (before(time), before(time / SEGMENT_SHARE))),
+            oldest: retention.map(|time| (before(time), before(time / SEGMENT_AGE_DIVISOR))),
         }
     }
 
@@ -211,7 +211,7 @@ impl Retention {
         if unsaved.is_empty() && !last.is_none_or(is_due) {
             return;
         }
-        let seen = Seen {
+        let seen = ClockReading {
             time: self.watchdog.clocks.latest(self.node.now()),
             uptime: self.node.clock.uptime(),
         };
@@ -230,7 +230,7 @@ impl Retention {
                 );
                 for id in logs {
                     let log = self.topics.replica(id);
-                    log.inspect(|log| log.marks.lock().not_saved());
+                    log.inspect(|log| log.marks.lock().mark_unsaved());
                 }
             }
         }
@@ -243,8 +243,8 @@ impl Retention {
         for topic in self.topics.with_internal() {
             for log in topic.replicas().filter(|_| !topic.name.is_internal()) {
                 let mut marks = log.marks.lock();
-                marks.found(log.synced_end(), now);
-                unsaved.extend(marks.last_unsaved().map(|it| (log.id, it)));
+                marks.extend_to(log.synced_end(), now);
+                unsaved.extend(marks.take_unsaved().map(|it| (log.id, it)));
             }
         }
         *self.topics.ages.last_saved.lock() = None;
@@ -252,7 +252,7 @@ impl Retention {
     }
 
     /// Derives age marks from the store's write times, for logs inherited from a release without marks.
-    fn look_back(&self, now: Moment) {
+    fn import_write_times(&self, now: Moment) {
         let unknown = std::mem::take(&mut *self.topics.ages.unknown.lock());
         let wall = self.node.clock.wall();
         for (id, end) in unknown {
@@ -265,9 +265,9 @@ impl Retention {
             let marks = written.map(|(end, at)| {
                 let age = wall.as_millis().saturating_sub(at.as_millis()).max(0);
                 let at = lifetime.since(age, now);
-                Mark { end, at }
+                AgeMark { end, at }
             });
-            log.marks.lock().learn(marks);
+            log.marks.lock().merge(marks);
         }
     }
 }

@@ -22,11 +22,11 @@ use crate::topic::{GossipedTopic, Topic};
 use crate::topics::Topics;
 
 /// Interval between attempts to close a local partition.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks while only other nodes have partitions to close.
-const OTHERS_INTERVAL: Duration = Duration::from_millis(500);
+const REMOTE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of the proposal that records a partition's final offset.
-const AGREE_PATIENCE: Duration = Duration::from_secs(2);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The service that closes topics that have a successor.
 #[derive(Debug)]
@@ -39,41 +39,41 @@ pub(crate) struct Switching {
 
 /// The node that still has to close a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Awaited {
-    Nobody,
+enum WaitingFor {
+    Nothing,
     Others,
     ThisNode,
 }
 
 impl Switching {
     /// Closes the partitions of predecessor topics that this node leads, until shutdown.
-    pub(crate) async fn close_former_topics(self: Arc<Self>, mut stopped: News) {
+    pub(crate) async fn close_predecessors(self: Arc<Self>, mut stopped: News) {
         let mut news = self.topics.applied.news();
         loop {
             news.mark_seen();
-            let again = match self.close_succeeded().await {
-                Awaited::Nobody => Duration::MAX,
-                Awaited::Others => OTHERS_INTERVAL,
-                Awaited::ThisNode => LOOK_INTERVAL,
+            let delay = match self.close_superseded().await {
+                WaitingFor::Nothing => Duration::MAX,
+                WaitingFor::Others => REMOTE_RETRY_INTERVAL,
+                WaitingFor::ThisNode => LOCAL_RETRY_INTERVAL,
             };
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
                 () = news.changed() => {}
-                () = sleep(again) => {}
+                () = sleep(delay) => {}
             }
         }
     }
 
-    async fn close_succeeded(&self) -> Awaited {
+    async fn close_superseded(&self) -> WaitingFor {
         let catalog = self.node.catalog();
-        let mut awaited = Awaited::Nobody;
+        let mut awaited = WaitingFor::Nothing;
         for (id, after) in catalog
             .successions()
             .filter(|(_, after)| !after.is_complete())
         {
             let Some(topic) = self.topics.any_by_id(id).filter(|topic| topic.is_former()) else {
-                awaited = Awaited::ThisNode;
+                awaited = WaitingFor::ThisNode;
                 continue;
             };
             let open = (0..after.partitions).map(PartitionIndex);
@@ -81,18 +81,18 @@ impl Switching {
                 awaited = awaited.max(self.close_partition(&topic, index).await);
             }
         }
-        self.drop_late_copies().await;
+        self.truncate_late_replicas().await;
         awaited
     }
 
     /// Proposes a partition's final offset, if this node is responsible for it and the offset is known.
-    async fn close_partition(&self, topic: &Arc<Topic>, index: PartitionIndex) -> Awaited {
+    async fn close_partition(&self, topic: &Arc<Topic>, index: PartitionIndex) -> WaitingFor {
         let found = match topic.gossiped() {
             Some(topic) => self.end_of_log(&topic, index).await,
             None => match topic.led(index) {
                 Some(led) if led.is_drained() => Ok((led.leader_epoch(), led.end())),
-                Some(_) => Err(Awaited::ThisNode),
-                None => Err(Awaited::Others),
+                Some(_) => Err(WaitingFor::ThisNode),
+                None => Err(WaitingFor::Others),
             },
         };
         let (leader_epoch, end) = match found {
@@ -104,11 +104,11 @@ impl Switching {
             leader_epoch,
             end,
         };
-        match self.node.propose_within(AGREE_PATIENCE, command).await {
-            Ok(()) => Awaited::Nobody,
+        match self.node.propose_within(PROPOSE_TIMEOUT, command).await {
+            Ok(()) => WaitingFor::Nothing,
             Err(error) => {
-                tracing::debug!(topic = %topic.name, %index, %error, "where a partition ends is not written down yet");
-                Awaited::ThisNode
+                tracing::debug!(topic = %topic.name, %index, %error, "could not record a partition's final offset; retrying");
+                WaitingFor::ThisNode
             }
         }
     }
@@ -119,21 +119,21 @@ impl Switching {
         &self,
         topic: &GossipedTopic,
         index: PartitionIndex,
-    ) -> Result<(LeaderEpoch, Offset), Awaited> {
+    ) -> Result<(LeaderEpoch, Offset), WaitingFor> {
         let epoch = LeaderEpoch(0);
         if self.node.own_slot() == Some(index) {
             if self.node.registration.check().is_err() {
-                return Err(Awaited::ThisNode);
+                return Err(WaitingFor::ThisNode);
             }
-            let log = self.gossip.log_of(topic, index).await;
-            let log = log.map_err(|_| Awaited::ThisNode)?;
+            let log = self.gossip.open_log(topic, index).await;
+            let log = log.map_err(|_| WaitingFor::ThisNode)?;
             let mut elsewhere = Offset::ZERO;
             if topic.gossip.own().is_none() {
                 // The log has not been opened for writing since startup, so other nodes may have more of it.
                 elsewhere = self.gossip.recover_own_log(topic, &log).await;
             }
             if !log.is_drained() {
-                return Err(Awaited::ThisNode);
+                return Err(WaitingFor::ThisNode);
             }
             self.move_late_messages(topic, &log).await?;
             // Ignore a remote end offset from after the change: those records have been republished.
@@ -147,7 +147,7 @@ impl Switching {
         let catalog = self.node.catalog();
         let is_there = catalog.nodes().any(|node| node.slot.0 == index.0);
         if is_there || self.node.cluster.overview().controller != Some(self.node.id()) {
-            return Err(Awaited::Others);
+            return Err(WaitingFor::Others);
         }
         if let Some(local) = topic.replica(index) {
             // The origin node was removed, so the controller republishes its late messages.
@@ -163,11 +163,11 @@ impl Switching {
         &self,
         topic: &GossipedTopic,
         log: &Arc<Replica>,
-    ) -> Result<(), Awaited> {
+    ) -> Result<(), WaitingFor> {
         let moved = Box::pin(self.move_late(topic, log)).await;
         moved.map_err(|error| {
-            tracing::debug!(topic = %topic.name, %error, "late messages are not published again yet");
-            Awaited::Others
+            tracing::debug!(topic = %topic.name, %error, "could not republish late messages; retrying");
+            WaitingFor::Others
         })
     }
 }

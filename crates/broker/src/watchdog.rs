@@ -4,8 +4,8 @@
 //! The response carries the receiver's health, so one request per pair of nodes is enough.
 
 pub(crate) mod clocks;
+mod disk_events;
 mod failures;
-mod told;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use seglog::DiskSpace;
 
 use self::clocks::Clocks;
-use self::told::{News as Told, Teller};
+use self::disk_events::{DiskEvent, DiskEvents};
 use crate::api::{Condition, NodeHealth};
 use crate::blocking::unblock;
 use crate::node::Node;
@@ -25,46 +25,46 @@ use crate::remote::Remote;
 use crate::revision::{News, every};
 
 /// Interval between checks of the local disk.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Base interval between health reports while nothing changes.
-const TELL_INTERVAL: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Added to the report interval for each node, to limit the total traffic in a large cluster.
-const TELL_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
+const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
 /// A health report expires after this many intervals.
 const INTERVALS_VALID: u32 = 4;
 /// Maximum number of concurrent health reports.
-const TOLD_AT_ONCE: usize = 16;
+const CONCURRENT_REPORTS_MAX: usize = 16;
 
 /// The service that monitors the cluster's disks and clocks, and detects failed nodes.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     node: Arc<Node>,
     remote: Remote,
-    disks: Disks,
+    disks: DiskStates,
     pub(crate) clocks: Clocks,
 }
 
 /// The local disk space, and the health reported by other nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Disks {
+pub(crate) struct DiskStates {
     local: Mutex<Option<DiskSpace>>,
-    others: Mutex<BTreeMap<NodeId, Other>>,
+    others: Mutex<BTreeMap<NodeId, HealthExchange>>,
 }
 
 /// The last exchange of health reports with another node.
 #[derive(Debug, Clone, Copy)]
-struct Other {
+struct HealthExchange {
     /// The other node's incarnation at that time.
     incarnation: Incarnation,
     /// The other node's health; `None` if its release does not support health reports.
     health: Option<NodeHealth>,
     /// The health that this node reported.
-    told: NodeHealth,
+    reported: NodeHealth,
     at: Instant,
 }
 
 /// Formats disk usage for a log line.
-fn of(disk: Option<DiskSpace>) -> String {
+fn describe_space(disk: Option<DiskSpace>) -> String {
     const MIB: u64 = 1 << 20;
     disk.map_or_else(String::new, |disk| {
         let (free, used) = (disk.free_bytes / MIB, disk.used_bytes / MIB);
@@ -75,7 +75,7 @@ fn of(disk: Option<DiskSpace>) -> String {
 impl Watchdog {
     pub(crate) fn new(node: Arc<Node>, remote: Remote) -> Arc<Self> {
         Arc::new(Self {
-            disks: Disks::default(),
+            disks: DiskStates::default(),
             clocks: Clocks::default(),
             node,
             remote,
@@ -84,20 +84,20 @@ impl Watchdog {
 
     /// Checks the local disk and reports its state, until shutdown.
     pub(crate) async fn watch_disk(self: Arc<Self>, mut stopped: News) {
-        let mut ticks = every(LOOK_INTERVAL);
-        let mut teller = Teller::default();
+        let mut ticks = every(CHECK_INTERVAL);
+        let mut events = DiskEvents::default();
         while stopped.unless_changed(ticks.tick()).await.is_some() {
-            self.look_at_disk().await;
+            self.sample_disk().await;
             let mine = self.own_health();
-            match teller.next(mine.condition, self.node.now()) {
-                Some(Told::IsFull) => tracing::warn!(
-                    "the disk is full{}: this node refuses messages until there is room, and goes on serving readers",
-                    of(mine.disk)
+            match events.next(mine.condition, self.node.now()) {
+                Some(DiskEvent::IsFull) => tracing::warn!(
+                    "the disk is full{}: this node refuses messages until there is room, but still serves readers",
+                    describe_space(mine.disk)
                 ),
-                Some(Told::HasSpace) => {
+                Some(DiskEvent::HasSpace) => {
                     tracing::info!(
                         "the disk has room again{}: this node takes messages",
-                        of(mine.disk)
+                        describe_space(mine.disk)
                     );
                 }
                 None => {}
@@ -107,7 +107,7 @@ impl Watchdog {
                 tokio::select! {
                     biased;
                     () = stopped.changed() => return,
-                    () = self.tell_health(mine) => {}
+                    () = self.report_health(mine) => {}
                 }
             }
         }
@@ -126,44 +126,47 @@ impl Watchdog {
             return Some(self.own_health());
         }
         let other = self.disks.others.lock().get(&node).copied()?;
-        let is_new = self.node.now().since(other.at) < self.tell_interval() * INTERVALS_VALID;
+        let is_new = self.node.now().since(other.at) < self.report_interval() * INTERVALS_VALID;
         other
             .health
             .filter(|_| is_new && !self.node.cluster.is_down(node))
     }
 
     /// Records another node's health report, and returns this node's health.
-    pub(crate) fn hear_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
+    pub(crate) fn on_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
         let mine = self.own_health();
         self.note_health(from, Some(health), mine);
         mine
     }
 
     /// Caches the disk usage, so that no other caller has to wait for a slow disk.
-    async fn look_at_disk(&self) {
+    async fn sample_disk(&self) {
         let store = Arc::clone(&self.node.store);
         if let Ok(space) = unblock(move || store.space()).await {
             *self.disks.local.lock() = space;
         }
     }
 
-    async fn tell_health(&self, mine: NodeHealth) {
-        let told = stream::iter(self.to_be_told(mine)).map(async |node| {
+    async fn report_health(&self, mine: NodeHealth) {
+        let reports = stream::iter(self.nodes_to_notify(mine)).map(async |node| {
             match self.remote.tell_health(node, mine).await {
                 Ok(health) => self.note_health(node, health, mine),
-                Err(why) => tracing::debug!(%node, why, "not told how full this disk is"),
+                Err(why) => tracing::debug!(%node, why, "could not send a health report"),
             }
         });
-        told.buffer_unordered(TOLD_AT_ONCE).collect::<()>().await;
+        reports
+            .buffer_unordered(CONCURRENT_REPORTS_MAX)
+            .collect::<()>()
+            .await;
     }
 
-    fn to_be_told(&self, mine: NodeHealth) -> Vec<NodeId> {
-        let (catalog, now, every) = (self.node.catalog(), self.node.now(), self.tell_interval());
+    fn nodes_to_notify(&self, mine: NodeHealth) -> Vec<NodeId> {
+        let (catalog, now, every) = (self.node.catalog(), self.node.now(), self.report_interval());
         let others = self.disks.others.lock();
         let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {
             Some(other) if other.incarnation == node.incarnation => {
                 other.health.is_some()
-                    && (mine.is_news_after(other.told) || now.since(other.at) >= every)
+                    && (mine.is_news_after(other.reported) || now.since(other.at) >= every)
             }
             _ => true,
         };
@@ -173,21 +176,21 @@ impl Watchdog {
         up.filter(is_due).map(|node| node.id).collect()
     }
 
-    fn note_health(&self, node: NodeId, health: Option<NodeHealth>, told: NodeHealth) {
+    fn note_health(&self, node: NodeId, health: Option<NodeHealth>, reported: NodeHealth) {
         let Some(incarnation) = self.node.catalog().node(node).map(|node| node.incarnation) else {
             return;
         };
-        let other = Other {
+        let other = HealthExchange {
             incarnation,
             health,
-            told,
+            reported,
             at: self.node.now(),
         };
         self.disks.others.lock().insert(node, other);
     }
 
-    fn tell_interval(&self) -> Duration {
+    fn report_interval(&self) -> Duration {
         let nodes = u32::try_from(self.node.catalog().nodes().count()).unwrap_or(u32::MAX);
-        TELL_INTERVAL + TELL_INTERVAL_PER_NODE.saturating_mul(nodes)
+        REPORT_INTERVAL + REPORT_INTERVAL_PER_NODE.saturating_mul(nodes)
     }
 }

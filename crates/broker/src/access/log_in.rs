@@ -11,7 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Access;
-use super::principal::{Means, Principal, Session, Who, account_of};
+use super::principal::{Identity, LoginMethod, Principal, Session, account_of};
 use crate::api::{LoginMode, LoginOptions};
 use crate::blocking::unblock;
 use crate::error::AccessError;
@@ -58,7 +58,7 @@ impl Access {
         let catalog = self.node.catalog();
         if let Some(session) = self.session(&catalog, proof, address(client)) {
             let is_valid = session.is_admin(&catalog, self.node.time()).is_ok();
-            return is_valid.then(|| Principal(Who::User(Arc::new(session))));
+            return is_valid.then(|| Principal(Identity::User(Arc::new(session))));
         }
         let is_anonymous = match self.mode(options, &catalog) {
             // Ignore credentials while logins are off: a proxy may forward its own.
@@ -91,17 +91,17 @@ impl Access {
             if let Some(outcome) = self.cached_outcome(options, proof, client) {
                 return outcome;
             }
-            let pause = self.pause(proof, client);
-            if pause.is_zero() {
+            let delay = self.throttle_delay(proof, client);
+            if delay.is_zero() {
                 let permit = Arc::clone(&self.checks).acquire_owned().await;
                 if let Some(outcome) = self.cached_outcome(options, proof, client) {
                     return outcome;
                 }
-                if self.pause(proof, client).is_zero() {
+                if self.throttle_delay(proof, client).is_zero() {
                     break permit;
                 }
-            } else if Instant::now() + pause <= deadline {
-                sleep(pause).await;
+            } else if Instant::now() + delay <= deadline {
+                sleep(delay).await;
             } else {
                 self.node.counts.logins_failed.add(1);
                 return Err(AccessError::TooManyLogins);
@@ -161,25 +161,25 @@ impl Access {
     fn session(&self, catalog: &Catalog, proof: &Proof, client: IpAddr) -> Option<Session> {
         let user = catalog.user(proof.user()?)?;
         let account = account_of(user);
-        let (means, expires) = match proof {
+        let (method, expires) = match proof {
             Proof::Password { password, .. } => {
                 let (keys, verified) = (account.password.as_ref()?, self.logins.verified.read());
                 let is_right = verified
                     .as_ref()?
                     .contains(client, keys, password.exposed());
-                (is_right.then_some(Means::Password(keys.salt))?, None)
+                (is_right.then_some(LoginMethod::Password(keys.salt))?, None)
             }
             Proof::Token(token) => (
-                Means::Token(token.hash),
+                LoginMethod::Token(token.hash),
                 account.token(&token.hash)?.expires,
             ),
-            Proof::Certificate { expires, .. } => (Means::Certificate, Some(*expires)),
+            Proof::Certificate { expires, .. } => (LoginMethod::Certificate, Some(*expires)),
             Proof::None | Proof::Malformed(_) => return None,
         };
         Some(Session {
             user: Arc::clone(user),
             is_admin: account.is_admin,
-            means,
+            method,
             expires,
         })
     }
@@ -207,7 +207,7 @@ impl Access {
         let Attempt { client, proof, .. } = attempt;
         let why = match (self.session(catalog, proof, client), proof) {
             (Some(session), _) => match session.is_admin(catalog, self.node.time()) {
-                Ok(_) => return Ok(Principal(Who::User(Arc::new(session)))),
+                Ok(_) => return Ok(Principal(Identity::User(Arc::new(session)))),
                 Err(ended) => ended.to_string(),
             },
             (None, Proof::Token(_)) => "the token is unknown, or was revoked".to_owned(),
@@ -253,7 +253,7 @@ impl Access {
         }
     }
 
-    fn pause(&self, proof: &Proof, client: IpAddr) -> Duration {
+    fn throttle_delay(&self, proof: &Proof, client: IpAddr) -> Duration {
         let (throttle, name) = (
             self.logins.throttle(proof),
             proof.user().unwrap_or_default(),

@@ -11,10 +11,10 @@ use crate::error::Denied;
 
 /// The authenticated identity of a client. The default is anonymous.
 #[derive(Debug, Clone, Default)]
-pub struct Principal(pub(super) Who);
+pub struct Principal(pub(super) Identity);
 
 #[derive(Debug, Clone, Default)]
-pub(super) enum Who {
+pub(super) enum Identity {
     #[default]
     Anonymous,
     /// The process itself, or a client that has the token in its data directory.
@@ -27,12 +27,12 @@ pub(super) struct Session {
     /// The user's catalog entry at the time of the login.
     pub(super) user: Arc<User>,
     pub(super) is_admin: bool,
-    pub(super) means: Means,
+    pub(super) method: LoginMethod,
     pub(super) expires: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Means {
+pub(super) enum LoginMethod {
     /// The salt, which identifies the password.
     Password([u8; 16]),
     Token(Hash),
@@ -40,7 +40,7 @@ pub(super) enum Means {
 }
 
 impl Principal {
-    pub(crate) const OWNER: Self = Self(Who::Owner);
+    pub(crate) const OWNER: Self = Self(Identity::Owner);
 
     /// Returns the user name, or `None` for anonymous clients and the owner.
     #[must_use]
@@ -49,26 +49,26 @@ impl Principal {
     }
 
     pub(crate) const fn is_owner(&self) -> bool {
-        matches!(self.0, Who::Owner)
+        matches!(self.0, Identity::Owner)
     }
 
     /// Checks that this login may set its own user's password. A password never expires, and an administrator may have
     /// left it out on purpose, so only a password can replace one.
     pub(crate) fn check_own_password(&self) -> Result<(), Denied> {
-        let means = match self.session().map(|session| session.means) {
-            Some(Means::Token(_)) => "token",
-            Some(Means::Certificate) => "certificate",
-            Some(Means::Password(_)) | None => return Ok(()),
+        let method = match self.session().map(|session| session.method) {
+            Some(LoginMethod::Token(_)) => "token",
+            Some(LoginMethod::Certificate) => "certificate",
+            Some(LoginMethod::Password(_)) | None => return Ok(()),
         };
         Err(Denied::Right(format!(
-            "a {means} cannot set the password of its own user; log in with the password, or ask another administrator"
+            "a {method} cannot set the password of its own user; log in with the password, or ask another administrator"
         )))
     }
 
     /// Checks that this login may create a token with this expiry for its own user.
     pub(crate) fn check_own_token(&self, expires: Option<Timestamp>) -> Result<(), Denied> {
-        let why = match self.session().map(|it| (it.means, it.expires)) {
-            Some((Means::Token(_), _)) => {
+        let why = match self.session().map(|it| (it.method, it.expires)) {
+            Some((LoginMethod::Token(_), _)) => {
                 "a token cannot create tokens for its own user; log in with the password, or ask another administrator"
             }
             Some((_, Some(end))) if expires.is_none_or(|expires| expires > end) => {
@@ -87,8 +87,8 @@ impl Principal {
 
     fn session(&self) -> Option<&Session> {
         match &self.0 {
-            Who::User(session) => Some(session),
-            Who::Anonymous | Who::Owner => None,
+            Identity::User(session) => Some(session),
+            Identity::Anonymous | Identity::Owner => None,
         }
     }
 }
@@ -98,8 +98,8 @@ impl Session {
     pub(super) fn is_admin(&self, catalog: &Catalog, now: Timestamp) -> Result<bool, Denied> {
         let ended = |why: &str| Denied::Login(format!("the login has ended: {why}"));
         if self.expires.is_some_and(|end| end <= now) {
-            return Err(ended(match self.means {
-                Means::Certificate => "the certificate has expired",
+            return Err(ended(match self.method {
+                LoginMethod::Certificate => "the certificate has expired",
                 _ => "the token has expired",
             }));
         }
@@ -109,11 +109,13 @@ impl Session {
             return Ok(self.is_admin);
         }
         let account = account_of(user);
-        match self.means {
-            Means::Password(salt) if account.password.as_ref().map(|it| it.salt) != Some(salt) => {
+        match self.method {
+            LoginMethod::Password(salt)
+                if account.password.as_ref().map(|it| it.salt) != Some(salt) =>
+            {
                 Err(ended("the password was changed"))
             }
-            Means::Token(hash) if account.token(&hash).is_none() => {
+            LoginMethod::Token(hash) if account.token(&hash).is_none() => {
                 Err(ended("the token was revoked"))
             }
             _ => Ok(account.is_admin),

@@ -22,12 +22,15 @@ impl Access {
         let catalog = self.node.catalog();
         let users = catalog.users();
         users
-            .map(|it| described(&it.name, account_of(it)))
+            .map(|it| describe_user(&it.name, account_of(it)))
             .collect()
     }
 
     pub(crate) fn user(&self, name: &str) -> Option<UserDescription> {
-        Some(described(name, account_of(self.node.catalog().user(name)?)))
+        Some(describe_user(
+            name,
+            account_of(self.node.catalog().user(name)?),
+        ))
     }
 
     /// Adds a user if `is_new`; otherwise changes an existing user.
@@ -55,7 +58,7 @@ impl Access {
             agreed.map_err(unavailable)?;
         }
         let keys = match changes.password {
-            Some(password) => Some(self.keys_of(password).await?),
+            Some(password) => Some(self.derive_keys(password).await?),
             None => None,
         };
         let changed = self.change_account(name, is_new, permit, |account| {
@@ -67,7 +70,7 @@ impl Access {
         if is_first {
             self.warn_of_open_nodes();
         }
-        Ok(described(name, account))
+        Ok(describe_user(name, account))
     }
 
     /// Warns about nodes that are down, and so do not know that logins are now required.
@@ -127,7 +130,7 @@ impl Access {
             Ok(())
         });
         added.await?;
-        Ok((described_token(entry), text))
+        Ok((describe_token(entry), text))
     }
 
     pub(crate) async fn revoke_token(
@@ -241,12 +244,12 @@ impl Access {
         Ok(Ok(()))
     }
 
-    async fn keys_of(&self, password: Secret) -> Result<PasswordKeys, AccessError> {
+    async fn derive_keys(&self, password: Secret) -> Result<PasswordKeys, AccessError> {
         login::check_password(password.exposed())?;
-        let turn = Arc::clone(&self.checks).acquire_owned().await;
+        let slot = Arc::clone(&self.checks).acquire_owned().await;
         let entropy = Arc::clone(&self.node.entropy);
         let keys = unblock(move || {
-            let _turn = turn;
+            let _slot = slot;
             PasswordKeys::new(password.exposed(), &*entropy)
         });
         let stopping = |_| AccessError::Unavailable("the node is stopping".to_owned());
@@ -258,16 +261,16 @@ fn unavailable(error: impl Display) -> AccessError {
     AccessError::Unavailable(error.to_string())
 }
 
-fn described(name: &str, account: Account) -> UserDescription {
+fn describe_user(name: &str, account: Account) -> UserDescription {
     UserDescription {
         name: name.to_owned(),
         is_admin: account.is_admin,
         has_password: account.password.is_some(),
-        tokens: account.tokens.into_iter().map(described_token).collect(),
+        tokens: account.tokens.into_iter().map(describe_token).collect(),
     }
 }
 
-fn described_token(token: TokenEntry) -> TokenDescription {
+fn describe_token(token: TokenEntry) -> TokenDescription {
     TokenDescription {
         name: token.name,
         created: token.created,

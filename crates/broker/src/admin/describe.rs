@@ -15,9 +15,9 @@ use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
 
 /// Maximum number of topics that are described concurrently.
-const ASKED_AT_ONCE: usize = 16;
+const CONCURRENT_TOPICS_MAX: usize = 16;
 /// Maximum number of predecessors of one topic that are described concurrently.
-const PREDECESSORS_AT_ONCE: usize = 4;
+const CONCURRENT_PREDECESSORS_MAX: usize = 4;
 
 impl Admin {
     pub(crate) async fn topic_detailed(
@@ -30,24 +30,24 @@ impl Admin {
             tokio::join!(detailed, self.publish.publishers_of(topic.id));
         described.publishers = publishers;
         if topic.needs_leaders() {
-            self.add_copies(&topic, &mut described).await;
+            self.add_replica_status(&topic, &mut described).await;
         }
         Ok(described)
     }
 
     pub(crate) async fn topics_detailed(&self) -> Vec<TopicDescription> {
         if let Err(error) = self.topics.refresh().await {
-            tracing::debug!(%error, "the list of topics may be behind");
+            tracing::debug!(%error, "could not refresh the catalog; the topic list may be stale");
         }
         let topics = stream::iter(self.topics.all());
         let described = topics.map(|topic| self.detailed(topic));
-        described.buffered(ASKED_AT_ONCE).collect().await
+        described.buffered(CONCURRENT_TOPICS_MAX).collect().await
     }
 
     async fn detailed(&self, topic: Arc<Topic>) -> TopicDescription {
         let predecessors = stream::iter(self.topics.topics_before(&topic).into_iter().rev());
         let predecessors = predecessors.map(|it| self.describe_predecessor(it));
-        let predecessors = predecessors.buffered(PREDECESSORS_AT_ONCE).collect();
+        let predecessors = predecessors.buffered(CONCURRENT_PREDECESSORS_MAX).collect();
         let (partitions, predecessors) =
             tokio::join!(self.describe_partitions(&topic), predecessors);
         TopicDescription {
@@ -119,11 +119,11 @@ impl Admin {
     }
 
     /// Adds follower lags and a note on replication problems to each partition.
-    async fn add_copies(&self, topic: &Topic, described: &mut TopicDescription) {
-        let copied = described.partitions.iter().filter(|p| p.replicas.len() > 1);
-        let copied = copied.map(|partition| partition.index);
+    async fn add_replica_status(&self, topic: &Topic, described: &mut TopicDescription) {
+        let replicated = described.partitions.iter().filter(|p| p.replicas.len() > 1);
+        let replicated = replicated.map(|partition| partition.index);
         let (local, elsewhere): (Vec<_>, Vec<_>) =
-            copied.partition(|index| topic.led(*index).is_some());
+            replicated.partition(|index| topic.led(*index).is_some());
         let mut lags: BTreeMap<_, _> = self.local_lags(topic, local).into_iter().collect();
         if !elsewhere.is_empty() {
             lags.extend(self.remote.lags(topic.id, elsewhere).await);
@@ -160,16 +160,16 @@ impl Admin {
     }
 
     /// Counts the partitions of user topics that have no live leader.
-    pub(crate) fn partitions_away(&self) -> usize {
+    pub(crate) fn unavailable_partitions(&self) -> usize {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);
         let is_up = |id: &NodeId| *id == self.node.id() || !self.node.cluster.is_down(*id);
         let up: BTreeSet<NodeId> = nodes.filter(is_up).collect();
-        let is_away =
+        let is_unavailable =
             |state: &&Arc<PartitionState>| state.leader.is_none_or(|id| !up.contains(&id));
         let of_users = catalog.topics().filter(|topic| topic.name.is_of_users());
         let partitions = of_users.flat_map(|topic| &topic.partitions);
-        partitions.filter(is_away).count()
+        partitions.filter(is_unavailable).count()
     }
 
     /// Counts the replicas on this node that are out of sync although their leader is up.
@@ -185,7 +185,7 @@ impl Admin {
     }
 
     /// Counts the partitions of user topics that have fewer in-sync replicas than configured.
-    pub(crate) fn partitions_lacking(&self) -> usize {
+    pub(crate) fn under_replicated_partitions(&self) -> usize {
         let catalog = self.node.catalog();
         let lacks = |topic: &Arc<catalog::Topic>| {
             let wanted = self
@@ -234,8 +234,8 @@ fn note(
         });
     }
     if state.replicas.len() < wanted.min(catalog.nodes().count()) {
-        let (there, wanted) = (state.replicas.len(), wanted);
-        notes.push(format!("only {there} of {wanted} copies exist yet"));
+        let (existing, wanted) = (state.replicas.len(), wanted);
+        notes.push(format!("only {existing} of {wanted} copies exist yet"));
     }
     if state.replicas.len() > wanted {
         notes.push("a copy is moving to another node".to_owned());

@@ -42,9 +42,9 @@ impl Admin {
         let command = match change {
             NodeChange::State(state) => Command::SetNodeState { id, state },
             NodeChange::Remove { lose_partitions } => {
-                self.check_unused(id)?;
+                self.check_not_active(id)?;
                 if !lose_partitions {
-                    self.gossip.check_handed_on(id, false).await?;
+                    self.gossip.check_handed_off(id, false).await?;
                 }
                 Command::RemoveNode {
                     id,
@@ -55,7 +55,7 @@ impl Admin {
                 let incarnation = self.incarnation(id).await?;
                 let is_running = self.node.catalog().node(id).is_some_and(|it| !it.fenced);
                 if !lose_partitions && !is_running {
-                    self.gossip.check_handed_on(id, true).await?;
+                    self.gossip.check_handed_off(id, true).await?;
                 }
                 Command::ForgetDisk {
                     id,
@@ -69,7 +69,7 @@ impl Admin {
     }
 
     /// Rejects the removal of a running node that is not drained, so that a mistyped id cannot remove a live node.
-    fn check_unused(&self, id: NodeId) -> Result<(), NodeError> {
+    fn check_not_active(&self, id: NodeId) -> Result<(), NodeError> {
         let catalog = self.node.catalog();
         let node = catalog.node(id);
         match node.is_some_and(|node| !node.fenced && node.state == NodeState::Active) {

@@ -15,13 +15,13 @@ use crate::remote::version::VERSION_OF_PROVISIONAL_TOPICS;
 use crate::revision::News;
 
 /// The announcements that were acknowledged, by node and topic.
-type Announced = BTreeSet<(NodeId, TopicId)>;
+type Announcements = BTreeSet<(NodeId, TopicId)>;
 
 impl Adoption {
     /// Announces each provisional topic once to each node, until shutdown.
     pub(crate) async fn announce_topics(self: Arc<Self>, mut stopped: News) {
         let mut changes = self.node.provisional.changes();
-        let mut announced = Announced::new();
+        let mut announced = Announcements::new();
         let work = async {
             loop {
                 self.until_provisional(&mut changes).await;
@@ -45,7 +45,7 @@ impl Adoption {
         Ok(stage.await?)
     }
 
-    async fn announce_round(&self, announced: &mut Announced) {
+    async fn announce_round(&self, announced: &mut Announcements) {
         let entries = self.node.provisional.entries().into_iter();
         let mut topics: Vec<_> = entries.map(|entry| entry.topic).collect();
         topics.retain(|topic| self.topics.is_provisional(topic.id));
@@ -67,9 +67,9 @@ impl Adoption {
         &self,
         node: NodeId,
         topics: &[ProvisionalTopic],
-        announced: &Announced,
-    ) -> Announced {
-        let mut answered = Announced::new();
+        announced: &Announcements,
+    ) -> Announcements {
+        let mut answered = Announcements::new();
         for topic in topics
             .iter()
             .filter(|it| !announced.contains(&(node, it.id)))

@@ -26,19 +26,19 @@ pub(crate) struct Lifetime {
     /// The start of the current run.
     begun: Moment,
     /// The clocks as last saved by the previous run.
-    last_seen: Seen,
+    last_reading: ClockReading,
     /// Oldest first. A pause at `begun` is the downtime before the current run.
     pauses: Vec<Pause>,
 }
 
 /// A simultaneous reading of the wall clock and the machine's uptime, where available.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct ClockReading {
     pub(crate) time: Option<Timestamp>,
     pub(crate) uptime: Option<Uptime>,
 }
 
-impl Seen {
+impl ClockReading {
     /// Returns the milliseconds elapsed since `earlier`. Prefers the uptime unless the machine has rebooted.
     fn since(&self, earlier: &Self) -> Option<i64> {
         if let (Some(uptime), Some(earlier)) = (self.uptime, earlier.uptime)
@@ -65,7 +65,7 @@ impl Lifetime {
     pub(crate) const fn new() -> Self {
         Self {
             begun: Moment(1),
-            last_seen: Seen {
+            last_reading: ClockReading {
                 time: None,
                 uptime: None,
             },
@@ -84,8 +84,8 @@ impl Lifetime {
 
     /// Sets the clock reading at the start of this run, which determines the downtime before it. A later call replaces
     /// the estimate.
-    pub(crate) fn began_at(&mut self, began: &Seen) {
-        let Some(millis) = began.since(&self.last_seen) else {
+    pub(crate) fn began_at(&mut self, began: &ClockReading) {
+        let Some(millis) = began.since(&self.last_reading) else {
             return;
         };
         self.pauses.retain(|pause| pause.before != self.begun);
@@ -129,7 +129,7 @@ impl Lifetime {
     }
 
     /// Encodes the state from which the next run resumes.
-    pub(crate) fn encode(&self, now: Moment, seen: &Seen) -> Vec<u8> {
+    pub(crate) fn encode(&self, now: Moment, seen: &ClockReading) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES + self.pauses.len() * PAUSE_BYTES);
         out.put_i64(now.0);
         out.put_i64(seen.time.map_or(-1, Timestamp::as_millis));
@@ -158,27 +158,27 @@ impl Lifetime {
         saved.copy_to_slice(&mut boot);
         let since = Duration::from_millis(saved.get_u64());
         let uptime = (boot != [0; 16]).then_some(Uptime { boot, since });
-        let last_seen = Seen { time, uptime };
+        let last_reading = ClockReading { time, uptime };
         let mut pauses = Vec::new();
         while saved.has_remaining() {
             let before = Moment(saved.get_i64());
             let millis = saved.get_i64();
             pauses.push(Pause { before, millis });
         }
-        let is_sound = pauses.is_sorted_by_key(|pause| pause.before)
+        let is_valid = pauses.is_sorted_by_key(|pause| pause.before)
             && pauses.iter().all(|it| it.millis >= 0 && it.before <= begun);
         let mut resumed = Self {
             begun,
-            last_seen,
+            last_reading,
             pauses,
         };
-        resumed.join_pauses();
-        is_sound.then_some(resumed)
+        resumed.merge_pauses();
+        is_valid.then_some(resumed)
     }
 
     /// Merges the oldest pauses to stay below [`PAUSES_MAX`]. Records between two merged pauses then appear younger,
     /// never older.
-    fn join_pauses(&mut self) {
+    fn merge_pauses(&mut self) {
         while self.pauses.len() >= PAUSES_MAX {
             let second = self.pauses.remove(1);
             if let Some(first) = self.pauses.first_mut() {
@@ -198,8 +198,8 @@ mod tests {
 
     const HOUR: i64 = 3_600_000;
 
-    fn time(millis: i64) -> Seen {
-        Seen {
+    fn time(millis: i64) -> ClockReading {
+        ClockReading {
             time: Timestamp::from_millis(millis),
             uptime: None,
         }
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_there_before_a_pause_has_aged_meanwhile() {
+    fn age_includes_downtime() {
         // Down for two hours, and later for ten.
         let mut lifetime = after(&[0, 3 * HOUR]);
         lifetime.began_at(&time(14 * HOUR));
@@ -243,7 +243,7 @@ mod tests {
         let mut lifetime = after(&[0]);
         let (now, old) = (lifetime.at(Instant::ZERO), Moment(5));
         for (known, away) in [
-            (Seen::default(), 0),
+            (ClockReading::default(), 0),
             (time(5 * HOUR), 4 * HOUR),
             // The estimate changes when more nodes report their clocks.
             (time(2 * HOUR), HOUR),
@@ -256,8 +256,8 @@ mod tests {
     }
 
     #[test]
-    fn the_uptime_of_the_machine_is_believed_first() {
-        let seen = |boot, hours: u64, time: i64| Seen {
+    fn uptime_takes_precedence_over_the_wall_clock() {
+        let seen = |boot, hours: u64, time: i64| ClockReading {
             time: Timestamp::from_millis(time * HOUR),
             uptime: Some(Uptime {
                 boot: [boot; 16],
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn however_many_pauses_nothing_is_told_to_be_older_than_it_is() {
+    fn merging_pauses_never_overstates_an_age() {
         let runs: Vec<i64> = (0..200).map(|run| run * 2 * HOUR).collect();
         let mut lifetime = after(&runs);
         lifetime.began_at(&time(400 * HOUR));

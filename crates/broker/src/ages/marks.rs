@@ -8,28 +8,28 @@ use model::{NodeId, Offset};
 use super::Moment;
 
 /// Marks are spaced by the retention time divided by this, which bounds how late records expire.
-const SHARE_OF_RETENTION: i64 = 16;
+const RETENTION_DIVISOR: i64 = 16;
 /// Without a retention time, marks are spaced by their age divided by this, in case one is configured later.
-const SHARE_OF_AGE: i64 = 4;
+const AGE_DIVISOR: i64 = 4;
 /// Minimum spacing of marks in a log without a retention time.
-const APART_MIN_MS: i64 = 600_000;
+const SPACING_MIN_MS: i64 = 600_000;
 const MARK_BYTES: usize = 16;
 
 /// The age marks of one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Marks {
+pub(crate) struct AgeMarks {
     /// Sorted by both offset and moment.
-    marks: Vec<Mark>,
+    marks: Vec<AgeMark>,
     /// The last time that this run saved the marks.
     saved: Option<Moment>,
     is_changed: bool,
     /// A node from which records were replicated, and whose older marks have yet to be fetched.
-    pub(crate) elder: Option<NodeId>,
+    pub(crate) source_node: Option<NodeId>,
 }
 
 /// A sample of a log's end: all records before `end` were stored by the moment `at`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct AgeMark {
     pub(crate) end: Offset,
     pub(crate) at: Moment,
 }
@@ -40,52 +40,52 @@ pub(crate) struct Spacing(Option<i64>);
 
 impl Spacing {
     pub(crate) fn of(retention: Option<Duration>) -> Self {
-        Self(retention.map(|time| millis_of(time) / SHARE_OF_RETENTION))
+        Self(retention.map(|time| millis_of(time) / RETENTION_DIVISOR))
     }
 
     const fn at_age(self, age: i64) -> i64 {
         match self.0 {
-            Some(apart) => apart,
-            None if age / SHARE_OF_AGE > APART_MIN_MS => age / SHARE_OF_AGE,
-            None => APART_MIN_MS,
+            Some(distance) => distance,
+            None if age / AGE_DIVISOR > SPACING_MIN_MS => age / AGE_DIVISOR,
+            None => SPACING_MIN_MS,
         }
     }
 }
 
-impl Marks {
+impl AgeMarks {
     /// Returns the end offset of the last mark.
     pub(crate) fn end(&self) -> Offset {
         self.marks.last().map_or(Offset::ZERO, |mark| mark.end)
     }
 
     /// Adds a mark for the log's current end, and drops the marks before its start.
-    pub(crate) fn note(&mut self, (start, end): (Offset, Offset), now: Moment, spacing: Spacing) {
+    pub(crate) fn sample(&mut self, (start, end): (Offset, Offset), now: Moment, spacing: Spacing) {
         let gone = self.marks.partition_point(|mark| mark.end <= start);
         if gone > 0 {
             self.marks.drain(..gone);
             self.is_changed = true;
         }
         if end > self.end().max(start) {
-            self.marks.push(Mark { end, at: now });
+            self.marks.push(AgeMark { end, at: now });
             self.thin_out(now, spacing);
             self.is_changed = true;
         }
     }
 
     /// Adds a mark at `end` without thinning, so that records after the last mark count as stored `now`.
-    pub(crate) fn found(&mut self, end: Offset, now: Moment) {
+    pub(crate) fn extend_to(&mut self, end: Offset, now: Moment) {
         if end > self.end() {
-            self.marks.push(Mark { end, at: now });
+            self.marks.push(AgeMark { end, at: now });
             self.is_changed = true;
         }
     }
 
     /// Merges another source's marks for the same log. For each record, the older estimate wins.
-    pub(crate) fn learn(&mut self, others: impl IntoIterator<Item = Mark>) {
+    pub(crate) fn merge(&mut self, others: impl IntoIterator<Item = AgeMark>) {
         let mut all = self.marks.clone();
         let end = self.end();
         // The other node's log may be longer than the local one.
-        all.extend(others.into_iter().map(|mark| Mark {
+        all.extend(others.into_iter().map(|mark| AgeMark {
             end: mark.end.min(end),
             ..mark
         }));
@@ -107,7 +107,7 @@ impl Marks {
         let kept = self.marks.partition_point(|mark| mark.end < end);
         let at = self.marks.get(kept).map(|mark| mark.at);
         self.marks.truncate(kept);
-        self.marks.extend(at.map(|at| Mark { end, at }));
+        self.marks.extend(at.map(|at| AgeMark { end, at }));
         self.is_changed = true;
     }
 
@@ -118,7 +118,7 @@ impl Marks {
         last.map_or(Offset::ZERO, |mark| mark.end)
     }
 
-    pub(crate) fn all(&self) -> &[Mark] {
+    pub(crate) fn all(&self) -> &[AgeMark] {
         &self.marks
     }
 
@@ -135,12 +135,12 @@ impl Marks {
     }
 
     /// Returns the encoded marks if they have changed, regardless of the last save.
-    pub(crate) fn last_unsaved(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn take_unsaved(&mut self) -> Option<Vec<u8>> {
         std::mem::take(&mut self.is_changed).then(|| self.encode())
     }
 
     /// Makes the marks due for saving again after a failed save.
-    pub(crate) const fn not_saved(&mut self) {
+    pub(crate) const fn mark_unsaved(&mut self) {
         (self.is_changed, self.saved) = (true, None);
     }
 
@@ -162,9 +162,9 @@ impl Marks {
         while saved.has_remaining() {
             let end = Offset::from_wire(saved.get_i64())?;
             let at = Moment(saved.get_i64());
-            marks.push(Mark { end, at });
+            marks.push(AgeMark { end, at });
         }
-        let is_sound =
+        let is_valid =
             marks.is_sorted_by_key(|mark| mark.end) && marks.is_sorted_by_key(|it| it.at);
         let mut read = Self {
             marks,
@@ -173,15 +173,15 @@ impl Marks {
         if read.end() > end {
             read.cut(end);
         }
-        is_sound.then_some(read)
+        is_valid.then_some(read)
     }
 
     /// Drops marks that are close to their neighbours. The records that they covered then appear slightly younger.
     fn thin_out(&mut self, now: Moment, spacing: Spacing) {
-        let mut kept: Vec<Mark> = Vec::with_capacity(self.marks.len());
+        let mut kept: Vec<AgeMark> = Vec::with_capacity(self.marks.len());
         for (mark, next) in self.marks.iter().zip(self.marks.iter().skip(1)) {
-            let apart = spacing.at_age(now.0.saturating_sub(next.at.0));
-            let is_far = |before: &Mark| next.at.0.saturating_sub(before.at.0) > apart;
+            let distance = spacing.at_age(now.0.saturating_sub(next.at.0));
+            let is_far = |before: &AgeMark| next.at.0.saturating_sub(before.at.0) > distance;
             if kept.last().is_none_or(is_far) {
                 kept.push(*mark);
             }
@@ -205,35 +205,35 @@ mod tests {
         Offset::new(value).unwrap()
     }
 
-    fn marks(marks: &[(u64, i64)]) -> Marks {
-        let marks = marks.iter().map(|(end, at)| Mark {
+    fn marks(marks: &[(u64, i64)]) -> AgeMarks {
+        let marks = marks.iter().map(|(end, at)| AgeMark {
             end: offset(*end),
             at: Moment(*at),
         });
-        Marks {
+        AgeMarks {
             marks: marks.collect(),
-            ..Marks::default()
+            ..AgeMarks::default()
         }
     }
 
-    fn told(marks: &Marks) -> Vec<(u64, i64)> {
-        let told = marks.marks.iter().map(|mark| (mark.end.get(), mark.at.0));
-        told.collect()
+    fn pairs(marks: &AgeMarks) -> Vec<(u64, i64)> {
+        let pairs = marks.marks.iter().map(|mark| (mark.end.get(), mark.at.0));
+        pairs.collect()
     }
 
     /// Appends one record per minute for a month.
     #[test]
-    fn few_marks_tell_the_age_nearly() {
+    fn few_marks_approximate_the_age() {
         let week = Duration::from_secs(7 * 24 * 3600);
         for (retention, marks_max) in [(Some(week), 40), (None, 90)] {
             let spacing = Spacing::of(retention);
-            let mut marks = Marks::default();
+            let mut marks = AgeMarks::default();
             for minute in 0..30 * 24 * 60 {
                 let now = Moment(minute * MINUTE);
                 let start = retention.map_or(Offset::ZERO, |week| {
                     marks.before(Moment(now.0 - millis_of(week)))
                 });
-                marks.note((start, offset(minute.unsigned_abs() + 1)), now, spacing);
+                marks.sample((start, offset(minute.unsigned_abs() + 1)), now, spacing);
                 assert!(marks.marks.len() <= marks_max, "{}", marks.marks.len());
                 for age in [MINUTE, 60 * MINUTE, 6 * 24 * 60 * MINUTE] {
                     let oldest = now.0 - age;
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_older_of_two_marks_counts() {
+    fn merging_keeps_the_older_mark() {
         for (mine, others, both) in [
             // A replica that was created later than the leader's log.
             (
@@ -265,13 +265,13 @@ mod tests {
             (&[], &[(20, 1)], &[]),
         ] {
             let mut known = marks(mine);
-            known.learn(marks(others).marks);
-            assert_eq!(told(&known), both, "{mine:?} {others:?}");
+            known.merge(marks(others).marks);
+            assert_eq!(pairs(&known), both, "{mine:?} {others:?}");
         }
     }
 
     #[test]
-    fn a_log_that_is_cut_forgets_what_came_behind() {
+    fn truncation_drops_later_marks() {
         for (end, left) in [
             (0, &[(0, 1)][..]),
             (10, &[(10, 1)]),
@@ -280,27 +280,27 @@ mod tests {
         ] {
             let mut known = marks(&[(10, 1), (20, 2)]);
             known.cut(offset(end));
-            assert_eq!(told(&known), left, "{end}");
+            assert_eq!(pairs(&known), left, "{end}");
             // Records appended after the truncation are new.
             let near = Spacing::of(Some(Duration::ZERO));
-            known.note((Offset::ZERO, offset(40)), Moment(9), near);
+            known.sample((Offset::ZERO, offset(40)), Moment(9), near);
             assert_eq!(known.before(Moment(8)).get(), end.min(20));
         }
     }
 
     #[test]
-    fn what_is_saved_reads_back() {
+    fn marks_round_trip() {
         let mut known = marks(&[(10, -5), (20, 2)]);
-        known.found(offset(30), Moment(7));
-        let saved = known.last_unsaved().unwrap();
-        assert_eq!(known.last_unsaved(), None);
-        let read = |end| Marks::decode(&saved, offset(end)).map(|marks| told(&marks));
+        known.extend_to(offset(30), Moment(7));
+        let saved = known.take_unsaved().unwrap();
+        assert_eq!(known.take_unsaved(), None);
+        let read = |end| AgeMarks::decode(&saved, offset(end)).map(|marks| pairs(&marks));
         assert_eq!(read(30), Some(vec![(10, -5), (20, 2), (30, 7)]));
         // The log was truncated after the save.
         assert_eq!(read(12), Some(vec![(10, -5), (12, 2)]));
-        assert_eq!(Marks::decode(&saved[1..], offset(30)), None);
+        assert_eq!(AgeMarks::decode(&saved[1..], offset(30)), None);
         let mut mixed = saved[16..].to_vec();
         mixed.extend(&saved[..16]);
-        assert_eq!(Marks::decode(&mixed, offset(30)), None);
+        assert_eq!(AgeMarks::decode(&mixed, offset(30)), None);
     }
 }

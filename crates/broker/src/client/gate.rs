@@ -191,7 +191,7 @@ impl Client {
     }
 
     /// Removes the topics that the caller may not describe from a group description.
-    pub(super) fn visible_of(&self, mut group: GroupDescription) -> GroupDescription {
+    pub(super) fn visible_group(&self, mut group: GroupDescription) -> GroupDescription {
         group.commits = self.visible(group.commits, |it| Resource::Topic(&it.topic));
         group.uncommitted = self.visible(group.uncommitted, |it| Resource::Topic(&it.topic));
         for GroupMember { partitions, .. } in &mut group.members {
@@ -302,7 +302,10 @@ impl Client {
         Box::pin(async {
             let mut list = self.services.groups.all_groups().await;
             let groups = self.visible(list.groups, |it| Resource::Group(&it.name));
-            list.groups = groups.into_iter().map(|it| self.visible_of(it)).collect();
+            list.groups = groups
+                .into_iter()
+                .map(|it| self.visible_group(it))
+                .collect();
             list
         })
     }

@@ -20,18 +20,18 @@ impl Client {
         let mut topics = subscribe.topics.iter();
         let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
         let granted = readable.and_then(|()| self.authorize(Read, Group(&subscribe.group)));
-        let ask = GroupAsk::Subscribe(subscribe);
+        let request = GroupAsk::Subscribe(subscribe);
         call(granted, |services| async {
-            Ok(self.visible_assignment(services.groups.ask_group(ask).await?.assigned()?))
+            Ok(self.visible_assignment(services.groups.call_group(request).await?.assigned()?))
         })
     }
 
     pub fn group_unsubscribe(&self, group: &str, consumer: &str) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(group));
         let (group, consumer) = (group.to_owned(), consumer.to_owned());
-        let ask = GroupAsk::Unsubscribe { group, consumer };
+        let request = GroupAsk::Unsubscribe { group, consumer };
         call(granted, |services| async {
-            services.groups.ask_group(ask).await?.done()
+            services.groups.call_group(request).await?.done()
         })
     }
 
@@ -56,7 +56,7 @@ impl Client {
             }
             let mut polled = services
                 .groups
-                .group_poll_of(address, poll, options)
+                .poll_for_client(address, poll, options)
                 .await?;
             polled.assignment = self.visible_assignment(polled.assignment);
             Ok(polled)
@@ -69,16 +69,16 @@ impl Client {
         let granted = self.authorize(Read, Group(&commit.group));
         call(granted, |services| async move {
             self.check_cursor(&commit.cursor).await?;
-            services.groups.commit_of(commit).await
+            services.groups.commit_for_client(commit).await
         })
     }
 
     /// Describes a group, with its lags and members.
     pub fn group(&self, name: &str) -> GroupCall<'_, GroupDescription> {
         let granted = self.authorize(Describe, Group(name));
-        let ask = GroupAsk::Describe { group: name.into() };
+        let request = GroupAsk::Describe { group: name.into() };
         call(granted, |services| async {
-            Ok(self.visible_of(services.groups.group_in_full(ask).await?))
+            Ok(self.visible_group(services.groups.describe_in_full(request).await?))
         })
     }
 
@@ -90,14 +90,14 @@ impl Client {
         start: &Start,
     ) -> GroupCall<'_, GroupDescription> {
         let (visible, name) = (self.check(Describe, Topic(topic)), name.to_owned());
-        let ask = GroupAsk::Reset {
+        let request = GroupAsk::Reset {
             group: name.clone(),
             topic: topic.clone(),
             start: start.clone(),
         };
         call(visible, |()| async move {
             let services = self.authorize_confirmed(Alter, Group(&name)).await?;
-            Ok(self.visible_of(services.groups.group_in_full(ask).await?))
+            Ok(self.visible_group(services.groups.describe_in_full(request).await?))
         })
     }
 
@@ -106,8 +106,8 @@ impl Client {
         let group = name.to_owned();
         Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Group(&group)).await?;
-            let ask = GroupAsk::Delete { group };
-            services.groups.ask_group(ask).await?.done()
+            let request = GroupAsk::Delete { group };
+            services.groups.call_group(request).await?.done()
         })
     }
 }

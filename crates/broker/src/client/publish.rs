@@ -32,7 +32,7 @@ impl<'a> Client {
                     .publish
                     .publish(publish, acks, self.creation_permit(&topic))
                     .await?;
-                self.note(services, &topic, None, count as u64);
+                self.record_publish(services, &topic, None, count as u64);
                 Ok(receipts)
             },
         )
@@ -53,7 +53,7 @@ impl<'a> Client {
                     .publish_each(publish, acks, self.creation_permit(&topic))
                     .await?;
                 let count = published.receipts.iter().flatten().count();
-                self.note(services, &topic, None, count as u64);
+                self.record_publish(services, &topic, None, count as u64);
                 Ok(published)
             },
         )
@@ -85,7 +85,7 @@ impl<'a> Client {
                     self.creation_permit(topic),
                 )
                 .await?;
-            self.note(services, topic, producer.map(|it| it.id), count.into());
+            self.record_publish(services, topic, producer.map(|it| it.id), count.into());
             Ok(receipt)
         })
     }
@@ -127,7 +127,7 @@ impl<'a> Client {
     }
 
     /// Logs a publish, and adds the caller to the topic's recent publishers.
-    fn note(
+    fn record_publish(
         &self,
         services: &Services,
         topic: &TopicName,

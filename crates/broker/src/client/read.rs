@@ -12,7 +12,7 @@ use crate::api::{Batches, Delivered, Polled, ReadRequest, Start};
 use crate::error::FetchError;
 use crate::read::SharedAnswer;
 
-type Reading<'a, T> = Call<'a, T, FetchError>;
+type ReadCall<'a, T> = Call<'a, T, FetchError>;
 
 impl<'a> Client {
     /// Reads stored batches, and returns one result per request in order. The first request to complete ends the wait
@@ -36,9 +36,9 @@ impl<'a> Client {
     }
 
     /// Reads one topic, and decodes its batches into records.
-    pub fn poll(&'a self, request: impl Into<ReadRequest>) -> Reading<'a, Polled> {
+    pub fn poll(&'a self, request: impl Into<ReadRequest>) -> ReadCall<'a, Polled> {
         // Not generic, so that the future is compiled in this crate.
-        fn poll(client: &Client, mut request: ReadRequest) -> Reading<'_, Polled> {
+        fn poll(client: &Client, mut request: ReadRequest) -> ReadCall<'_, Polled> {
             request.wait = client.caller().limit(request.wait);
             let topic = request.topic.clone();
             let granted = client.authorize(Read, Topic(&topic));
@@ -49,7 +49,7 @@ impl<'a> Client {
     }
 
     /// Returns the newest of the partitions' last records, by timestamp and then by offset.
-    pub fn last(&'a self, topic: &'a TopicName) -> Reading<'a, Option<Delivered>> {
+    pub fn last(&'a self, topic: &'a TopicName) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| services.read.last(topic, None))
     }
@@ -59,7 +59,7 @@ impl<'a> Client {
         &'a self,
         topic: &'a TopicName,
         key: &'a Bytes,
-    ) -> Reading<'a, Option<Delivered>> {
+    ) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| services.read.last(topic, Some(key)))
     }
@@ -73,7 +73,7 @@ impl<'a> Client {
     }
 
     /// Fails if the topic does not exist and a publish would not create it.
-    pub fn check_readable(&'a self, topic: &'a TopicName) -> Reading<'a, ()> {
+    pub fn check_readable(&'a self, topic: &'a TopicName) -> ReadCall<'a, ()> {
         call(self.authorize(Read, Topic(topic)), |services| async move {
             services.topics.find_expected(topic).await.map(drop)
         })
@@ -81,7 +81,7 @@ impl<'a> Client {
 
     /// Resolves `start` to an offset in each partition. If the topic does not exist yet, the cursor
     /// [awaits](Cursor::awaits_topic) it.
-    pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> Reading<'a, Cursor> {
+    pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> ReadCall<'a, Cursor> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| {
             services.read.resolve(topic, start.clone())

@@ -13,10 +13,10 @@ use crate::api::{
 use crate::error::{FetchError, TopicError};
 
 /// A call that returns the topic's resulting description.
-type Described<'a> = Call<'a, TopicDescription, TopicError>;
+type TopicCall<'a> = Call<'a, TopicDescription, TopicError>;
 
 impl<'a> Client {
-    pub fn create_topic(&'a self, topic: NewTopic) -> Described<'a> {
+    pub fn create_topic(&'a self, topic: NewTopic) -> TopicCall<'a> {
         Box::pin(async move {
             let name = topic.name.clone();
             let (services, permit) = self.authorize_change(Right::To(Create, Topic(&name)))?;
@@ -35,13 +35,13 @@ impl<'a> Client {
     }
 
     /// Describes a topic with the offset ranges reported by its partition leaders.
-    pub fn topic_detailed(&'a self, name: &'a TopicName) -> Described<'a> {
+    pub fn topic_detailed(&'a self, name: &'a TopicName) -> TopicCall<'a> {
         let granted = self.authorize(Describe, Topic(name));
         call(granted, |services| services.admin.topic_detailed(name))
     }
 
     /// Applies several changes in sequence, not atomically.
-    pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> Described<'a> {
+    pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> TopicCall<'a> {
         let alters = changes.partitions.is_some() || changes.copies != CopyChanges::default();
         let configures = !alters
             || changes.is_compacted.is_some()
@@ -71,7 +71,7 @@ impl<'a> Client {
     }
 
     /// Changes a topic's retention and size limits.
-    pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> Described<'a> {
+    pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.configure_topic(name, changes, permit)
@@ -79,7 +79,7 @@ impl<'a> Client {
     }
 
     /// Changes a topic's replication factor and its minimum number of in-sync replicas.
-    pub fn configure_copies(&'a self, name: &'a TopicName, changes: CopyChanges) -> Described<'a> {
+    pub fn configure_copies(&'a self, name: &'a TopicName, changes: CopyChanges) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.configure_copies(name, changes, permit)
@@ -87,7 +87,7 @@ impl<'a> Client {
     }
 
     /// Turns compaction on or off. A compacted topic keeps only the newest record of each key.
-    pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> Described<'a> {
+    pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.set_compaction(name, is_on, permit)
@@ -101,7 +101,7 @@ impl<'a> Client {
         name: &'a TopicName,
         mode: Mode,
         partitions: Option<u32>,
-    ) -> Described<'a> {
+    ) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.switch_mode(name, mode, partitions, permit)
@@ -109,7 +109,7 @@ impl<'a> Client {
     }
 
     /// Changes the partition count of a live topic.
-    pub fn repartition(&'a self, name: &'a TopicName, partitions: u32) -> Described<'a> {
+    pub fn repartition(&'a self, name: &'a TopicName, partitions: u32) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.repartition(name, partitions, permit)

@@ -18,21 +18,21 @@ use crate::topic::GossipedTopic;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
 /// Timeout for an active node to confirm that it stores a log.
-const HAVE_PATIENCE: Duration = Duration::from_millis(500);
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of logs that are checked concurrently.
-const ASKED_AT_ONCE: usize = 16;
+const CONCURRENT_CHECKS_MAX: usize = 16;
 /// Maximum time that a node's removal waits for the node's handoff marker.
-const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Gossip {
     /// Returns whether this node forwards publishes for a gossip topic to other nodes.
-    pub(crate) fn passes_on(&self, topic: TopicId) -> bool {
+    pub(crate) fn forwards_publishes(&self, topic: TopicId) -> bool {
         let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic);
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
         !is_internal
-            && (self.is_leaving_cluster() || self.interests.is_handed_on())
-            && !self.is_alone_among_old(self.node.now())
+            && (self.is_leaving_cluster() || self.interests.is_handed_off())
+            && !self.has_only_old_peers(self.node.now())
     }
 
     /// Returns whether this node is drained or removed while another node remains active.
@@ -42,22 +42,24 @@ impl Gossip {
             Some(node) => node.state == NodeState::Draining,
             None => catalog.is_removed(me),
         };
-        is_drained && stays(&catalog).next().is_some()
+        is_drained && active_nodes(&catalog).next().is_some()
     }
 
     /// Returns the other active, live nodes, beginning with those that store the topic.
-    pub(crate) fn staying(&self, topic: &GossipedTopic) -> Vec<NodeId> {
+    pub(crate) fn active_peers(&self, topic: &GossipedTopic) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let mut nodes: Vec<NodeId> = self.others_nearest_first(topic).into();
-        let rest = stays(&catalog).filter(|id| !nodes.contains(id));
+        let rest = active_nodes(&catalog).filter(|id| !nodes.contains(id));
         let rest: Vec<NodeId> = rest.collect();
         nodes.extend(rest);
-        nodes.retain(|id| *id != me && self.node.is_up(*id) && stays(&catalog).any(|it| it == *id));
+        nodes.retain(|id| {
+            *id != me && self.node.is_up(*id) && active_nodes(&catalog).any(|it| it == *id)
+        });
         nodes
     }
 
     /// Returns whether every gossip log on this node is fully stored on an active node.
-    pub(crate) async fn has_handed_on(&self) -> bool {
+    pub(crate) async fn is_fully_replicated(&self) -> bool {
         let mut topics = self.topics.gossiped();
         // A removed node's subscriptions need not survive it.
         topics.retain(|topic| topic.id != SUBSCRIPTIONS_ID);
@@ -67,17 +69,17 @@ impl Gossip {
                 // Wait for publishes that took the append lock before they could see that the node is drained.
                 drop(partition.lock_appends().await);
             }
-            let staying = self.staying(&topic);
-            if staying.is_empty() {
+            let active_peers = self.active_peers(&topic);
+            if active_peers.is_empty() {
                 return false;
             }
-            logs.extend(topic.replicas().map(|log| (log, staying.clone())));
+            logs.extend(topic.replicas().map(|log| (log, active_peers.clone())));
         }
-        let asked = logs.into_iter().map(|(log, nodes)| async move {
+        let checks = logs.into_iter().map(|(log, nodes)| async move {
             log.synced_end() == Offset::ZERO || self.is_on_one_of(&log, &nodes).await
         });
-        let asked = stream::iter(asked).buffer_unordered(ASKED_AT_ONCE);
-        asked.all(async |has_it| has_it).await
+        let checks = stream::iter(checks).buffer_unordered(CONCURRENT_CHECKS_MAX);
+        checks.all(async |has_it| has_it).await
     }
 
     async fn is_on_one_of(&self, log: &Replica, nodes: &[NodeId]) -> bool {
@@ -86,7 +88,7 @@ impl Gossip {
         }
         let end = log.synced_end();
         for node in nodes {
-            let until = Instant::now() + HAVE_PATIENCE;
+            let until = Instant::now() + CONFIRM_TIMEOUT;
             if self.remote.has(*node, log.id, end, until).await {
                 return true;
             }
@@ -96,8 +98,12 @@ impl Gossip {
 
     /// Fails if removing the node or forgetting its disk could lose gossip messages that no other node has. With
     /// `is_lost`, a node that has exited passes, because its disk is gone anyway.
-    pub(crate) async fn check_handed_on(&self, id: NodeId, is_lost: bool) -> Result<(), NodeError> {
-        let until = Instant::now() + REMOVAL_PATIENCE;
+    pub(crate) async fn check_handed_off(
+        &self,
+        id: NodeId,
+        is_lost: bool,
+    ) -> Result<(), NodeError> {
+        let until = Instant::now() + REMOVAL_TIMEOUT;
         loop {
             let catalog = self.node.catalog();
             let is_gossiped = |topic: &catalog::Topic| {
@@ -108,25 +114,25 @@ impl Gossip {
                 return Ok(());
             };
             let is_drained = node.state == NodeState::Draining;
-            let is_handed_on = self.interests.has_said_handed_on(node);
-            if !catalog.topics().any(|topic| is_gossiped(topic)) || is_drained && is_handed_on {
+            let is_handed_off = self.interests.has_handoff_marker(node);
+            if !catalog.topics().any(|topic| is_gossiped(topic)) || is_drained && is_handed_off {
                 return Ok(());
             }
             let is_up = self.node.is_up(id);
-            let is_patient = is_drained && is_up && Instant::now() < until;
-            let says_nothing = async || {
+            let may_wait = is_drained && is_up && Instant::now() < until;
+            let is_older_release = async || {
                 id != self.node.id()
                     && self.remote.is_older(id, VERSION_OF_DRAINING).await == Some(true)
             };
-            if is_patient && !says_nothing().await {
-                sleep(LOOK_INTERVAL).await;
+            if may_wait && !is_older_release().await {
+                sleep(POLL_INTERVAL).await;
                 continue;
             }
             return match is_up {
-                true if says_nothing().await => Err(NodeError::Older(id)),
+                true if is_older_release().await => Err(NodeError::Older(id)),
                 true => Err(NodeError::HandsOn(id)),
                 // Require proof of exit: an unreachable node may have restarted and accepted more records.
-                false if (is_handed_on || is_lost) && self.node.cluster.has_ended(id).await => {
+                false if (is_handed_off || is_lost) && self.node.cluster.has_ended(id).await => {
                     Ok(())
                 }
                 false => Err(NodeError::Silent(id)),
@@ -136,7 +142,7 @@ impl Gossip {
 }
 
 /// Returns the active nodes that have a disk.
-fn stays(catalog: &catalog::Catalog) -> impl Iterator<Item = NodeId> {
+fn active_nodes(catalog: &catalog::Catalog) -> impl Iterator<Item = NodeId> {
     let nodes = catalog.nodes();
     let stay = nodes.filter(|node| node.state == NodeState::Active && !node.awaits_disk);
     stay.map(|node| node.id)

@@ -6,8 +6,8 @@
 //! partition. That log lists gossip topics by id. Explicit subscriptions originate in the node's profile, which lists
 //! topics of either mode by name.
 
-mod attending;
 mod listing;
+mod on_demand;
 mod quiet;
 mod record;
 mod releasing;
@@ -27,7 +27,7 @@ pub(crate) use self::quiet::is_quiet;
 pub use self::quiet::quietly;
 #[cfg(feature = "testing")]
 pub(crate) use self::record::reread;
-use self::record::{Subscriptions, Why};
+use self::record::{Reason, Subscriptions};
 use super::Gossip;
 use crate::error::TopicError;
 use crate::revision::News;
@@ -37,9 +37,9 @@ use crate::topics::internal::SUBSCRIPTIONS_ID;
 
 /// The handoff marker, written as a subscription to this pseudo topic: the node is drained or stopped, accepts no more
 /// gossip records, and other nodes store all its records. Older releases ignore it.
-const HANDED_ON_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
+const HANDOFF_MARKER_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
 /// Interval between checks of this node's subscriptions.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This node's view of all nodes' subscriptions.
 #[derive(Debug, Default)]
@@ -47,13 +47,13 @@ pub(crate) struct Interests {
     /// True once this node has read its own subscriptions back after startup.
     is_restored: AtomicBool,
     /// The latest announcement of each node, by origin log.
-    said: Mutex<BTreeMap<PartitionIndex, Said>>,
+    announced: Mutex<BTreeMap<PartitionIndex, Announcement>>,
     /// Incremented on each change.
     version: AtomicU64,
     /// True while this node's announcement contains the handoff marker.
-    handed_on: AtomicBool,
+    handed_off: AtomicBool,
     /// Held while this node restores or announces its subscriptions.
-    telling: tokio::sync::Mutex<()>,
+    announce_lock: tokio::sync::Mutex<()>,
     /// Held while pending subscriptions are delivered, so that a delivery cannot undo a cancellation.
     delivery_lock: tokio::sync::Mutex<()>,
     /// Notified when this node's subscriptions need checking.
@@ -62,7 +62,7 @@ pub(crate) struct Interests {
 
 /// The last record in a node's origin log of `__subscriptions`.
 #[derive(Debug, Clone, Default)]
-struct Said {
+struct Announcement {
     /// The end offset of the log when the record was read.
     end: Offset,
     subscriptions: Subscriptions,
@@ -73,17 +73,17 @@ impl Interests {
         self.version.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn is_handed_on(&self) -> bool {
-        self.handed_on.load(Ordering::SeqCst)
+    pub(crate) fn is_handed_off(&self) -> bool {
+        self.handed_off.load(Ordering::SeqCst)
     }
 
     /// Returns whether `node` has announced the handoff marker.
-    pub(crate) fn has_said_handed_on(&self, node: &catalog::Node) -> bool {
-        has_subscribed(&self.said.lock(), node, HANDED_ON_ID)
+    pub(crate) fn has_handoff_marker(&self, node: &catalog::Node) -> bool {
+        has_subscribed(&self.announced.lock(), node, HANDOFF_MARKER_ID)
     }
 
-    fn note(&self, log: PartitionIndex, said: Said) {
-        self.said.lock().insert(log, said);
+    fn note(&self, log: PartitionIndex, announced: Announcement) {
+        self.announced.lock().insert(log, announced);
         self.version.fetch_add(1, Ordering::SeqCst);
     }
 }
@@ -93,7 +93,7 @@ impl Gossip {
     pub(crate) async fn exchange_subscriptions(self: Arc<Self>, mut stopped: News) {
         loop {
             Box::pin(self.track_topics()).await;
-            self.look_after_subscriptions().await;
+            self.sync_subscriptions().await;
             if stopped
                 .unless_changed(Box::pin(self.deliver_pending()))
                 .await
@@ -105,7 +105,7 @@ impl Gossip {
                 biased;
                 () = stopped.changed() => return,
                 () = self.interests.changed.notified() => {}
-                () = sleep(LOOK_INTERVAL) => {}
+                () = sleep(CHECK_INTERVAL) => {}
             }
         }
     }
@@ -119,10 +119,10 @@ impl Gossip {
             return nodes().map(|node| node.id).collect();
         }
         let mut keepers: BTreeSet<NodeId> = self.topics.homes(topic).into_iter().collect();
-        let said = self.interests.said.lock();
-        let subscribed = nodes().filter(|node| has_subscribed(&said, node, topic.id));
+        let announced = self.interests.announced.lock();
+        let subscribed = nodes().filter(|node| has_subscribed(&announced, node, topic.id));
         keepers.extend(subscribed.map(|node| node.id));
-        drop(said);
+        drop(announced);
         if self.is_subscribed(topic) {
             keepers.insert(me);
         }
@@ -138,18 +138,18 @@ impl Gossip {
             || topic.gossip.demand.is_recent(self.node.now())
     }
 
-    async fn look_after_subscriptions(&self) {
+    async fn sync_subscriptions(&self) {
         let Some(log) = self.topics.gossiped_by_id(SUBSCRIPTIONS_ID) else {
             return;
         };
         if !self.restore_subscriptions(&log).await {
             return;
         }
-        self.learn_subscriptions(&log).await;
-        let is_handed_on = self.is_leaving_cluster()
-            && (self.interests.is_handed_on() || self.has_handed_on().await);
-        if let Err(error) = self.tell_subscriptions(&log, is_handed_on).await {
-            tracing::debug!(%error, "the subscriptions of this node are not told yet");
+        self.read_announcements(&log).await;
+        let is_handed_off = self.is_leaving_cluster()
+            && (self.interests.is_handed_off() || self.is_fully_replicated().await);
+        if let Err(error) = self.announce_subscriptions(&log, is_handed_off).await {
+            tracing::debug!(%error, "could not announce this node's subscriptions; retrying");
             return;
         }
         self.release_unwanted().await;
@@ -158,31 +158,31 @@ impl Gossip {
     /// Restores this node's subscriptions from before the restart, and returns whether that succeeded. Recovers the
     /// origin log first, because other nodes may have more of it than the local disk.
     async fn restore_subscriptions(&self, log: &GossipedTopic) -> bool {
-        let _in_turn = self.interests.telling.lock().await;
+        let _lock = self.interests.announce_lock.lock().await;
         if self.interests.is_restored.load(Ordering::SeqCst) {
             return true;
         }
         let own = match self.begin_own_log(log).await {
             Ok(own) => own,
             Err(error) => {
-                tracing::debug!(%error, "the subscriptions of this node are not known yet");
+                tracing::debug!(%error, "could not restore this node's subscriptions; retrying");
                 return false;
             }
         };
-        self.learn_subscriptions(log).await;
-        let before = self.interests.said.lock().get(&own).cloned();
-        let mut by_command = Vec::new();
+        self.read_announcements(log).await;
+        let before = self.interests.announced.lock().get(&own).cloned();
+        let mut explicit = Vec::new();
         for (id, why) in before.unwrap_or_default().subscriptions {
             match (why, self.topics.gossiped_by_id(id)) {
-                (Why::Asked, Some(topic)) => by_command.push((topic.name.clone(), Some(id))),
+                (Reason::Explicit, Some(topic)) => explicit.push((topic.name.clone(), Some(id))),
                 // Its consumers may be about to reconnect.
-                (Why::Read, Some(topic)) => topic.gossip.demand.note(self.node.now()),
+                (Reason::Read, Some(topic)) => topic.gossip.demand.note(self.node.now()),
                 (_, None) => {}
             }
         }
         // Earlier releases recorded subscriptions only in this log.
         let imported = self.directory.update(|own| {
-            for (topic, id) in by_command {
+            for (topic, id) in explicit {
                 own.subscriptions.entry(topic).or_insert(id);
             }
         });
@@ -194,10 +194,15 @@ impl Gossip {
     }
 
     /// Reads the last record of each `__subscriptions` log that has grown.
-    async fn learn_subscriptions(&self, topic: &GossipedTopic) {
+    async fn read_announcements(&self, topic: &GossipedTopic) {
         for log in topic.replicas() {
             let (index, end) = (log.id.index, log.end());
-            let known = self.interests.said.lock().get(&index).map(|said| said.end);
+            let known = self
+                .interests
+                .announced
+                .lock()
+                .get(&index)
+                .map(|announced| announced.end);
             if known == Some(end) {
                 continue;
             }
@@ -206,55 +211,57 @@ impl Gossip {
             let last = match last.await {
                 Ok(Ok(last)) => last,
                 Ok(Err(error)) | Err(error) => {
-                    tracing::warn!(%index, %error, "the subscriptions of a node cannot be read");
+                    tracing::warn!(%index, %error, "could not read a node's subscriptions; retrying");
                     continue;
                 }
             };
             let value = last.and_then(|last| last.record.value);
             let subscriptions = value.as_deref().and_then(record::decode);
             let subscriptions = subscriptions.unwrap_or_default();
-            self.interests.note(index, Said { end, subscriptions });
+            self.interests
+                .note(index, Announcement { end, subscriptions });
         }
     }
 
     /// Appends this node's subscriptions to its origin log, if they have changed.
-    async fn tell_subscriptions(
+    async fn announce_subscriptions(
         &self,
         log: &GossipedTopic,
-        is_handed_on: bool,
+        is_handed_off: bool,
     ) -> Result<(), TopicError> {
-        let _in_turn = self.interests.telling.lock().await;
+        let _lock = self.interests.announce_lock.lock().await;
         let Some(own) = log.gossip.own() else {
             return Ok(());
         };
         let mut subscriptions = self.subscriptions();
-        if is_handed_on {
-            subscriptions.insert(HANDED_ON_ID, Why::Read);
-            self.interests.handed_on.store(true, Ordering::SeqCst);
+        if is_handed_off {
+            subscriptions.insert(HANDOFF_MARKER_ID, Reason::Read);
+            self.interests.handed_off.store(true, Ordering::SeqCst);
         }
-        let before = self.interests.said.lock().get(&own).cloned();
-        if before.is_some_and(|said| said.subscriptions == subscriptions) {
+        let before = self.interests.announced.lock().get(&own).cloned();
+        if before.is_some_and(|announced| announced.subscriptions == subscriptions) {
             self.interests
-                .handed_on
-                .store(is_handed_on, Ordering::SeqCst);
+                .handed_off
+                .store(is_handed_off, Ordering::SeqCst);
             return Ok(());
         }
         let appended = self.append_internal(log, &record_of(&subscriptions)).await;
         let end = appended.map_err(|error| TopicError::Unavailable(error.to_string()))?;
-        self.interests.note(own, Said { end, subscriptions });
+        self.interests
+            .note(own, Announcement { end, subscriptions });
         // Accept publishes again only after the handoff marker has been withdrawn on disk.
         self.interests
-            .handed_on
-            .store(is_handed_on, Ordering::SeqCst);
+            .handed_off
+            .store(is_handed_off, Ordering::SeqCst);
         Ok(())
     }
 
     /// Writes the handoff marker at shutdown. Returns the log and the offset after the marker.
-    pub(crate) async fn say_handed_on(&self) -> Option<(PartitionId, Offset)> {
+    pub(crate) async fn write_handoff_marker(&self) -> Option<(PartitionId, Offset)> {
         let topic = self.topics.gossiped_by_id(SUBSCRIPTIONS_ID)?;
         let log = topic.own_log()?;
         let mut subscriptions = self.subscriptions();
-        subscriptions.insert(HANDED_ON_ID, Why::Read);
+        subscriptions.insert(HANDOFF_MARKER_ID, Reason::Read);
         let end = self.append_record(&log, &record_of(&subscriptions)).await;
         Some((log.id, end.ok()?))
     }
@@ -265,14 +272,14 @@ impl Gossip {
     }
 
     /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.
-    fn subscribed(&self) -> impl Iterator<Item = (GossipedTopic, Why)> {
+    fn subscribed(&self) -> impl Iterator<Item = (GossipedTopic, Reason)> {
         let (topics, now) = (self.topics.gossiped().into_iter(), self.node.now());
         topics
             .filter(|topic| topic.name.is_of_users())
             .filter_map(move |topic| {
-                let is_read = topic.gossip.demand.is_recent(now).then_some(Why::Read);
-                let is_asked = self.has_subscription(&topic.name);
-                let why = is_asked.then_some(Why::Asked).or(is_read)?;
+                let is_read = topic.gossip.demand.is_recent(now).then_some(Reason::Read);
+                let is_explicit = self.has_subscription(&topic.name);
+                let why = is_explicit.then_some(Reason::Explicit).or(is_read)?;
                 Some((topic, why))
             })
     }
@@ -287,12 +294,12 @@ fn record_of(subscriptions: &Subscriptions) -> Record {
 
 /// Returns whether the latest announcement of `node` lists `topic`.
 fn has_subscribed(
-    said: &BTreeMap<PartitionIndex, Said>,
+    announced: &BTreeMap<PartitionIndex, Announcement>,
     node: &catalog::Node,
     topic: TopicId,
 ) -> bool {
-    let said = said.get(&PartitionIndex(node.slot.0));
-    said.is_some_and(|said| said.subscriptions.contains_key(&topic))
+    let announced = announced.get(&PartitionIndex(node.slot.0));
+    announced.is_some_and(|announced| announced.subscriptions.contains_key(&topic))
 }
 
 fn not_known_yet() -> TopicError {

@@ -13,7 +13,7 @@ use crate::error::PublishError;
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Gossip {
     /// Appends a record to this node's log of an internal topic, and returns the offset after it.
@@ -40,7 +40,7 @@ impl Gossip {
         let batch = builder.build().ok_or(PublishError::Empty)?;
         let appended = log.append(&*self.node.store, batch, Acks::Leader, ())?;
         let slow = |_| PublishError::OutcomeUnknown("the disk does not answer".to_owned());
-        let receipt = timeout(PATIENCE, appended).await.map_err(slow)?;
+        let receipt = timeout(APPEND_TIMEOUT, appended).await.map_err(slow)?;
         let receipt = receipt.map_err(|_| PublishError::stopping())??;
         Ok(receipt.offset.saturating_add(1))
     }

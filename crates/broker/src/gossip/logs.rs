@@ -13,13 +13,13 @@ use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
-const RECOVERY_PATIENCE: Duration = Duration::from_millis(500);
+const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval between checks for accepted batches to reach the disk.
-const WRITE_INTERVAL: Duration = Duration::from_millis(2);
+const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Gossip {
     /// Returns the local replica of an origin log, creating it if necessary.
-    pub(crate) async fn log_of(
+    pub(crate) async fn open_log(
         &self,
         topic: &GossipedTopic,
         index: PartitionIndex,
@@ -56,9 +56,9 @@ impl Gossip {
         }
         self.node.registration.check_alone()?;
         let own = self.node.own_slot().ok_or_else(PublishError::stopping)?;
-        let log = self.log_of(topic, own).await?;
+        let log = self.open_log(topic, own).await?;
         let partition = topic.partition(own).ok_or_else(PublishError::stopping)?;
-        let _line = partition.lock_appends().await;
+        let _append_lock = partition.lock_appends().await;
         if topic.gossip.own().is_none() {
             if self.node.catalog().is_signed(topic.id) {
                 let signer = self.signer().await.map_err(PublishError::Stopped)?;
@@ -91,11 +91,11 @@ impl Gossip {
         let index = log.id.index;
         let ask = async |node: NodeId| {
             let heads = vec![(index, log.synced_end())];
-            let asked =
+            let request =
                 self.remote
                     .tell_heads(node, topic.id, topic.agreed().changed, heads, false);
-            let patience = RECOVERY_PATIENCE + self.node.round_trip(node) * 2;
-            let ahead = timeout(patience, asked).await.ok()?.ok()?;
+            let max_wait = RECOVERY_TIMEOUT + self.node.round_trip(node) * 2;
+            let ahead = timeout(max_wait, request).await.ok()?.ok()?;
             let end = ahead.into_iter().find(|(ahead, _)| *ahead == index)?.1;
             Some((end, node))
         };
@@ -108,7 +108,7 @@ impl Gossip {
             let pulled = self.pull(node, log).await;
             // Another node may have pushed the same batches, which may still be on their way to the disk.
             while !log.is_written() {
-                sleep(WRITE_INTERVAL).await;
+                sleep(WRITE_POLL_INTERVAL).await;
             }
             if pulled.is_err() || log.synced_end() == before {
                 break;
@@ -116,7 +116,7 @@ impl Gossip {
         }
         tracing::warn!(
             topic = %topic.name, %node, %end, local = %log.synced_end(),
-            "another node had more of what this one has written than its own disk"
+            "another node has records of this node's origin log that were missing on the local disk"
         );
         end
     }

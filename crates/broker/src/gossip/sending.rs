@@ -18,20 +18,20 @@ use crate::topic::GossipedTopic;
 /// Size limit of the batches in one push or pull.
 const MESSAGE_BYTES: usize = 4 << 20;
 /// Size limit for a log whose end offset on the receiver is uncertain, to limit duplicate traffic.
-const UNSURE_BYTES: usize = 64 << 10;
-const PROBE_PATIENCE: Duration = Duration::from_millis(500);
+const UNCERTAIN_END_BYTES: usize = 64 << 10;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The result of reading one log for a push.
-enum Found {
+enum PushPart {
     Batches(Pushed),
     /// The message is full.
-    Later,
+    Deferred,
     /// The log is missing or unreadable.
-    Nothing,
+    Unavailable,
 }
 
 impl Gossip {
-    pub(super) async fn carry_out(&self, output: Output) {
+    pub(super) async fn execute(&self, output: Output) {
         let (Output::Push { to: peer, .. }
         | Output::Tell { to: peer, .. }
         | Output::Pull { from: peer, .. }
@@ -45,32 +45,32 @@ impl Gossip {
                 heads,
                 is_all,
                 ..
-            } => self.tell(node, peer, topic, (heads, is_all)).await,
+            } => self.send_heads(node, peer, topic, (heads, is_all)).await,
             Output::Pull { log, .. } => self.pull_for_machine(node, log).await,
             Output::Probe(_) => {
-                let patience = PROBE_PATIENCE + self.node.round_trip(node) * 2;
-                match self.node.cluster.answers(node, patience).await {
+                let max_wait = PROBE_TIMEOUT + self.node.round_trip(node) * 2;
+                match self.node.cluster.answers(node, max_wait).await {
                     true => vec![Input::Heard(peer)],
                     false => vec![Input::Silent(peer)],
                 }
             }
         };
         for input in inputs {
-            self.tell_machine(input);
+            self.feed_machine(input);
         }
     }
 
     async fn push(&self, node: NodeId, peer: Peer, parts: Vec<Part>) -> Vec<Input> {
         let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
         let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
-        for found in self.find_parts(parts).await {
+        for found in self.read_parts(parts).await {
             kinds.push(match found {
-                Found::Batches(part) => {
+                PushPart::Batches(part) => {
                     pushed.push(part);
                     None
                 }
-                Found::Later => Some(Answer::Unsent),
-                Found::Nothing => Some(Answer::Refuses),
+                PushPart::Deferred => Some(Answer::Unsent),
+                PushPart::Unavailable => Some(Answer::Refuses),
             });
         }
         let ends = match pushed.is_empty() {
@@ -80,7 +80,7 @@ impl Gossip {
         let mut ends = match ends {
             Ok(ends) => ends.into_iter(),
             Err(why) => {
-                tracing::debug!(%node, why, "records are not pushed");
+                tracing::debug!(%node, why, "could not push records");
                 return vec![Input::Silent(peer)];
             }
         };
@@ -104,23 +104,23 @@ impl Gossip {
     }
 
     /// Reads the batches to push from each log, up to the size limit.
-    async fn find_parts(&self, parts: Vec<Part>) -> Vec<Found> {
+    async fn read_parts(&self, parts: Vec<Part>) -> Vec<PushPart> {
         let logs = parts.into_iter().map(|part| {
             let log = self.topics.replica(part.log);
             (part, log)
         });
-        let mut finding = Finding::new(logs.collect(), MESSAGE_BYTES);
-        if finding.fill(None) {
-            return finding.found;
+        let mut push = PushBuilder::new(logs.collect(), MESSAGE_BYTES);
+        if push.fill(None) {
+            return push.found;
         }
         let found = self.node.on_disk(move |store| {
-            finding.fill(Some(store));
-            finding.found
+            push.fill(Some(store));
+            push.found
         });
         found.await.unwrap_or_default()
     }
 
-    async fn tell(
+    async fn send_heads(
         &self,
         node: NodeId,
         peer: Peer,
@@ -146,7 +146,7 @@ impl Gossip {
         let Some(topic) = self.topics.gossiped_by_id(id.topic) else {
             return vec![Input::Pulled(id)];
         };
-        let pulled = match self.log_of(&topic, id.index).await {
+        let pulled = match self.open_log(&topic, id.index).await {
             Ok(log) => self.pull(node, &log).await.map(|()| log.synced_end()),
             Err(error) => Err(error.to_string()),
         };
@@ -156,7 +156,7 @@ impl Gossip {
                 vec![Input::Stored { log: id, end, came }, Input::Pulled(id)]
             }
             Err(why) => {
-                tracing::debug!(%node, log = %id, why, "nothing was pulled");
+                tracing::debug!(%node, log = %id, why, "could not pull records");
                 vec![Input::Pulled(id)]
             }
         }
@@ -171,9 +171,9 @@ impl Gossip {
             .await?;
         let batches = part.batches.map_err(|error| error.to_string())?;
         if !batches.is_empty() {
-            log.marks.lock().elder = Some(node);
+            log.marks.lock().source_node = Some(node);
         }
-        self.take_batches(log, part.start, batches).await
+        self.store_batches(log, part.start, batches).await
     }
 
     /// Pulls a log from another node up to `end`. Returns false if records are still missing.
@@ -184,7 +184,7 @@ impl Gossip {
         end: Offset,
         from: NodeId,
     ) -> bool {
-        let Ok(log) = self.log_of(topic, index).await else {
+        let Ok(log) = self.open_log(topic, index).await else {
             return false;
         };
         while log.synced_end() < end {
@@ -193,7 +193,7 @@ impl Gossip {
             if pulled.is_err() || log.synced_end() == before {
                 return log.synced_end() >= end;
             }
-            self.tell_machine(Input::Stored {
+            self.feed_machine(Input::Stored {
                 log: log.id,
                 end: log.synced_end(),
                 came: Came::Found,
@@ -205,16 +205,16 @@ impl Gossip {
 
 /// The builder of one push message. Logs with the smallest backlog come first and each log gets a fair share, so that
 /// one overloaded origin cannot starve the other logs.
-struct Finding {
+struct PushBuilder {
     /// The logs that remain to be read, with their indexes in `found`.
     logs: Vec<(usize, Part, Arc<Replica>)>,
-    found: Vec<Found>,
+    found: Vec<PushPart>,
     left: usize,
 }
 
-impl Finding {
+impl PushBuilder {
     fn new(logs: Vec<(Part, Option<Arc<Replica>>)>, left: usize) -> Self {
-        let found = logs.iter().map(|_| Found::Nothing).collect();
+        let found = logs.iter().map(|_| PushPart::Unavailable).collect();
         let logs = logs.into_iter().enumerate();
         let logs = logs.filter_map(|(place, (part, log))| Some((place, part, log?)));
         let mut logs: Vec<_> = logs.collect();
@@ -228,19 +228,19 @@ impl Finding {
         while let Some((place, part, log)) = self.logs.last() {
             let share = share_of(part, self.left / self.logs.len());
             let found = if self.left == 0 {
-                Found::Later
+                PushPart::Deferred
             } else if let Some(batches) = log.cache.fresh.batches(part.from, share) {
                 pushed(part, log, batches)
             } else if let Some(store) = store {
                 let from = part.from.max(log.start());
                 match store.read(log.id, from, share) {
                     Ok(batches) if !batches.is_empty() => pushed(part, log, batches),
-                    _ => Found::Nothing,
+                    _ => PushPart::Unavailable,
                 }
             } else {
                 return false;
             };
-            if let Found::Batches(part) = &found {
+            if let PushPart::Batches(part) = &found {
                 self.left = self.left.saturating_sub(bytes_of(&part.batches));
             }
             if let Some(place) = self.found.get_mut(*place) {
@@ -257,12 +257,12 @@ fn share_of(part: &Part, left: usize) -> usize {
     if part.is_sure {
         left
     } else {
-        left.min(UNSURE_BYTES)
+        left.min(UNCERTAIN_END_BYTES)
     }
 }
 
-fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> Found {
-    Found::Batches(Pushed {
+fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> PushPart {
+    PushPart::Batches(Pushed {
         log: part.log,
         scope: u8::try_from(part.scope).unwrap_or(u8::MAX),
         start: log.start(),
@@ -346,11 +346,11 @@ mod tests {
         let backlogs = [500, 2, 400, 1];
         let logs = (0..).zip(backlogs);
         let logs = logs.map(|(index, batches)| log(index, batches));
-        let mut finding = Finding::new(logs.collect(), 100_000);
-        assert!(finding.fill(None));
-        let counts = finding.found.iter().map(|found| match found {
-            Found::Batches(pushed) => pushed.batches.len(),
-            Found::Later | Found::Nothing => 0,
+        let mut push = PushBuilder::new(logs.collect(), 100_000);
+        assert!(push.fill(None));
+        let counts = push.found.iter().map(|found| match found {
+            PushPart::Batches(pushed) => pushed.batches.len(),
+            PushPart::Deferred | PushPart::Unavailable => 0,
         });
         let counts: Vec<usize> = counts.collect();
         // The short logs are sent in full, and the long ones share the remaining space.

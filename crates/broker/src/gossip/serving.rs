@@ -17,18 +17,18 @@ use crate::topic::lookup::read_failed;
 
 impl Gossip {
     /// Stores pushed batches, and reports them to the state machine for forwarding.
-    pub(crate) async fn take_pushed(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
+    pub(crate) async fn handle_push(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
         let mut ends = Vec::with_capacity(parts.len());
         for part in parts {
             let (id, scope) = (part.log, part.scope);
-            let end = match self.take_part_of(part).await {
+            let end = match self.store_pushed_part(part).await {
                 Ok(end) => {
                     let came = Came::Pushed(scope.into());
-                    self.tell_machine(Input::Stored { log: id, end, came });
+                    self.feed_machine(Input::Stored { log: id, end, came });
                     Some(end)
                 }
                 Err(why) => {
-                    tracing::debug!(%from, log = %id, why, "records are not taken");
+                    tracing::debug!(%from, log = %id, why, "could not store pushed records");
                     None
                 }
             };
@@ -37,18 +37,18 @@ impl Gossip {
         Response::Taken(ends)
     }
 
-    async fn take_part_of(&self, part: Pushed) -> Result<Offset, String> {
+    async fn store_pushed_part(&self, part: Pushed) -> Result<Offset, String> {
         let topic = self.topics.gossiped_by_id(part.log.topic);
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
-        let log = self.log_of(&topic, part.log.index).await;
+        let log = self.open_log(&topic, part.log.index).await;
         let log = log.map_err(|error| error.to_string())?;
         topic.hear_times(&part.batches, self.node.time());
-        self.take_batches(&log, part.start, part.batches).await?;
+        self.store_batches(&log, part.start, part.batches).await?;
         Ok(log.synced_end())
     }
 
     /// Appends received batches to the local replica. `start` is the log's start offset on the sender.
-    pub(super) async fn take_batches(
+    pub(super) async fn store_batches(
         &self,
         log: &Arc<Replica>,
         start: Offset,
@@ -92,7 +92,7 @@ impl Gossip {
         }
         is_stored
             .then_some(())
-            .ok_or_else(|| "the store did not take it".to_owned())
+            .ok_or_else(|| "the store rejected the batches".to_owned())
     }
 
     /// Finds batches that another log holds too, and pairs them. Call it before and after storing a batch: whichever
@@ -107,14 +107,15 @@ impl Gossip {
                 .duplicates
                 .has_duplicate((id.index, batch.base_offset))
         };
-        let there = batches.iter().filter(is_new);
-        let there = there.filter_map(|it| Some((topic.gossip.duplicates.note(id.index, it)?, *it)));
-        let there: Vec<(PartitionIndex, BatchHeader)> = there.collect();
-        if there.is_empty() {
+        let candidates = batches.iter().filter(is_new);
+        let candidates =
+            candidates.filter_map(|it| Some((topic.gossip.duplicates.note(id.index, it)?, *it)));
+        let candidates: Vec<(PartitionIndex, BatchHeader)> = candidates.collect();
+        if candidates.is_empty() {
             return;
         }
         let found = self.node.on_disk(move |store| {
-            for (other, batch) in there {
+            for (other, batch) in candidates {
                 topic
                     .gossip
                     .duplicates
@@ -125,7 +126,7 @@ impl Gossip {
         let _ = found.await;
     }
 
-    pub(crate) fn hear_heads(
+    pub(crate) fn handle_heads(
         &self,
         from: NodeId,
         topic: TopicId,
@@ -146,7 +147,7 @@ impl Gossip {
     }
 
     /// Handles a pull: returns the local batches of a log, starting at `from`.
-    pub(crate) async fn answer_pull(
+    pub(crate) async fn handle_pull(
         &self,
         to: NodeId,
         id: PartitionId,

@@ -19,7 +19,7 @@ use crate::replica::signer::{FILE, SEED_BYTES, Signer, is_genuine};
 use crate::revision::News;
 
 /// Timeout of the proposal that registers the public key.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This node's signing key, loaded on first use.
@@ -47,10 +47,10 @@ impl Gossip {
         let mut news = self.topics.applied.news();
         loop {
             news.mark_seen();
-            let again = match self.tell_key().await {
+            let delay = match self.register_key().await {
                 Ok(()) => Duration::MAX,
                 Err(why) => {
-                    tracing::debug!(why, "the key of this node is not known to the cluster yet");
+                    tracing::debug!(why, "could not register this node's signing key; retrying");
                     RETRY_INTERVAL
                 }
             };
@@ -58,7 +58,7 @@ impl Gossip {
                 biased;
                 () = stopped.changed() => return,
                 () = news.changed() => {}
-                () = sleep(again) => {}
+                () = sleep(delay) => {}
             }
         }
     }
@@ -82,7 +82,7 @@ impl Gossip {
         ))
     }
 
-    async fn tell_key(&self) -> Result<(), String> {
+    async fn register_key(&self) -> Result<(), String> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         if !catalog.has_signed() {
             return Ok(());
@@ -93,8 +93,8 @@ impl Gossip {
         if catalog.keys_of(slot).any(|known| *known == key) {
             return Ok(());
         }
-        let told = self.node.cluster.propose(Command::AddKey { id: me, key });
-        match timeout(PATIENCE, told).await {
+        let proposal = self.node.cluster.propose(Command::AddKey { id: me, key });
+        match timeout(PROPOSE_TIMEOUT, proposal).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("no answer in time".to_owned()),
@@ -113,7 +113,7 @@ impl Gossip {
         }
         let keys: Vec<PublicKey> = catalog.keys_of(Slot(log.index.0)).copied().collect();
         if keys.is_empty() {
-            return Err("the key of its node is not known yet".to_owned());
+            return Err("the origin node's signing key is not in the catalog yet".to_owned());
         }
         let checked = unblock(move || {
             let changed = batches.iter().position(|it| !is_genuine(log, it, &keys));
@@ -122,9 +122,9 @@ impl Gossip {
         });
         let (batches, changed) = checked.await.map_err(|_| "the node is stopping")?;
         if changed.is_some() {
-            tracing::error!(%log, "a batch is not as its node has signed it, and is not taken");
+            tracing::error!(%log, "rejected a batch whose signature is invalid");
             if batches.is_empty() {
-                return Err("it is not as its node has signed it".to_owned());
+                return Err("the batch's signature is invalid".to_owned());
             }
         }
         Ok(batches)

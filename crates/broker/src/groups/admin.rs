@@ -7,16 +7,16 @@ use ::groups::{Answer, GroupName, MemberDescription, Request, StateName};
 use model::{Mode, Offset, PartitionId, TopicName};
 
 use super::Groups;
-use super::beginning::with_empty_logs;
 use super::coordinator::Coordinator;
 use super::error::{refused, stopping};
+use super::initial_offsets::with_empty_logs;
 use super::member::{name, new_name};
 use crate::api::{GroupCommit, GroupDescription, GroupMember, Start};
 use crate::error::GroupError;
 
 impl Coordinator {
     fn names(&self) -> Vec<GroupName> {
-        let Some(Ok(Answer::List(list))) = self.ask_now(Request::List) else {
+        let Some(Ok(Answer::List(list))) = self.call_now(Request::List) else {
             return Vec::new();
         };
         list.into_iter().map(|summary| summary.group).collect()
@@ -32,13 +32,13 @@ impl Groups {
         let group = name::<GroupName>(group)?;
         let ledger = coordinator.ledgers.of(&group);
         let exclusive = ledger.commits.write().await;
-        let deleted = coordinator.ask(Request::DeleteGroup(group.clone())).await;
+        let deleted = coordinator.call(Request::DeleteGroup(group.clone())).await;
         let deleted = deleted.ok_or_else(stopping)?;
         deleted.map_err(|error| refused(&error, group.as_str(), ""))?;
         ledger.clear();
         drop(exclusive);
         self.progress.forget(&group);
-        Box::pin(self.tell_progress()).await;
+        Box::pin(self.publish_progress()).await;
         Ok(())
     }
 
@@ -80,14 +80,14 @@ impl Groups {
         (found, false)
     }
 
-    /// Describes a group from its coordinator's state. [`Groups::add_ahead`] adds end offsets and lags.
+    /// Describes a group from its coordinator's state. [`Groups::add_offsets_and_lags`] adds end offsets and lags.
     pub(crate) fn group(
         &self,
         coordinator: &Coordinator,
         group: &str,
     ) -> Result<GroupDescription, GroupError> {
         let group = name::<GroupName>(group)?;
-        let description = match coordinator.ask_now(Request::Describe(group.clone())) {
+        let description = match coordinator.call_now(Request::Describe(group.clone())) {
             Some(Ok(Answer::Description(description))) => description,
             Some(Err(error)) => return Err(refused(&error, group.as_str(), "")),
             Some(Ok(_)) | None => return Err(stopping()),

@@ -13,7 +13,7 @@ use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::refused;
 use super::member::new_name;
-use super::slot::{Membership, Slot};
+use super::slot::{ConsumerSlot, Membership};
 use crate::api::{Commit, is_to_come};
 use crate::error::{FetchError, GroupError};
 use crate::read::check_cursor;
@@ -36,7 +36,7 @@ impl Coordinator {
     /// Commits initial offsets in partitions without a commit, including partitions of other members.
     pub(super) async fn begin_at(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         membership: &Membership,
         positions: Positions,
     ) -> Result<(), GroupError> {
@@ -79,7 +79,7 @@ impl Coordinator {
             fence,
             offsets: offsets.collect(),
         });
-        match self.ask_with_permits(request, count).await {
+        match self.call_with_permits(request, count).await {
             Some(Ok(Answer::Committed(results))) => {
                 results.into_iter().try_for_each(|(_, result)| result)
             }
@@ -92,7 +92,7 @@ impl Coordinator {
     /// Commits offsets for a consumer, fenced by its cached membership.
     pub(super) async fn commit_as(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         membership: &Membership,
         positions: Positions,
     ) -> Result<(), GroupError> {
@@ -103,7 +103,7 @@ impl Coordinator {
 
     /// Converts the result of a commit into the consumer's error type.
     fn outcome_for(
-        slot: &Slot,
+        slot: &ConsumerSlot,
         membership: &Membership,
         committed: Result<(), Error>,
     ) -> Result<(), GroupError> {
@@ -129,7 +129,7 @@ impl Coordinator {
             group: group.clone(),
             partitions: partitions.clone(),
         };
-        let mut known = match self.ask_now(Request::FetchCommits(fetch)) {
+        let mut known = match self.call_now(Request::FetchCommits(fetch)) {
             Some(Ok(Answer::Commits(commits))) => {
                 let known = |(partition, commit): (_, Option<GroupsCommit>)| {
                     commit.map(|commit| (partition, commit.offset))
@@ -144,7 +144,10 @@ impl Coordinator {
     }
 
     /// Returns a consumer's cached membership, or looks it up by consumer name, as after a restart.
-    pub(super) fn known_membership(&self, slot: &Slot) -> Result<Arc<Membership>, GroupError> {
+    pub(super) fn known_membership(
+        &self,
+        slot: &ConsumerSlot,
+    ) -> Result<Arc<Membership>, GroupError> {
         let known = slot.membership().or_else(|| self.described(slot));
         known.ok_or_else(|| GroupError::NotMember(slot.consumer.as_str().to_owned()))
     }
@@ -152,7 +155,7 @@ impl Coordinator {
     /// Returns the member's current membership if the group has rebalanced since `before`.
     pub(super) fn since_rebalanced(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         before: &Membership,
     ) -> Option<Arc<Membership>> {
         let now = self.described(slot)?;
@@ -160,8 +163,8 @@ impl Coordinator {
     }
 
     /// Looks up a consumer's membership in the state machine.
-    fn described(&self, slot: &Slot) -> Option<Arc<Membership>> {
-        let described = self.ask_now(Request::Describe(slot.group.clone()));
+    fn described(&self, slot: &ConsumerSlot) -> Option<Arc<Membership>> {
+        let described = self.call_now(Request::Describe(slot.group.clone()));
         let Some(Ok(Answer::Description(group))) = described else {
             return None;
         };
@@ -218,7 +221,7 @@ impl Groups {
         drop(exclusive);
         if !gossiped.is_empty() {
             self.progress.set(group, &gossiped);
-            Box::pin(self.tell_progress()).await;
+            Box::pin(self.publish_progress()).await;
         }
         Ok(())
     }
@@ -238,7 +241,7 @@ impl Groups {
     pub(super) async fn commit_positions(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         membership: &Membership,
         positions: Positions,
     ) -> Result<(), GroupError> {

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::Progress;
+use super::duplicate_names::DuplicateNames;
 use super::handover::Ledgers;
-use super::log::{Log, Pending};
-use super::shared::Shared;
-use super::slot::Slots;
+use super::log::{Log, PendingBatch};
+use super::slot::ConsumerSlots;
 use crate::node::Node;
 use crate::topic::Topic;
 
@@ -28,11 +28,11 @@ pub(crate) struct Coordinator {
     epoch: LeaderEpoch,
     pub(super) machine: Mutex<Machine>,
     /// Cached state of the consumers that have sent requests.
-    pub(super) slots: Slots,
+    pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
     pub(super) ledgers: Ledgers,
     /// Consumer names that several clients use at once.
-    pub(super) shared: Shared,
+    pub(super) duplicate_names: DuplicateNames,
     pub(super) node: Arc<Node>,
     pub(super) log: Log,
     /// Offsets in gossip topics, shared with the coordinators on other nodes.
@@ -46,42 +46,42 @@ pub(crate) struct Coordinator {
 #[derive(Debug)]
 pub(super) struct TaskInputs {
     /// Notified when the state machine's deadline has moved earlier.
-    pub(super) sooner: Notify,
+    pub(super) deadline_moved: Notify,
     /// Writes submitted to the log. The driver task takes the receiver.
-    pub(super) written: Mutex<Option<mpsc::UnboundedReceiver<Written>>>,
+    pub(super) written: Mutex<Option<mpsc::UnboundedReceiver<SubmittedWrite>>>,
     pub(super) stopped: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) coordinator: ::groups::Coordinator,
-    answers: BTreeMap<Token, Asked>,
+    answers: BTreeMap<Token, PendingRequest>,
     last_token: u64,
     /// Number of submitted writes whose outcome the state machine has not seen yet.
     pub(super) in_flight: usize,
     /// Writes that are held back during a log rewrite; `None` at other times.
     pub(super) held: Option<VecDeque<(Ticket, Vec<StateRecord>)>>,
-    writes: mpsc::UnboundedSender<Written>,
+    writes: mpsc::UnboundedSender<SubmittedWrite>,
     /// True once the driver task is stopping. New requests then fail.
     is_stopped: bool,
 }
 
 /// A request that awaits its response.
 #[derive(Debug)]
-struct Asked {
-    answer: oneshot::Sender<Answered>,
+struct PendingRequest {
+    answer: oneshot::Sender<MachineResponse>,
     /// Released with the response, even if the caller was cancelled.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// A write submitted to the log. It succeeds if all its batches are committed.
 #[derive(Debug)]
-pub(crate) struct Written {
+pub(crate) struct SubmittedWrite {
     pub(super) ticket: Ticket,
-    pub(super) batches: Vec<Pending>,
+    pub(super) batches: Vec<PendingBatch>,
 }
 
-type Answered = Result<Answer, ::groups::Error>;
+type MachineResponse = Result<Answer, ::groups::Error>;
 
 impl Coordinator {
     pub(super) fn new(
@@ -103,15 +103,15 @@ impl Coordinator {
                 writes,
                 is_stopped: false,
             }),
-            slots: Slots::default(),
+            slots: ConsumerSlots::default(),
             ledgers: Ledgers::default(),
-            shared: Shared::default(),
+            duplicate_names: DuplicateNames::default(),
             node,
             log,
             progress,
             permits: Arc::new(Semaphore::new(COMMIT_POSITIONS_IN_FLIGHT_MAX)),
             task: TaskInputs {
-                sooner: Notify::new(),
+                deadline_moved: Notify::new(),
                 written: Mutex::new(Some(written)),
                 stopped: watch::Sender::new(false),
             },
@@ -125,7 +125,7 @@ impl Coordinator {
 
     /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
     pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
-        self.tell(Input::PartitionsChanged {
+        self.feed(Input::PartitionsChanged {
             topic: topic.id,
             name: topic.agreed().name.clone(),
             count,
@@ -135,7 +135,7 @@ impl Coordinator {
 
     /// Returns the number of groups.
     pub(crate) fn count(&self) -> usize {
-        match self.ask_now(Request::List) {
+        match self.call_now(Request::List) {
             Some(Ok(Answer::List(list))) => list.len(),
             _ => 0,
         }
@@ -157,25 +157,25 @@ impl Coordinator {
         let catalog = self.node.catalog();
         self.ledgers
             .prune(self.node.now(), |topic| catalog.is_deleted(topic));
-        self.shared.forget();
+        self.duplicate_names.forget();
     }
 
     /// Submits a request and waits for the response. Returns `None` if the coordinator stops first.
-    pub(crate) async fn ask(&self, request: Request) -> Option<Answered> {
+    pub(crate) async fn call(&self, request: Request) -> Option<MachineResponse> {
         self.request(request).await.ok()
     }
 
     /// Submits a request that the state machine handles without waiting for the disk.
-    pub(crate) fn ask_now(&self, request: Request) -> Option<Answered> {
+    pub(crate) fn call_now(&self, request: Request) -> Option<MachineResponse> {
         self.request(request).try_recv().ok()
     }
 
     /// Submits a commit of this many positions once the in-flight limit allows it, and waits for the response.
-    pub(crate) async fn ask_with_permits(
+    pub(crate) async fn call_with_permits(
         &self,
         request: Request,
         positions: usize,
-    ) -> Option<Answered> {
+    ) -> Option<MachineResponse> {
         // Requesting more permits than exist would wait forever.
         let positions = positions.min(COMMIT_POSITIONS_IN_FLIGHT_MAX);
         let permits = u32::try_from(positions).unwrap_or(u32::MAX);
@@ -183,7 +183,7 @@ impl Coordinator {
         self.request_holding(request, permits.ok()).await.ok()
     }
 
-    pub(crate) fn request(&self, request: Request) -> oneshot::Receiver<Answered> {
+    pub(crate) fn request(&self, request: Request) -> oneshot::Receiver<MachineResponse> {
         self.request_holding(request, None)
     }
 
@@ -191,7 +191,7 @@ impl Coordinator {
         &self,
         request: Request,
         permits: Option<OwnedSemaphorePermit>,
-    ) -> oneshot::Receiver<Answered> {
+    ) -> oneshot::Receiver<MachineResponse> {
         let (answer, receiver) = oneshot::channel();
         let mut machine = self.machine.lock();
         if machine.is_stopped {
@@ -199,16 +199,16 @@ impl Coordinator {
         }
         machine.last_token += 1;
         let token = Token(machine.last_token);
-        let asked = Asked {
+        let pending = PendingRequest {
             answer,
             _permit: permits,
         };
-        machine.answers.insert(token, asked);
+        machine.answers.insert(token, pending);
         self.step(&mut machine, Input::Request { token, request });
         receiver
     }
 
-    pub(crate) fn tell(&self, input: Input) {
+    pub(crate) fn feed(&self, input: Input) {
         self.step(&mut self.machine.lock(), input);
     }
 
@@ -219,9 +219,9 @@ impl Coordinator {
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Reply { token, result } => {
-                    if let Some(asked) = machine.answers.remove(&token) {
+                    if let Some(pending) = machine.answers.remove(&token) {
                         // The caller may have been cancelled.
-                        let _ = asked.answer.send(result);
+                        let _ = pending.answer.send(result);
                     }
                 }
                 Output::Persist { ticket, records } => self.persist(machine, ticket, records),
@@ -229,7 +229,7 @@ impl Coordinator {
         }
         let after = machine.coordinator.deadline();
         if after.is_some_and(|after| before.is_none_or(|before| after < before)) {
-            self.task.sooner.notify_one();
+            self.task.deadline_moved.notify_one();
         }
     }
 
@@ -249,6 +249,6 @@ impl Coordinator {
         );
         machine.in_flight += 1;
         // The receiver is gone once the coordinator has stopped.
-        let _ = machine.writes.send(Written { ticket, batches });
+        let _ = machine.writes.send(SubmittedWrite { ticket, batches });
     }
 }

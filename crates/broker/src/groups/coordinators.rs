@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Groups;
 use super::coordinator::Coordinator;
-use super::log::{Log, read_back};
-use super::stand_in::STAND_IN;
+use super::fallback::FALLBACK_PARTITION;
+use super::log::{Log, replay_log};
 use crate::api::SilentCoordinator;
 use crate::error::GroupError;
 use crate::replica::Replica;
@@ -24,11 +24,11 @@ use crate::topics::applied::Inventory;
 use crate::topics::internal::GROUPS_ID;
 
 /// Interval between checks for a newly led partition to become ready.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// Delay before a failed log replay is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time that a request waits for a coordinator to start.
-const START_PATIENCE: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The error text for a partition that this node leads, but whose coordinator has not started.
 const NOT_READ_YET: &str = "this node has not read yet what it knows of its groups: copies on other nodes \
@@ -43,7 +43,7 @@ pub(crate) struct Coordinators {
 }
 
 /// The result of an attempt to start all missing coordinators.
-enum Appointed {
+enum StartOutcome {
     All,
     /// Some partitions are not fully committed yet.
     Soon,
@@ -94,7 +94,7 @@ impl Coordinators {
     }
 
     /// Stops the coordinators whose leader epoch has ended.
-    fn end_deposed(&self) {
+    fn stop_deposed(&self) {
         let mut running = self.running.write();
         running.retain(|_, groups| {
             let is_current = groups.is_current();
@@ -113,10 +113,10 @@ impl Groups {
         let mut drivers = JoinSet::new();
         loop {
             news.mark_seen();
-            let again = match self.appoint(&mut drivers).await {
-                Appointed::All => Duration::MAX,
-                Appointed::Soon => LOOK_INTERVAL,
-                Appointed::Later => RETRY_INTERVAL,
+            let again = match self.start_missing(&mut drivers).await {
+                StartOutcome::All => Duration::MAX,
+                StartOutcome::Soon => CHECK_INTERVAL,
+                StartOutcome::Later => RETRY_INTERVAL,
             };
             tokio::select! {
                 biased;
@@ -137,7 +137,7 @@ impl Groups {
     ) -> Result<Arc<Coordinator>, GroupError> {
         let mut started = self.coordinators.started.news();
         let mut changes = self.node.cluster.changes();
-        let until = Instant::now() + START_PATIENCE;
+        let until = Instant::now() + START_TIMEOUT;
         let unavailable = |why: &str| Err(GroupError::CoordinatorUnavailable(why.to_owned()));
         loop {
             started.mark_seen();
@@ -151,7 +151,7 @@ impl Groups {
             if !self.leads_groups(index) {
                 return unavailable("another node coordinates the group by now");
             }
-            if let Some(why) = self.hindrance_of(index) {
+            if let Some(why) = self.partition_blocked_reason(index) {
                 return unavailable(&why);
             }
             tokio::select! {
@@ -175,10 +175,12 @@ impl Groups {
         for found in found {
             match found {
                 Ok(groups) => all.push(groups),
-                Err(error) => tracing::warn!(%error, "some groups are missing in a list"),
+                Err(error) => {
+                    tracing::warn!(%error, "a coordinator is unavailable; its groups are missing from the list")
+                }
             }
         }
-        all.extend(self.coordinators.at(STAND_IN));
+        all.extend(self.coordinators.at(FALLBACK_PARTITION));
         all
     }
 
@@ -200,12 +202,12 @@ impl Groups {
         state.is_some_and(|state| state.is_led_by(self.node.id()))
     }
 
-    async fn appoint(&self, drivers: &mut JoinSet<()>) -> Appointed {
-        self.coordinators.end_deposed();
+    async fn start_missing(&self, drivers: &mut JoinSet<()>) -> StartOutcome {
+        self.coordinators.stop_deposed();
         let Some(topic) = self.topics.any_by_id(GROUPS_ID) else {
-            return Appointed::All;
+            return StartOutcome::All;
         };
-        let mut appointed = Appointed::All;
+        let mut outcome = StartOutcome::All;
         for partition in topic.partitions.iter() {
             let is_mine = partition.agreed().is_led_by(self.node.id());
             if !is_mine || self.node.is_closed() || self.coordinators.at(partition.index).is_some()
@@ -213,24 +215,24 @@ impl Groups {
                 continue;
             }
             let Some(replica) = partition.led() else {
-                appointed = Appointed::Soon;
+                outcome = StartOutcome::Soon;
                 continue;
             };
             match self.start_coordinator(replica).await {
                 Ok(groups) => drop(drivers.spawn(groups.drive())),
                 Err(why) => {
-                    tracing::error!(partition = %partition.index, why, "groups cannot be read back; tried again soon");
-                    appointed = Appointed::Later;
+                    tracing::error!(partition = %partition.index, why, "could not restore the groups of a partition; retrying");
+                    outcome = StartOutcome::Later;
                 }
             }
         }
-        appointed
+        outcome
     }
 
     /// Restores the groups of a partition whose leader this node has become.
     async fn start_coordinator(&self, replica: Arc<Replica>) -> Result<Arc<Coordinator>, String> {
         let (id, epoch) = (replica.id, replica.leader_epoch());
-        let (records, bytes) = self.read_back_groups(id).await?;
+        let (records, bytes) = self.replay_groups(id).await?;
         // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
         let inventory = self.topics.applied.inventory.lock().await;
         let groups = self.restored(records, &inventory, epoch, Log::new(replica, bytes));
@@ -273,11 +275,11 @@ impl Groups {
         ))
     }
 
-    async fn read_back_groups(&self, id: PartitionId) -> Result<(Restoring, u64), String> {
+    async fn replay_groups(&self, id: PartitionId) -> Result<(Restoring, u64), String> {
         loop {
             let read = self.node.on_disk(move |store| {
                 let mut records = Restoring::new();
-                let read = read_back(store, id, |record| records.apply(record))?;
+                let read = replay_log(store, id, |record| records.apply(record))?;
                 Ok::<_, String>((records, read))
             });
             let (records, read) = read.await.map_err(|error| error.to_string())??;

@@ -27,12 +27,12 @@ pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError 
         | Error::TooManyGroups
         | Error::TooLarge
         | Error::MetadataTooLarge
-        | Error::TooManyCommits => GroupError::Limit(reached(error)),
+        | Error::TooManyCommits => GroupError::Limit(limit_message(error)),
     }
 }
 
 /// Returns a message that names the exceeded limit and the remedy.
-fn reached(error: &Error) -> String {
+fn limit_message(error: &Error) -> String {
     match error {
         Error::GroupFull => format!(
             "a group has at most {GROUP_MEMBERS_MAX} members, and {GROUP_BYTES_MAX} bytes of subscriptions; use several groups"

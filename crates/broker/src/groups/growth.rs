@@ -11,7 +11,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The total and the live size of a groups log.
 #[derive(Debug)]
-pub(super) struct Growth(Mutex<State>);
+pub(super) struct LogGrowth(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -25,7 +25,7 @@ struct State {
     not_before: Instant,
 }
 
-impl Growth {
+impl LogGrowth {
     pub(super) fn new(bytes: u64) -> Self {
         Self(Mutex::new(State {
             bytes,
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_log_is_rewritten_when_most_of_it_is_dead() {
-        let growth = Growth::new(MAX);
+        let growth = LogGrowth::new(MAX);
         assert!(!growth.wants_rewrite(at(0)));
         growth.add(1);
         assert!(growth.wants_rewrite(at(0)));
@@ -84,14 +84,14 @@ mod tests {
         growth.add(MAX);
         growth.end_rewrite();
         growth.add(3 * MAX);
-        assert!(!growth.wants_rewrite(at(0)), "a quarter lives");
+        assert!(!growth.wants_rewrite(at(0)), "a quarter of the log is live");
         growth.add(1);
         assert!(growth.wants_rewrite(at(0)));
     }
 
     #[test]
-    fn a_rewrite_that_failed_is_tried_again_soon_but_not_at_once() {
-        let growth = Growth::new(MAX + 1);
+    fn a_failed_rewrite_is_retried_after_a_delay() {
+        let growth = LogGrowth::new(MAX + 1);
         growth.begin_rewrite();
         growth.add(10);
         growth.fail_rewrite(at(100));
@@ -100,6 +100,6 @@ mod tests {
         growth.begin_rewrite();
         growth.add(10);
         growth.end_rewrite();
-        assert!(!growth.wants_rewrite(at(110)), "it is small now");
+        assert!(!growth.wants_rewrite(at(110)), "the log is small now");
     }
 }

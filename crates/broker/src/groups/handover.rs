@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::RwLock;
 
 use super::coordinator::Coordinator;
-use super::slot::Slot;
+use super::slot::ConsumerSlot;
 use crate::api::Polled;
 
 /// The ledgers of a coordinator's groups.
@@ -61,7 +61,7 @@ impl Coordinator {
     /// Runs `change` on the deliveries of a consumer's group, and wakes the polls that it unblocks.
     pub(super) fn with_deliveries<T>(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         change: impl FnOnce(&mut Deliveries, Instant) -> T,
     ) -> T {
         let ledger = self.ledgers.of(&slot.group);
@@ -74,7 +74,7 @@ impl Coordinator {
     }
 
     /// Decides what a member may read now.
-    pub(super) fn claim(&self, slot: &Slot, claim: &Claim<'_>) -> Grant {
+    pub(super) fn claim(&self, slot: &ConsumerSlot, claim: &Claim<'_>) -> Grant {
         // The clone keeps a new ledger from being pruned before it has its first consumer.
         let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());
         let view = View {
@@ -92,7 +92,7 @@ impl Coordinator {
     /// of any later cursor completes their handover.
     pub(super) fn deliver(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         (claim, grant): (&Claim<'_>, &Grant),
         polled: &mut Polled,
         will_commit: bool,
@@ -129,7 +129,7 @@ impl GroupState for View<'_> {
         let members = self.members.get_or_init(|| {
             match self
                 .coordinator
-                .ask_now(Request::Describe(self.group.clone()))
+                .call_now(Request::Describe(self.group.clone()))
             {
                 Some(Ok(Answer::Description(group))) => {
                     let members = group.members.into_iter();

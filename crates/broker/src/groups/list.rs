@@ -21,7 +21,7 @@ impl Groups {
         let all: BTreeMap<String, GroupDescription> =
             all.map(|group| (group.name.clone(), group)).collect();
         let mut groups: Vec<_> = all.into_values().collect();
-        self.add_ahead(&mut groups).await;
+        self.add_offsets_and_lags(&mut groups).await;
         GroupList { groups, silent }
     }
 }
@@ -35,7 +35,7 @@ impl Remote {
             .map(|topic| topic.partitions.as_slice())
             .unwrap_or_default();
         let leaders: BTreeSet<Option<NodeId>> = states.iter().map(|state| state.leader).collect();
-        let nobody = leaders.contains(&None).then(|| SilentCoordinator {
+        let leaderless = leaders.contains(&None).then(|| SilentCoordinator {
             node: None,
             reason: nobody().into_text(),
         });
@@ -43,7 +43,7 @@ impl Remote {
         let others = others.filter(|node| *node != self.cluster.me());
         let asked = others.map(|node| self.groups_of(node, catalog.revision()));
         let (groups, silent): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
-        let silent = silent.into_iter().flatten().chain(nobody);
+        let silent = silent.into_iter().flatten().chain(leaderless);
         (groups.into_iter().flatten().collect(), silent.collect())
     }
 
@@ -57,7 +57,7 @@ impl Remote {
         loop {
             let after = all.last().map(|group| group.name.clone());
             let asked = self.ask(node, revision, Ask::Groups { after }, self.patience(node));
-            let trouble = match asked.await {
+            let error = match asked.await {
                 Ok(Response::Groups { groups, more }) => {
                     let more = more && !groups.is_empty();
                     all.extend(groups);
@@ -67,11 +67,11 @@ impl Remote {
                     return (all, None);
                 }
                 Ok(_) => unfitting(node),
-                Err(trouble) => trouble,
+                Err(error) => error,
             };
             let silent = SilentCoordinator {
                 node: Some(node),
-                reason: trouble.into_text(),
+                reason: error.into_text(),
             };
             return (all, Some(silent));
         }

@@ -1,6 +1,6 @@
 //! A coordinator's log: its partition of the internal topic `__groups`.
 //!
-//! When the log has grown too large it is rewritten: the whole live state is appended, and all earlier records are
+//! A log that has grown too large is rewritten: the whole live state is appended, and all earlier records are
 //! deleted. A crash between the two steps leaves only harmless duplicates.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use seglog::{ReadError, Store};
 use tokio::sync::oneshot;
 use wire::{Batch, BatchBuilder, BatchError};
 
-use super::growth::Growth;
+use super::growth::LogGrowth;
 use crate::api::Acks;
 use crate::replica::{Appended, Replica};
 
@@ -23,7 +23,7 @@ const READ_BYTES: usize = 1 << 20;
 
 /// The summary of a log replay.
 #[derive(Debug)]
-pub(super) struct ReadBack {
+pub(super) struct ReplaySummary {
     /// The total size of the batches read.
     pub(super) bytes: u64,
     /// The start offsets of damaged ranges, which were skipped.
@@ -31,11 +31,11 @@ pub(super) struct ReadBack {
 }
 
 /// Replays a log's records in order.
-pub(super) fn read_back(
+pub(super) fn replay_log(
     store: &dyn Store,
     id: PartitionId,
     mut take: impl FnMut(StateRecord),
-) -> Result<ReadBack, String> {
+) -> Result<ReplaySummary, String> {
     let mut damaged = Vec::new();
     let bounds = store.bounds(id).map_err(|error| error.to_string())?;
     let (mut next, mut bytes) = (bounds.start, 0);
@@ -50,14 +50,14 @@ pub(super) fn read_back(
                 next = last.map_or(bounds.end, |last| last.saturating_add(1));
             }
             Err(ReadError::Damaged { at, resume_at }) if resume_at > next => {
-                tracing::error!(%id, %at, %resume_at, "commits of groups are damaged and passed over");
+                tracing::error!(%id, %at, %resume_at, "skipped damaged records in the groups log");
                 damaged.push(at);
                 next = resume_at;
             }
             Err(error) => return Err(error.to_string()),
         }
     }
-    Ok(ReadBack { bytes, damaged })
+    Ok(ReplaySummary { bytes, damaged })
 }
 
 fn read_batch(
@@ -83,17 +83,17 @@ fn read_batch(
 pub(super) struct Log {
     /// `None` for the fallback coordinator, which persists nothing.
     replica: Option<Arc<Replica>>,
-    pub(super) growth: Growth,
+    pub(super) growth: LogGrowth,
 }
 
 /// An append that is in flight, or was rejected.
 #[derive(Debug)]
-pub(crate) enum Pending {
+pub(crate) enum PendingBatch {
     Accepted(oneshot::Receiver<Appended>),
     Refused(String),
 }
 
-impl Pending {
+impl PendingBatch {
     /// Waits until the batch is committed or has failed.
     pub(crate) async fn committed(self) -> Result<(), String> {
         match self {
@@ -111,15 +111,15 @@ impl Log {
     pub(crate) fn new(replica: Arc<Replica>, bytes: u64) -> Self {
         Self {
             replica: Some(replica),
-            growth: Growth::new(bytes),
+            growth: LogGrowth::new(bytes),
         }
     }
 
     /// Creates a log that discards all records.
-    pub(super) fn of_nothing() -> Self {
+    pub(super) fn discarding() -> Self {
         Self {
             replica: None,
-            growth: Growth::new(0),
+            growth: LogGrowth::new(0),
         }
     }
 
@@ -151,22 +151,22 @@ impl Log {
         store: &dyn Store,
         now: Timestamp,
         records: impl Iterator<Item = StateRecord>,
-    ) -> Vec<Pending> {
+    ) -> Vec<PendingBatch> {
         let Some(replica) = &self.replica else {
             return Vec::new();
         };
         let batches = match batches(now, records) {
             Ok(batches) => batches,
-            Err(error) => return vec![Pending::Refused(error.to_string())],
+            Err(error) => return vec![PendingBatch::Refused(error.to_string())],
         };
         let mut pending = Vec::with_capacity(batches.len());
         for batch in batches {
             self.growth.add(batch.bytes().len() as u64);
             // These batches are small and few, so they bypass the memory budget for publishes.
             match replica.append(store, batch, Acks::All, ()) {
-                Ok(outcome) => pending.push(Pending::Accepted(outcome)),
+                Ok(outcome) => pending.push(PendingBatch::Accepted(outcome)),
                 Err(error) => {
-                    pending.push(Pending::Refused(error.to_string()));
+                    pending.push(PendingBatch::Refused(error.to_string()));
                     break;
                 }
             }

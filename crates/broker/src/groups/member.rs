@@ -16,20 +16,28 @@ use model::{PartitionId, TopicName};
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::stopping;
-use super::slot::{Membership, Slot};
+use super::slot::{ConsumerSlot, Membership};
 use crate::api::{Assignment, GroupSubscribe};
 use crate::error::GroupError;
 
 impl Coordinator {
     /// Validates the names, and returns the consumer's slot, or a temporary one if the consumer is unknown.
-    pub(super) fn known_slot(&self, group: &str, consumer: &str) -> Result<Arc<Slot>, GroupError> {
+    pub(super) fn known_slot(
+        &self,
+        group: &str,
+        consumer: &str,
+    ) -> Result<Arc<ConsumerSlot>, GroupError> {
         let group = name::<GroupName>(group)?;
         let consumer = name::<InstanceId>(consumer)?;
         Ok(self.slots.known(&group, &consumer, self.node.now()))
     }
 
     /// Validates the names, and returns the slot of a joining consumer, creating it if necessary.
-    pub(super) fn slot(&self, group: &str, consumer: &str) -> Result<Arc<Slot>, GroupError> {
+    pub(super) fn slot(
+        &self,
+        group: &str,
+        consumer: &str,
+    ) -> Result<Arc<ConsumerSlot>, GroupError> {
         let group = new_name::<GroupName>(group)?;
         let consumer = new_name::<InstanceId>(consumer)?;
         Ok(self.slots.slot(&group, &consumer, self.node.now()))
@@ -38,7 +46,7 @@ impl Coordinator {
     /// Sends a heartbeat. Returns the current membership, or `None` if the consumer must rejoin.
     pub(super) async fn heartbeat(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         membership: &Arc<Membership>,
     ) -> Result<Option<Arc<Membership>>, GroupError> {
         self.with_deliveries(slot, |it, now| it.touch(now, &slot.consumer));
@@ -46,7 +54,7 @@ impl Coordinator {
             group: slot.group.clone(),
             fence: slot.fence(membership),
         };
-        match self.ask(beat).await.ok_or_else(stopping)? {
+        match self.call(beat).await.ok_or_else(stopping)? {
             Ok(Answer::Alive(alive)) => Ok(Some(updated(slot, membership, alive))),
             Ok(_) | Err(Error::RebalanceInProgress) => Ok(None),
             Err(Error::UnknownMember | Error::IllegalGeneration | Error::FencedInstance) => {
@@ -58,10 +66,10 @@ impl Coordinator {
     }
 
     /// Joins the group for at least `topics`, unless the consumer is already such a member. The caller must hold
-    /// [`Slot::joining`].
+    /// [`ConsumerSlot::joining`].
     async fn join(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         topics: BTreeSet<TopicName>,
         session_timeout: Duration,
         replace_topics: bool,
@@ -84,7 +92,7 @@ impl Coordinator {
 
     async fn join_now(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         topics: BTreeSet<TopicName>,
         session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
@@ -122,7 +130,7 @@ impl Coordinator {
         }
     }
 
-    async fn leave(&self, slot: &Slot) -> Result<(), GroupError> {
+    async fn leave(&self, slot: &ConsumerSlot) -> Result<(), GroupError> {
         let leave = Request::Leave(Leave {
             group: slot.group.clone(),
             members: vec![Departure {
@@ -134,7 +142,7 @@ impl Coordinator {
         slot.leave();
         self.with_deliveries(slot, |it, _| it.leave(&slot.consumer));
         self.slots.remove(slot);
-        let answer = self.ask(leave).await.ok_or_else(stopping)?;
+        let answer = self.call(leave).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();
         match answer {
             Ok(Answer::Left(results)) => {
@@ -157,7 +165,7 @@ impl Coordinator {
     /// here, where they can still be cancelled, and then find the join done.
     pub(super) async fn join_group(
         self: &Arc<Self>,
-        slot: &Arc<Slot>,
+        slot: &Arc<ConsumerSlot>,
         topics: BTreeSet<TopicName>,
         session_timeout: Duration,
         replace_topics: bool,
@@ -181,18 +189,20 @@ impl Groups {
     ) -> Result<Assignment, GroupError> {
         check_session_timeout(subscribe.session_timeout)?;
         let slot = coordinator.slot(&subscribe.group, &subscribe.consumer)?;
-        let is_to_come = |topic: &&TopicName| self.topics.by_name(topic).is_none();
-        let to_come: Vec<_> = subscribe
+        let is_missing = |topic: &&TopicName| self.topics.by_name(topic).is_none();
+        let missing: Vec<_> = subscribe
             .topics
             .iter()
-            .filter(is_to_come)
+            .filter(is_missing)
             .cloned()
             .collect();
         let topics = subscribe.topics.into_iter().collect();
         let membership = coordinator
             .join_group(&slot, topics, subscribe.session_timeout, true)
             .await?;
-        to_come.iter().for_each(|topic| slot.note_before(topic));
+        missing
+            .iter()
+            .for_each(|topic| slot.mark_subscribed_early(topic));
         Ok(self.assignment(&membership))
     }
 
@@ -253,7 +263,7 @@ pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError>
 }
 
 /// Updates the cached membership from a heartbeat response.
-fn updated(slot: &Slot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
+fn updated(slot: &ConsumerSlot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
     let partitions = alive.partitions.unwrap_or_default();
     if alive.generation == membership.generation && partitions == membership.partitions {
         return Arc::clone(membership);

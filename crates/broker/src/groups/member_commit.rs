@@ -10,7 +10,7 @@ use wire::cursor::Cursor;
 use super::Groups;
 use super::commit::{Positions, positions_of};
 use super::coordinator::Coordinator;
-use super::slot::{Membership, Slot};
+use super::slot::{ConsumerSlot, Membership};
 use crate::error::GroupError;
 
 impl Groups {
@@ -18,7 +18,7 @@ impl Groups {
     pub(super) async fn commit_done(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         done: &Cursor,
     ) -> Result<(), GroupError> {
         let positions = positions_of(&*self.topic_of(done).await?, done);
@@ -40,7 +40,7 @@ impl Groups {
     pub(super) async fn commit_explicitly(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         cursor: &Cursor,
     ) -> Result<(), GroupError> {
         let positions = positions_of(&*self.topic_of(cursor).await?, cursor);
@@ -66,7 +66,7 @@ impl Groups {
     async fn commit_owned(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         positions: &Positions,
         may_rewind: bool,
     ) -> Result<bool, GroupError> {
@@ -91,7 +91,7 @@ impl Groups {
                 Some(current) => {
                     // The request counts as a heartbeat even if nothing is left to commit.
                     let (group, fence) = (slot.group.clone(), slot.fence(&current));
-                    coordinator.ask_now(Request::Heartbeat { group, fence });
+                    coordinator.call_now(Request::Heartbeat { group, fence });
                     // Another member may have read further in between.
                     commit(&current, false).await
                 }
@@ -106,7 +106,7 @@ impl Groups {
     async fn commit_late(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         positions: &Positions,
     ) -> Result<Option<bool>, GroupError> {
         let ledger = coordinator.ledgers.of(&slot.group);
@@ -132,7 +132,7 @@ impl Groups {
     fn finish_commit(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         positions: &Positions,
         result: Result<(), GroupError>,
     ) -> Result<(), GroupError> {
@@ -158,7 +158,11 @@ const fn is_fenced(error: &GroupError) -> bool {
 }
 
 /// Keeps the positions that lie beyond the group's commits.
-fn advancing(coordinator: &Coordinator, slot: &Slot, mut positions: Positions) -> Positions {
+fn advancing(
+    coordinator: &Coordinator,
+    slot: &ConsumerSlot,
+    mut positions: Positions,
+) -> Positions {
     let asked = positions.iter().map(|(partition, _)| *partition).collect();
     let known = coordinator.commits(&slot.group, Some(asked));
     positions.retain(|(partition, offset)| known.get(partition).is_none_or(|known| offset > known));

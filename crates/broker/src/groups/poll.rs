@@ -22,7 +22,7 @@ use super::Groups;
 use super::commit::positions_of;
 use super::coordinator::Coordinator;
 use super::member::check_session_timeout;
-use super::slot::{Membership, Slot};
+use super::slot::{ConsumerSlot, Membership};
 use crate::api::{
     Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, Share, Start, deadline,
 };
@@ -32,16 +32,16 @@ use crate::read::{Decoder, Purpose, Read, Scan};
 use crate::topic::Topic;
 
 /// Maximum wait of a poll in a predecessor topic.
-const FORMER_WAIT_MAX: Duration = Duration::from_millis(500);
+const PREDECESSOR_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The approximate overhead of a record in a response.
-const RECORD_BYTES_BESIDE: usize = 64;
+const RECORD_OVERHEAD_BYTES: usize = 64;
 /// Minimum time that a poll waits for a join.
 const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// One attempt to serve a poll under a fixed assignment.
-struct Attempt<'a> {
+struct PollAttempt<'a> {
     coordinator: &'a Coordinator,
-    slot: &'a Slot,
+    slot: &'a ConsumerSlot,
     membership: &'a Arc<Membership>,
     topic: &'a Arc<Topic>,
     poll: &'a GroupPoll,
@@ -55,9 +55,9 @@ struct Attempt<'a> {
 impl Coordinator {
     /// Joins the group if necessary. Returns `None` if the rebalance outlasts the deadline; the join then continues in
     /// the background for the next poll.
-    pub(super) async fn member_by(
+    pub(super) async fn join_before(
         self: &Arc<Self>,
-        slot: &Arc<Slot>,
+        slot: &Arc<ConsumerSlot>,
         poll: &GroupPoll,
         topic: TopicName,
         deadline: Instant,
@@ -87,7 +87,7 @@ impl Groups {
         }
         // Create the slot only now, so that an invalid poll leaves no state behind.
         let slot = coordinator.slot(&poll.group, &poll.consumer)?;
-        if slot.was_before(&poll.topic) {
+        if slot.subscribed_early(&poll.topic) {
             poll.start = Start::Earliest;
         }
         let mut options = Cow::Borrowed(options);
@@ -118,7 +118,7 @@ impl Groups {
     async fn poll_topic(
         &self,
         coordinator: &Arc<Coordinator>,
-        slot: &Arc<Slot>,
+        slot: &Arc<ConsumerSlot>,
         topic: &Arc<Topic>,
         (poll, options): (&GroupPoll, &MemberOptions),
         requested_session: Duration,
@@ -129,14 +129,14 @@ impl Groups {
         coordinator.with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
         if topic.is_former() {
             // Wait only briefly: the group moves to the successor as soon as the other members finish.
-            deadline = deadline.min(Instant::now() + FORMER_WAIT_MAX);
+            deadline = deadline.min(Instant::now() + PREDECESSOR_WAIT_MAX);
         }
         let name = topic.agreed().name.clone();
         let mut wait_until = Some(deadline);
         loop {
-            let joined = coordinator.member_by(slot, poll, name.clone(), deadline);
+            let joined = coordinator.join_before(slot, poll, name.clone(), deadline);
             let Some(membership) = joined.await? else {
-                return Ok(ControlFlow::Break(nothing_yet(topic, options)));
+                return Ok(ControlFlow::Break(empty_response(topic, options)));
             };
             let assigned = membership
                 .partitions
@@ -153,7 +153,7 @@ impl Groups {
                 requested_session,
                 session: poll.session_timeout,
             };
-            let attempt = Attempt {
+            let attempt = PollAttempt {
                 coordinator,
                 slot,
                 membership: &membership,
@@ -209,10 +209,10 @@ impl Groups {
     /// Reads the granted partitions. Returns `None` if the assignment or the grant changed during the read.
     async fn read_as_member(
         &self,
-        attempt: &Attempt<'_>,
+        attempt: &PollAttempt<'_>,
         memory: &mut AnswerMemory,
     ) -> Result<Option<Polled>, GroupError> {
-        let Attempt {
+        let PollAttempt {
             coordinator,
             slot,
             topic,
@@ -240,7 +240,7 @@ impl Groups {
         };
         read.stop();
         read.scan.positions.extend(paused);
-        Box::pin(self.leave_out_handled(coordinator, &slot.group, &mut read.scan)).await;
+        Box::pin(self.drop_committed_records(coordinator, &slot.group, &mut read.scan)).await;
         let (records, bytes) = read.scan.output.size();
         let is_forwarded = read.is_forwarded;
         let mut polled = read.into_polled(None);
@@ -249,7 +249,7 @@ impl Groups {
         if !coordinator.deliver(slot, (&attempt.claim, grant), &mut polled, will_commit) {
             return Ok(None);
         }
-        memory.shrink_to(bytes + RECORD_BYTES_BESIDE * records);
+        memory.shrink_to(bytes + RECORD_OVERHEAD_BYTES * records);
         if poll.auto_commit {
             // If the commit fails, the records are not returned; the partitions' new owner reads them instead.
             let positions = positions_of(topic, &polled.cursor);
@@ -263,7 +263,7 @@ impl Groups {
     }
 }
 
-impl Attempt<'_> {
+impl PollAttempt<'_> {
     /// Returns whether records are withheld until a previous owner, or the member itself, commits.
     fn is_withheld(&self) -> bool {
         self.grant.partitions.len() < self.claim.assigned.len() || self.grant.max_records == 0
@@ -271,7 +271,7 @@ impl Attempt<'_> {
 }
 
 /// Returns the empty response for a group that is still rebalancing. A member that reads ahead keeps its cursor.
-fn nothing_yet(topic: &Topic, options: &MemberOptions) -> GroupPolled {
+fn empty_response(topic: &Topic, options: &MemberOptions) -> GroupPolled {
     let cursor = options.after.clone();
     GroupPolled {
         polled: Polled {

@@ -4,8 +4,8 @@
 //! stores. So a node that is partitioned from the coordinator can resume the group at its last known offsets. When the
 //! partition heals, the higher commit wins: one side or the other has processed all records before it.
 
+mod catch_up;
 mod record;
-mod returned;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,30 +37,30 @@ const SETTINGS: TopicSettings = TopicSettings {
     max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
 };
 /// The delay during which commits are collected into one write.
-const GATHER: Duration = Duration::from_millis(100);
+const LINGER: Duration = Duration::from_millis(100);
 /// Interval between retries of failed writes.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A group's offset in one origin log. In a conflict, the greater value wins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Mark {
+struct GroupOffset {
     /// The number of rewinds and deletions. Compared first, so that a rewind beats a higher, older offset.
     resets: u32,
     offset: Option<Offset>,
 }
 
-type Marks = BTreeMap<PartitionId, Mark>;
+type GroupOffsets = BTreeMap<PartitionId, GroupOffset>;
 
 /// This node's view of all groups' offsets in gossip topics.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    groups: Mutex<BTreeMap<GroupName, Marks>>,
+    groups: Mutex<BTreeMap<GroupName, GroupOffsets>>,
     /// Groups with local changes that are not written to `__progress` yet.
     unwritten: Mutex<BTreeSet<GroupName>>,
     /// The next offset to read in each log of `__progress`.
     read: Mutex<BTreeMap<PartitionIndex, Offset>>,
     /// Nodes whose progress has been pulled since they last became reachable.
-    heard: Mutex<BTreeSet<NodeId>>,
+    pulled_from: Mutex<BTreeSet<NodeId>>,
     /// Notified when there is something to read or write.
     changed: Arc<Notify>,
 }
@@ -81,36 +81,38 @@ impl Progress {
         commits: &mut BTreeMap<PartitionId, Offset>,
     ) {
         let groups = self.groups.lock();
-        let Some(marks) = groups.get(group) else {
+        let Some(logs) = groups.get(group) else {
             return;
         };
-        let mut add = |replica: &PartitionId, mark: &Mark| {
-            if let Some(offset) = mark.offset {
+        let mut add = |replica: &PartitionId, progress: &GroupOffset| {
+            if let Some(offset) = progress.offset {
                 let known = commits.entry(*replica).or_insert(offset);
                 *known = offset.max(*known);
             }
         };
         match partitions {
-            None => marks.iter().for_each(|(replica, mark)| add(replica, mark)),
+            None => logs
+                .iter()
+                .for_each(|(replica, progress)| add(replica, progress)),
             Some(partitions) => partitions
                 .iter()
-                .filter_map(|replica| marks.get_key_value(replica))
-                .for_each(|(replica, mark)| add(replica, mark)),
+                .filter_map(|replica| logs.get_key_value(replica))
+                .for_each(|(replica, progress)| add(replica, progress)),
         }
     }
 
     /// Advances the group's offsets. Never moves one back.
     pub(super) fn advance(&self, group: &GroupName, positions: &Positions) {
-        self.change(group, positions, |mark, offset| Mark {
-            offset: mark.offset.max(Some(offset)),
-            ..mark
+        self.change(group, positions, |progress, offset| GroupOffset {
+            offset: progress.offset.max(Some(offset)),
+            ..progress
         });
     }
 
     /// Sets the group's offsets, which may rewind them.
     pub(super) fn set(&self, group: &GroupName, positions: &Positions) {
-        self.change(group, positions, |mark, offset| Mark {
-            resets: mark.resets + u32::from(mark.offset > Some(offset)),
+        self.change(group, positions, |progress, offset| GroupOffset {
+            resets: progress.resets + u32::from(progress.offset > Some(offset)),
             offset: Some(offset),
         });
     }
@@ -118,12 +120,12 @@ impl Progress {
     /// Clears a deleted group's offsets, so that a new group of the same name starts afresh.
     pub(super) fn forget(&self, group: &GroupName) {
         let mut groups = self.groups.lock();
-        let Some(marks) = groups.get_mut(group).filter(|marks| !marks.is_empty()) else {
+        let Some(logs) = groups.get_mut(group).filter(|logs| !logs.is_empty()) else {
             return;
         };
-        for mark in marks.values_mut() {
-            mark.resets += 1;
-            mark.offset = None;
+        for progress in logs.values_mut() {
+            progress.resets += 1;
+            progress.offset = None;
         }
         drop(groups);
         self.write_soon(group);
@@ -133,15 +135,15 @@ impl Progress {
         &self,
         group: &GroupName,
         positions: &Positions,
-        change: impl Fn(Mark, Offset) -> Mark,
+        change: impl Fn(GroupOffset, Offset) -> GroupOffset,
     ) {
         let mut groups = self.groups.lock();
         let mut is_changed = false;
         for (partition, offset) in positions {
-            let marks = groups.entry(group.clone()).or_default();
-            let mark = marks.entry(*partition).or_default();
-            let changed = change(*mark, *offset);
-            is_changed |= std::mem::replace(mark, changed) != changed;
+            let logs = groups.entry(group.clone()).or_default();
+            let progress = logs.entry(*partition).or_default();
+            let changed = change(*progress, *offset);
+            is_changed |= std::mem::replace(progress, changed) != changed;
         }
         drop(groups);
         if is_changed {
@@ -166,15 +168,15 @@ impl Progress {
                 .as_deref()
                 .and_then(|key| str::from_utf8(key).ok());
             let group = group.and_then(|group| group.parse::<GroupName>().ok());
-            let marks = record.value.as_deref().and_then(record::decode);
-            let (Some(group), Some(marks)) = (group, marks) else {
+            let logs = record.value.as_deref().and_then(record::decode);
+            let (Some(group), Some(logs)) = (group, logs) else {
                 continue;
             };
             let mut groups = self.groups.lock();
             let known = groups.entry(group).or_default();
-            for (partition, mark) in marks {
+            for (partition, progress) in logs {
                 let known = known.entry(partition).or_default();
-                *known = mark.max(*known);
+                *known = progress.max(*known);
             }
         }
     }
@@ -184,16 +186,16 @@ impl Groups {
     /// Writes local progress to `__progress` and reads that of other nodes, until shutdown.
     pub(crate) async fn exchange_progress(self: Arc<Self>, mut stopped: News) {
         loop {
-            self.note_absent();
-            self.learn_progress().await;
-            self.tell_progress().await;
+            self.track_down_nodes();
+            self.read_progress().await;
+            self.publish_progress().await;
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
                 () = self.progress.changed.notified() => {}
-                () = sleep(LOOK_INTERVAL) => {}
+                () = sleep(CHECK_INTERVAL) => {}
             }
-            sleep(GATHER).await;
+            sleep(LINGER).await;
         }
     }
 
@@ -204,7 +206,7 @@ impl Groups {
         positions
     }
 
-    async fn learn_progress(&self) {
+    async fn read_progress(&self) {
         let Some(topic) = self.topics.gossiped_by_id(PROGRESS_ID) else {
             return;
         };
@@ -223,7 +225,7 @@ impl Groups {
             match learnt.await {
                 Ok(Ok(())) => drop(self.progress.read.lock().insert(index, end)),
                 Ok(Err(error)) => {
-                    tracing::warn!(%index, %error, "the progress of groups cannot be read");
+                    tracing::warn!(%index, %error, "could not read the gossiped offsets of groups; retrying");
                 }
                 // The node is stopping.
                 Err(_) => return,
@@ -232,14 +234,14 @@ impl Groups {
     }
 
     /// Writes local changes to `__progress`. Failed writes are retried later.
-    pub(super) async fn tell_progress(&self) {
+    pub(super) async fn publish_progress(&self) {
         let groups = std::mem::take(&mut *self.progress.unwritten.lock());
         // A single node need not share its progress.
         if groups.is_empty() || self.node.catalog().nodes().count() < 2 {
             return;
         }
         if let Err(why) = self.write_progress(&groups).await {
-            tracing::debug!(why, "other nodes are not told yet how far groups are");
+            tracing::debug!(why, "could not gossip the offsets of groups; retrying");
             self.progress.unwritten.lock().extend(groups);
         }
     }
@@ -252,14 +254,14 @@ impl Groups {
 
         let catalog = self.node.catalog();
         for group in groups {
-            let mut marks = self.progress.groups.lock().get(group).cloned();
-            if let Some(marks) = &mut marks {
-                marks.retain(|partition, _| !catalog.is_deleted(partition.topic));
+            let mut logs = self.progress.groups.lock().get(group).cloned();
+            if let Some(logs) = &mut logs {
+                logs.retain(|partition, _| !catalog.is_deleted(partition.topic));
             }
 
             let record = Record {
                 key: Some(group.as_str().as_bytes().to_vec().into()),
-                value: Some(record::encode(&marks.unwrap_or_default())),
+                value: Some(record::encode(&logs.unwrap_or_default())),
                 ..Record::default()
             };
             let appended = self.gossip.append_internal(&topic, &record).await;
@@ -269,10 +271,10 @@ impl Groups {
     }
 
     async fn create_progress_topic(&self) -> Result<GossipedTopic, String> {
-        let made = self
+        let created = self
             .topics
             .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
-        made.await.map_err(|error| error.to_string())?;
+        created.await.map_err(|error| error.to_string())?;
         // Only each group's newest record matters. Skip compaction while older nodes do not support it.
         if self
             .remote
@@ -292,6 +294,6 @@ impl Groups {
             .reached(self.node.catalog().revision())
             .await;
         let topic = self.topics.gossiped_by_id(PROGRESS_ID);
-        topic.ok_or_else(|| "this node has not made the topic yet".to_owned())
+        topic.ok_or_else(|| "this node has not opened the topic yet".to_owned())
     }
 }

@@ -13,7 +13,7 @@ use model::{LeaderEpoch, NodeId, PartitionIndex};
 use tokio::time::{Instant, timeout};
 
 use super::coordinator::Coordinator;
-use super::{GROUPS_TOPIC, Groups, STAND_IN, old_log};
+use super::{FALLBACK_PARTITION, GROUPS_TOPIC, Groups, legacy_log};
 use crate::api::{GroupPoll, MemberOptions, NewTopic, Start, deadline};
 use crate::error::{FetchError, GroupError, NO_MAJORITY};
 use crate::node::budget::AnswerMemory;
@@ -24,11 +24,11 @@ use crate::topics::change::creation;
 use crate::topics::internal::GROUPS_ID;
 
 /// Upper limit on the timeout of a request to a remote coordinator, not counting a poll's own wait.
-const COORDINATOR_PATIENCE: Duration = Duration::from_secs(10);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for creating `__groups`.
-const MAKE_PATIENCE: Duration = Duration::from_secs(5);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a request is retried after its coordinator fails.
-const FAILOVER_PATIENCE: Duration = Duration::from_secs(5);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between retries, unless the catalog changes sooner.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -46,33 +46,36 @@ enum Location {
 impl Groups {
     /// Sends a request to the group's coordinator, which may be this node. If the coordinator fails and can be
     /// replaced, retries with the next one; group requests are idempotent.
-    pub(crate) async fn ask_group(&self, mut ask: GroupAsk) -> Result<GroupAnswer, GroupError> {
-        self.check_hindrance(&ask)?;
+    pub(crate) async fn call_group(
+        &self,
+        mut request: GroupAsk,
+    ) -> Result<GroupAnswer, GroupError> {
+        self.check_not_blocked(&request)?;
         // Set at the first failure, which may come late in a long poll.
         let mut retry_until = None;
         loop {
-            let asked = Instant::now();
+            let started = Instant::now();
             let answer = tokio::select! {
                 biased;
-                answer = Box::pin(self.ask_group_once(&ask)) => answer,
+                answer = Box::pin(self.call_group_once(&request)) => answer,
                 // Switch to the fallback coordinator: the regular one may never get its writes committed.
-                () = self.until_stand_in(&ask) => continue,
+                () = self.until_fallback_needed(&request) => continue,
             };
-            let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_PATIENCE);
+            let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_TIMEOUT);
             match answer {
                 Err(GroupError::CoordinatorUnavailable(_) | GroupError::NotDurable(_))
-                    if asked < until
-                        && (self.has_next_coordinator(ask.group())
-                            || self.stand_in(&ask).is_some()) =>
+                    if started < until
+                        && (self.has_next_coordinator(request.group())
+                            || self.fallback_for(&request).is_some()) =>
                 {
                     retry_until = Some(until);
                     let mut changes = self.node.cluster.changes();
                     changes.mark_unchanged();
                     let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
-                    ask.shorten_wait(asked.elapsed());
+                    request.shorten_wait(started.elapsed());
                 }
                 Err(GroupError::NotMember(_) | GroupError::Unknown(_))
-                    if retry_until.is_some() && ask.ends_something() =>
+                    if retry_until.is_some() && request.ends_something() =>
                 {
                     return Ok(GroupAnswer::Done);
                 }
@@ -81,39 +84,41 @@ impl Groups {
         }
     }
 
-    async fn ask_group_once(&self, ask: &GroupAsk) -> Result<GroupAnswer, GroupError> {
-        if matches!(ask, GroupAsk::Describe { .. })
-            && let Some(node) = self.stand_in_of(ask.group())
-            && let Ok(Ok(described)) = self.ask_coordinator(self.stand_in_at(node), ask).await
+    async fn call_group_once(&self, request: &GroupAsk) -> Result<GroupAnswer, GroupError> {
+        if matches!(request, GroupAsk::Describe { .. })
+            && let Some(node) = self.fallback_node(request.group())
+            && let Ok(Ok(described)) = self
+                .call_coordinator(self.fallback_location(node), request)
+                .await
         {
             return Ok(described);
         }
-        let Some(coordinator) = self.coordinator(ask).await? else {
-            super::check_name(ask.group())?;
-            return Err(ask.of_no_group());
+        let Some(coordinator) = self.coordinator(request).await? else {
+            super::check_name(request.group())?;
+            return Err(request.of_no_group());
         };
-        let mut answer = self.ask_coordinator(coordinator, ask).await;
+        let mut answer = self.call_coordinator(coordinator, request).await;
         if matches!(answer, Err(Trouble::Moved(_))) {
             self.remote.refresh().await;
-            let Some(next) = self.coordinator(ask).await? else {
-                return Err(ask.of_no_group());
+            let Some(next) = self.coordinator(request).await? else {
+                return Err(request.of_no_group());
             };
-            answer = self.ask_coordinator(next, ask).await;
+            answer = self.call_coordinator(next, request).await;
         }
-        answer.unwrap_or_else(|trouble| Err(unavailable(trouble)))
+        answer.unwrap_or_else(|error| Err(unavailable(error)))
     }
 
-    async fn ask_coordinator(
+    async fn call_coordinator(
         &self,
-        who: Location,
-        ask: &GroupAsk,
+        location: Location,
+        request: &GroupAsk,
     ) -> Result<Result<GroupAnswer, GroupError>, Trouble> {
-        match who {
+        match location {
             Location::Local(index) => {
                 let memory = &mut AnswerMemory::default();
-                Ok(self.answer_group(index, ask.clone(), memory).await)
+                Ok(self.serve_group(index, request.clone(), memory).await)
             }
-            there => Box::pin(self.remote.ask_coordinator(there, ask.clone())).await,
+            remote => Box::pin(self.remote.call_coordinator(remote, request.clone())).await,
         }
     }
 
@@ -125,21 +130,21 @@ impl Groups {
     }
 
     /// Handles a request on this node, which is the group's coordinator. A poll reserves `memory` before reading.
-    pub(crate) async fn answer_group(
+    pub(crate) async fn serve_group(
         &self,
         index: PartitionIndex,
-        ask: GroupAsk,
+        request: GroupAsk,
         memory: &mut AnswerMemory,
     ) -> Result<GroupAnswer, GroupError> {
-        let groups = if index == STAND_IN {
-            self.local_stand_in(ask.group()).await?
+        let groups = if index == FALLBACK_PARTITION {
+            self.local_fallback(request.group()).await?
         } else {
-            if !matches!(ask, GroupAsk::Describe { .. }) {
+            if !matches!(request, GroupAsk::Describe { .. }) {
                 self.node.registration.check()?;
             }
             self.local_coordinator(index).await?
         };
-        Ok(match ask {
+        Ok(match request {
             GroupAsk::Poll(poll) => self.answer_poll(&groups, poll, None.into(), memory).await?,
             GroupAsk::PollAfter(poll, after) => {
                 self.answer_poll(&groups, poll, Some(after).into(), memory)
@@ -192,7 +197,7 @@ impl Groups {
                 // Pass the future by reference, so that a waiting poll stores it only once.
                 let answer = pin!(self.group_poll(coordinator, &mut poll, &options, memory));
                 coordinator
-                    .watching((&group, &consumer, &name), answer)
+                    .watch_poll((&group, &consumer, &name), answer)
                     .await
             };
             match answer {
@@ -220,10 +225,10 @@ impl Groups {
         if cluster.catalog().topic_by_id(GROUPS_ID).is_some() {
             return Ok(());
         }
-        let home = self.has_old_groups().then(|| cluster.me());
+        let sole_leader = self.has_legacy_groups().then(|| cluster.me());
         let name = GROUPS_TOPIC.parse();
         let name = name.map_err(|_| ProposeError::Refused(Refusal::UnknownTopic))?;
-        let places = match home {
+        let places = match sole_leader {
             Some(_) => None,
             // If no placement is available now, replicas are added later.
             None => {
@@ -233,13 +238,13 @@ impl Groups {
         };
         let (new, now) = (NewTopic::named(name), self.node.time());
         let places = (GROUPS_PARTITIONS, places);
-        let made = cluster.propose(creation(GROUPS_ID, new, places, now, home));
-        match made.await {
+        let created = cluster.propose(creation(GROUPS_ID, new, places, now, sole_leader));
+        match created.await {
             // Another request created the topic concurrently.
             Err(ProposeError::Refused(Refusal::TopicExists(_))) => {
-                if home.is_some() {
+                if sole_leader.is_some() {
                     tracing::error!(
-                        "the cluster has groups of its own; those of this node are kept and not served"
+                        "the cluster already has groups; this node's earlier groups stay on disk but are not served"
                     );
                 }
                 self.remote.refresh().await;
@@ -250,34 +255,34 @@ impl Groups {
     }
 
     /// Returns whether this node has groups in the legacy log of an earlier release.
-    pub(crate) fn has_old_groups(&self) -> bool {
-        let bounds = self.node.store.bounds(old_log());
+    pub(crate) fn has_legacy_groups(&self) -> bool {
+        let bounds = self.node.store.bounds(legacy_log());
         bounds.is_ok_and(|bounds| bounds.start < bounds.end)
     }
 
     /// Locates the request's coordinator. Returns `None` if `__groups` does not exist and the request creates no group.
-    async fn coordinator(&self, ask: &GroupAsk) -> Result<Option<Location>, GroupError> {
-        if let Some(node) = self.stand_in(ask) {
-            return Ok(Some(self.stand_in_at(node)));
+    async fn coordinator(&self, request: &GroupAsk) -> Result<Option<Location>, GroupError> {
+        if let Some(node) = self.fallback_for(request) {
+            return Ok(Some(self.fallback_location(node)));
         }
-        match self.remote.coordinator(ask.group()) {
+        match self.remote.coordinator(request.group()) {
             Some(known) => known.map(Some).map_err(unavailable),
-            None => Box::pin(self.first_coordinator(ask)).await,
+            None => Box::pin(self.first_coordinator(request)).await,
         }
     }
 
     /// Locates the coordinator when the local catalog lacks `__groups`, and creates the topic if the request needs it.
-    async fn first_coordinator(&self, ask: &GroupAsk) -> Result<Option<Location>, GroupError> {
-        let group = ask.group();
+    async fn first_coordinator(&self, request: &GroupAsk) -> Result<Option<Location>, GroupError> {
+        let group = request.group();
         self.topics.refresh().await.map_err(FetchError::from)?;
         if let Some(known) = self.remote.coordinator(group) {
             return known.map(Some).map_err(unavailable);
         }
-        if !ask.makes_group() {
+        if !request.makes_group() {
             return Ok(None);
         }
-        let made = timeout(MAKE_PATIENCE, self.create_groups_topic()).await;
-        let why = match made {
+        let created = timeout(CREATE_TIMEOUT, self.create_groups_topic()).await;
+        let why = match created {
             Ok(Ok(())) => "the cluster has not told this node who it is".to_owned(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => NO_MAJORITY.to_owned(),
@@ -288,8 +293,8 @@ impl Groups {
     }
 
     /// Returns the location of the fallback coordinator on `node`.
-    fn stand_in_at(&self, node: NodeId) -> Location {
-        let (index, epoch) = (STAND_IN, LeaderEpoch(0));
+    fn fallback_location(&self, node: NodeId) -> Location {
+        let (index, epoch) = (FALLBACK_PARTITION, LeaderEpoch(0));
         match node == self.node.id() {
             true => Location::Local(index),
             false => Location::Remote {
@@ -322,23 +327,23 @@ impl Remote {
         })
     }
 
-    async fn ask_coordinator(
+    async fn call_coordinator(
         &self,
-        who: Location,
-        ask: GroupAsk,
+        location: Location,
+        request: GroupAsk,
     ) -> Result<Result<GroupAnswer, GroupError>, Trouble> {
         let Location::Remote {
             node,
             partition: coordinator,
             revision,
-        } = who
+        } = location
         else {
             return Err(nobody());
         };
-        let patience = ask.wait() + COORDINATOR_PATIENCE.min(self.patience(node) * 2);
+        let max_wait = request.wait() + COORDINATOR_TIMEOUT.min(self.patience(node) * 2);
         // Earlier releases do not understand the newer poll requests. Retry with an older one, which may redeliver
         // records.
-        let plainly = match &ask {
+        let older_request = match &request {
             GroupAsk::PollAfter(poll, _) => Some(GroupAsk::Poll(poll.clone())),
             // A plain poll would commit initial offsets, so a member that never commits must not send one.
             GroupAsk::PollWith(poll, options) if !options.never_commits => {
@@ -346,11 +351,17 @@ impl Remote {
             }
             _ => None,
         };
-        let asked = Ask::Group { coordinator, ask };
-        let mut answer = self.ask(node, revision, asked, patience).await;
-        if let (Err(Trouble::Unavailable(_)), Some(ask)) = (&answer, plainly) {
-            let asked = Ask::Group { coordinator, ask };
-            answer = self.ask(node, revision, asked, patience).await;
+        let message = Ask::Group {
+            coordinator,
+            ask: request,
+        };
+        let mut answer = self.ask(node, revision, message, max_wait).await;
+        if let (Err(Trouble::Unavailable(_)), Some(request)) = (&answer, older_request) {
+            let message = Ask::Group {
+                coordinator,
+                ask: request,
+            };
+            answer = self.ask(node, revision, message, max_wait).await;
         }
         match answer? {
             Response::Group(answer) => Ok(Ok(*answer)),
@@ -366,6 +377,6 @@ pub(crate) fn partition_of(topic: &Topic, group: &str) -> PartitionIndex {
     wire::partition_for_key(group.as_bytes(), count.max(1))
 }
 
-fn unavailable(trouble: Trouble) -> GroupError {
-    GroupError::CoordinatorUnavailable(trouble.into_text())
+fn unavailable(error: Trouble) -> GroupError {
+    GroupError::CoordinatorUnavailable(error.into_text())
 }

@@ -18,27 +18,27 @@ use crate::error::GroupError;
 
 /// The slots of all consumers, by group and consumer name.
 #[derive(Debug, Default)]
-pub(super) struct Slots(Mutex<BTreeMap<GroupName, GroupSlots>>);
+pub(super) struct ConsumerSlots(Mutex<BTreeMap<GroupName, GroupSlots>>);
 
 #[derive(Debug, Default)]
 struct GroupSlots {
     changed: Arc<Notify>,
     beginning: Arc<tokio::sync::Mutex<()>>,
-    consumers: BTreeMap<InstanceId, Arc<Slot>>,
+    consumers: BTreeMap<InstanceId, Arc<ConsumerSlot>>,
 }
 
 /// The notifier and the lock that all slots of a group share.
-type Shared = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
+type GroupSync = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
 
 impl GroupSlots {
-    fn shared(&self) -> Shared {
+    fn shared(&self) -> GroupSync {
         (Arc::clone(&self.changed), Arc::clone(&self.beginning))
     }
 }
 
 /// The cached state and the locks of one consumer.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(super) struct ConsumerSlot {
     pub(super) group: GroupName,
     pub(super) consumer: InstanceId,
     /// Notified when a member joins or leaves the group, or a topic changes.
@@ -58,9 +58,9 @@ struct State {
     membership: Option<Arc<Membership>>,
     /// True once the consumer has left, so that a poll that is still waiting does not rejoin.
     has_left: bool,
-    heard: Instant,
+    last_active: Instant,
     /// Topics that did not exist yet when the consumer subscribed to them.
-    was_before: BTreeSet<TopicName>,
+    subscribed_early: BTreeSet<TopicName>,
 }
 
 /// A consumer's member id, generation, subscription and assignment.
@@ -74,33 +74,38 @@ pub(super) struct Membership {
     pub(super) partitions: Arc<[PartitionId]>,
 }
 
-impl Slots {
+impl ConsumerSlots {
     /// Returns a known consumer's slot, or else a temporary slot that is not stored.
     pub(super) fn known(
         &self,
         group: &GroupName,
         consumer: &InstanceId,
         now: Instant,
-    ) -> Arc<Slot> {
+    ) -> Arc<ConsumerSlot> {
         let groups = self.0.lock();
         let slots = groups.get(group);
         match slots.and_then(|slots| slots.consumers.get(consumer)) {
             Some(slot) => Arc::clone(slot),
             None => {
                 let shared = slots.map(GroupSlots::shared).unwrap_or_default();
-                Arc::new(Slot::new(group, consumer, shared, now))
+                Arc::new(ConsumerSlot::new(group, consumer, shared, now))
             }
         }
     }
 
     /// Returns the slot of a joining consumer, creating it if necessary.
-    pub(super) fn slot(&self, group: &GroupName, consumer: &InstanceId, now: Instant) -> Arc<Slot> {
+    pub(super) fn slot(
+        &self,
+        group: &GroupName,
+        consumer: &InstanceId,
+        now: Instant,
+    ) -> Arc<ConsumerSlot> {
         let mut groups = self.0.lock();
         let slots = groups.entry(group.clone()).or_default();
         let shared = slots.shared();
-        let new = || Arc::new(Slot::new(group, consumer, shared, now));
+        let new = || Arc::new(ConsumerSlot::new(group, consumer, shared, now));
         let slot = slots.consumers.entry(consumer.clone()).or_insert_with(new);
-        slot.state.lock().heard = now;
+        slot.state.lock().last_active = now;
         Arc::clone(slot)
     }
 
@@ -112,7 +117,7 @@ impl Slots {
     }
 
     /// Removes the slot of a consumer that is no longer a member.
-    pub(super) fn remove(&self, slot: &Slot) {
+    pub(super) fn remove(&self, slot: &ConsumerSlot) {
         slot.state.lock().membership = None;
         let mut groups = self.0.lock();
         let Some(slots) = groups.get_mut(&slot.group) else {
@@ -135,8 +140,9 @@ impl Slots {
 
     /// Drops unused slots that have been idle for longer than the maximum session timeout.
     pub(super) fn forget_silent(&self, now: Instant) {
-        let is_recent = |slot: &Arc<Slot>| {
-            Arc::strong_count(slot) > 1 || now.since(slot.state.lock().heard) < SESSION_TIMEOUT_MAX
+        let is_recent = |slot: &Arc<ConsumerSlot>| {
+            Arc::strong_count(slot) > 1
+                || now.since(slot.state.lock().last_active) < SESSION_TIMEOUT_MAX
         };
         let mut groups = self.0.lock();
         groups.retain(|_, slots| {
@@ -146,11 +152,11 @@ impl Slots {
     }
 }
 
-impl Slot {
+impl ConsumerSlot {
     fn new(
         group: &GroupName,
         consumer: &InstanceId,
-        (changed, beginning): Shared,
+        (changed, beginning): GroupSync,
         now: Instant,
     ) -> Self {
         Self {
@@ -163,8 +169,8 @@ impl Slot {
             state: Mutex::new(State {
                 membership: None,
                 has_left: false,
-                heard: now,
-                was_before: BTreeSet::new(),
+                last_active: now,
+                subscribed_early: BTreeSet::new(),
             }),
         }
     }
@@ -174,13 +180,13 @@ impl Slot {
     }
 
     /// Records that the consumer subscribed before the topic existed. The subscription limit bounds this set.
-    pub(super) fn note_before(&self, topic: &TopicName) {
-        self.state.lock().was_before.insert(topic.clone());
+    pub(super) fn mark_subscribed_early(&self, topic: &TopicName) {
+        self.state.lock().subscribed_early.insert(topic.clone());
     }
 
     /// Returns whether the consumer subscribed before the topic existed, and so reads it from the first record.
-    pub(super) fn was_before(&self, topic: &TopicName) -> bool {
-        self.state.lock().was_before.contains(topic)
+    pub(super) fn subscribed_early(&self, topic: &TopicName) -> bool {
+        self.state.lock().subscribed_early.contains(topic)
     }
 
     /// Retires the slot. A consumer that rejoins gets a new one.

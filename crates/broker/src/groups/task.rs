@@ -8,12 +8,12 @@ use ::groups::{Input, Ticket};
 use model::Offset;
 use tokio::sync::mpsc;
 
-use super::coordinator::{Coordinator, Written};
-use super::log::Pending;
+use super::coordinator::{Coordinator, SubmittedWrite};
+use super::log::PendingBatch;
 use crate::blocking::unblock;
 
 /// The sleep of a coordinator without a deadline.
-const LONG: Duration = Duration::from_secs(3600);
+const IDLE_SLEEP: Duration = Duration::from_secs(3600);
 
 impl Coordinator {
     /// Runs until the coordinator is stopped.
@@ -32,12 +32,12 @@ impl Coordinator {
     }
 
     /// Waits for one event and handles it.
-    async fn handle_next(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
+    async fn handle_next(&self, written: &mut mpsc::UnboundedReceiver<SubmittedWrite>) {
         tokio::select! {
             // Timers come before writes, so that a steady stream of writes cannot starve them.
             biased;
-            () = self.task.sooner.notified() => {}
-            () = tokio::time::sleep(self.until_deadline().min(LONG)) => self.tell(Input::Tick),
+            () = self.task.deadline_moved.notified() => {}
+            () = tokio::time::sleep(self.until_deadline().min(IDLE_SLEEP)) => self.feed(Input::Tick),
             Some(write) = written.recv() => self.report(write).await,
         }
         if self.log.growth.wants_rewrite(self.node.now()) {
@@ -47,16 +47,16 @@ impl Coordinator {
 
     fn until_deadline(&self) -> Duration {
         let deadline = self.machine.lock().coordinator.deadline();
-        deadline.map_or(LONG, |deadline| deadline.since(self.node.now()))
+        deadline.map_or(IDLE_SLEEP, |deadline| deadline.since(self.node.now()))
     }
 
     /// Waits for a write's outcome, and reports it to the state machine.
-    async fn report(&self, write: Written) {
+    async fn report(&self, write: SubmittedWrite) {
         let ticket = write.ticket;
         let input = match committed(write.batches).await {
             Ok(()) => Input::Persisted { ticket },
             Err(why) => {
-                tracing::warn!(why, "what a group wanted stored is not on disk");
+                tracing::warn!(why, "could not persist the state of a group");
                 Input::PersistFailed { ticket }
             }
         };
@@ -67,7 +67,7 @@ impl Coordinator {
 
     /// Appends the whole live state to the log, and deletes all earlier records. New writes are held back until the
     /// state is appended, so that none lands in the deleted part. A failure leaves duplicates, and is retried.
-    async fn rewrite(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
+    async fn rewrite(&self, written: &mut mpsc::UnboundedReceiver<SubmittedWrite>) {
         self.machine.lock().held = Some(VecDeque::new());
         while self.machine.lock().in_flight > 0 {
             let Some(write) = written.recv().await else {
@@ -91,7 +91,7 @@ impl Coordinator {
 
     /// Appends the live state, then the held writes. Returns the offset at which the state starts, which is the
     /// committed end because no write is in flight.
-    fn write_all(&self) -> (Offset, Vec<Pending>) {
+    fn write_all(&self) -> (Offset, Vec<PendingBatch>) {
         let mut machine = self.machine.lock();
         let first = self.log.end();
         self.log.growth.begin_rewrite();
@@ -124,7 +124,7 @@ impl Coordinator {
 }
 
 /// Waits for all batches, and returns the first error.
-async fn committed(batches: Vec<Pending>) -> Result<(), String> {
+async fn committed(batches: Vec<PendingBatch>) -> Result<(), String> {
     let mut result = Ok(());
     for batch in batches {
         let committed = batch.committed().await;

@@ -110,7 +110,7 @@ async fn poll_locally(
 }
 
 #[tokio::test]
-async fn who_cannot_join_is_not_remembered() {
+async fn a_failed_join_leaves_no_slot() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     let unknown = poll_locally(&services, poll("unknown", "g")).await;
     assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
@@ -141,7 +141,7 @@ async fn who_cannot_join_is_not_remembered() {
 
 /// A consumer that polls repeatedly during a rebalance starts only one join task.
 #[tokio::test]
-async fn polls_that_went_away_leave_one_join_behind() {
+async fn cancelled_polls_share_one_join_task() {
     let (services, _tasks, _dir) = broker(Duration::from_secs(20)).await;
     let before = Handle::current().metrics().num_alive_tasks();
     for _ in 0..20 {
@@ -153,7 +153,7 @@ async fn polls_that_went_away_leave_one_join_behind() {
 
 /// A late rejection of an old membership must not drop a newer one that another request has cached.
 #[tokio::test]
-async fn only_what_was_refused_is_forgotten() {
+async fn only_the_rejected_membership_is_dropped() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     poll_locally(&services, poll("t", "g")).await.unwrap();
     let groups = coordinator(&services, "g").await;
@@ -171,7 +171,7 @@ async fn only_what_was_refused_is_forgotten() {
 
 /// A waiting poll notices a rebalance before its next heartbeat, even if a wakeup for records comes at the same time.
 #[tokio::test]
-async fn news_of_a_rebalance_is_not_lost_beside_records() {
+async fn a_rebalance_wakeup_is_not_lost_among_record_wakeups() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     let read = services.topics.topic(&topic("t")).unwrap();
     for round in 0..8 {
@@ -201,7 +201,7 @@ async fn news_of_a_rebalance_is_not_lost_beside_records() {
             .iter()
             .map(|(_, p)| p.len())
             .sum();
-        assert_eq!(held, 1, "the other one has joined");
+        assert_eq!(held, 1, "the second member has joined");
         let waited = started.elapsed();
         assert!(waited < Duration::from_secs(1), "round {round}: {waited:?}");
     }

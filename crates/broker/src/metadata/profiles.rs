@@ -7,7 +7,7 @@ use model::{NodeId, TopicName};
 use rusqlite::params;
 
 use super::Metadata;
-use super::rows::odd;
+use super::rows::invalid_column;
 
 const TABLES: &str = "
 CREATE TABLE IF NOT EXISTS profiles (
@@ -43,7 +43,9 @@ impl Metadata {
         let mut query = connection.prepare("SELECT name, node FROM awaited")?;
         let rows = query.query_map([], |row| {
             let name: String = row.get(0)?;
-            let name = name.parse::<TopicName>().map_err(|error| odd(0, error))?;
+            let name = name
+                .parse::<TopicName>()
+                .map_err(|error| invalid_column(0, error))?;
             Ok((NodeId(row.get(1)?), name))
         })?;
         rows.collect()

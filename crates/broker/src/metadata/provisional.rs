@@ -6,7 +6,7 @@ use model::{Timestamp, TopicId, TopicName};
 use rusqlite::{Params, Row, params};
 
 use super::Metadata;
-use super::rows::odd;
+use super::rows::invalid_column;
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
     id BLOB PRIMARY KEY CHECK (length(id) = 16),
@@ -81,7 +81,9 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
     let name: String = row.get(1)?;
     let topic = ProvisionalTopic {
         id: TopicId::from_bytes(row.get(0)?),
-        name: name.parse::<TopicName>().map_err(|error| odd(1, error))?,
+        name: name
+            .parse::<TopicName>()
+            .map_err(|error| invalid_column(1, error))?,
         created: Timestamp::from_millis(row.get(2)?).unwrap_or_default(),
     };
     let stage = match row.get::<_, u8>(3)? {

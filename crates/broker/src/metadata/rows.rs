@@ -18,19 +18,21 @@ pub(super) const SELECT_TOPICS: &str = "SELECT id, name, partitions, created_ms,
 pub(crate) struct SavedAges {
     /// An encoded [`Lifetime`](crate::ages::Lifetime); `None` on a new node or after an older release.
     pub(crate) lifetime: Option<Vec<u8>>,
-    /// Encoded [`Marks`](crate::ages::Marks).
+    /// Encoded [`AgeMarks`](crate::ages::Marks).
     pub(crate) logs: BTreeMap<PartitionId, Vec<u8>>,
 }
 
 /// Decodes a row of [`SELECT_TOPICS`], leaving `held` empty.
 pub(super) fn topic(row: &Row<'_>) -> rusqlite::Result<TopicRow> {
     let name: String = row.get(1)?;
-    let name = name.parse::<TopicName>().map_err(|error| odd(1, error))?;
+    let name = name
+        .parse::<TopicName>()
+        .map_err(|error| invalid_column(1, error))?;
     Ok(TopicRow {
         id: TopicId::from_bytes(row.get(0)?),
         name,
         partitions: row.get(2)?,
-        created: Timestamp::from_millis(row.get(3)?).ok_or_else(|| odd(3, Negative))?,
+        created: Timestamp::from_millis(row.get(3)?).ok_or_else(|| invalid_column(3, Negative))?,
         applied: row.get(4)?,
         held: BTreeSet::new(),
         settings: TopicSettings {
@@ -67,18 +69,19 @@ pub(super) fn partition(row: &Row<'_>) -> rusqlite::Result<PartitionId> {
 pub(super) fn producers(row: &Row<'_>) -> rusqlite::Result<SavedProducers> {
     Ok(SavedProducers {
         partition: partition(row)?,
-        up_to: Offset::from_wire(row.get(2)?).ok_or_else(|| odd(2, Negative))?,
+        up_to: Offset::from_wire(row.get(2)?).ok_or_else(|| invalid_column(2, Negative))?,
         table: row.get(3)?,
     })
 }
 
 fn unsigned(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<u64>> {
     let value: Option<i64> = row.get(column)?;
-    let checked = value.map(|value| u64::try_from(value).map_err(|error| odd(column, error)));
+    let checked =
+        value.map(|value| u64::try_from(value).map_err(|error| invalid_column(column, error)));
     checked.transpose()
 }
 
-pub(super) fn odd(
+pub(super) fn invalid_column(
     column: usize,
     error: impl std::error::Error + Send + Sync + 'static,
 ) -> rusqlite::Error {
@@ -86,5 +89,5 @@ pub(super) fn odd(
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("a negative number where none can be")]
+#[error("unexpected negative number")]
 struct Negative;

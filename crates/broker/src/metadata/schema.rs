@@ -52,19 +52,19 @@ CREATE TABLE held (
 ";
 
 /// Migrates from version 1. NULL stands for the built-in defaults, which that version applied to the store.
-const DEFAULTS: &str = "
+const ADD_DEFAULTS: &str = "
 ALTER TABLE node ADD COLUMN default_retention_ms INTEGER;
 ALTER TABLE node ADD COLUMN default_retention_bytes INTEGER;
 ALTER TABLE node ADD COLUMN default_segment_bytes INTEGER;
 ";
 
-/// Migrates from version 2, followed by [`TOPICS`] and [`BRING_OVER`]. In that version a node held all partitions of
+/// Migrates from version 2, followed by [`TOPICS`] and [`COPY_OLD_TOPICS`]. In that version a node held all partitions of
 /// every topic, and belonged to no cluster.
-const SET_ASIDE: &str = "
+const RENAME_OLD_TOPICS: &str = "
 ALTER TABLE node ADD COLUMN cluster BLOB CHECK (length(cluster) = 16);
 ALTER TABLE topics RENAME TO topics_before;
 ";
-const BRING_OVER: &str = "
+const COPY_OLD_TOPICS: &str = "
 INSERT INTO topics SELECT id, name, partitions, created_ms, applied, retention_ms, retention_bytes,
     segment_bytes, max_message_bytes FROM topics_before;
 DROP TABLE topics_before;
@@ -75,7 +75,7 @@ WITH RECURSIVE numbers (number) AS (
 ";
 
 /// Migrates from version 3: the last boot is unknown, and a broker has opened the database.
-const START: &str = "
+const ADD_BOOT: &str = "
 ALTER TABLE node ADD COLUMN boot BLOB CHECK (length(boot) = 16);
 ALTER TABLE node ADD COLUMN opened INTEGER NOT NULL DEFAULT 1;
 ";
@@ -97,23 +97,26 @@ CREATE TABLE IF NOT EXISTS ages (
 /// Opens the database. Creates a missing one if `new_identity` is given, migrates an older one, and rejects a newer
 /// one.
 pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateDb, OpenError> {
-    let mut database = control("opening it", StateDb::open(path))?;
-    let version = control("reading its version", version_of(database.connection()))?;
+    let mut database = with_step("opening it", StateDb::open(path))?;
+    let version = with_step("reading its version", version_of(database.connection()))?;
     match version {
         0 => {
             let identity = new_identity.ok_or_else(missing)?;
-            control("making its tables", make(&mut database, identity))?;
+            with_step(
+                "creating its tables",
+                create_tables(&mut database, identity),
+            )?;
         }
-        1..VERSION => control("bringing it up", bring_up(&mut database, version))?,
+        1..VERSION => with_step("migrating it", migrate(&mut database, version))?,
         VERSION => {}
         newer => {
             return Err(OpenError::Corrupt(format!(
                 "hark.db has the schema version {newer}, this program knows {VERSION}; \
-                 use the program that made it, or a newer one"
+                 use the program that wrote it, or a newer one"
             )));
         }
     }
-    control("adding the ages", add_ages(&mut database))?;
+    with_step("adding the tables for record ages", add_ages(&mut database))?;
     Ok(database)
 }
 
@@ -142,7 +145,7 @@ fn version_of(connection: &Connection) -> rusqlite::Result<i64> {
     connection.query_row("PRAGMA user_version", [], |row| row.get(0))
 }
 
-fn make(database: &mut StateDb, storage_id: [u8; 16]) -> rusqlite::Result<()> {
+fn create_tables(database: &mut StateDb, storage_id: [u8; 16]) -> rusqlite::Result<()> {
     database.change(|change| {
         change.execute_batch(TABLES)?;
         change.execute_batch(TOPICS)?;
@@ -154,11 +157,17 @@ fn make(database: &mut StateDb, storage_id: [u8; 16]) -> rusqlite::Result<()> {
     })
 }
 
-fn bring_up(database: &mut StateDb, version: i64) -> rusqlite::Result<()> {
+fn migrate(database: &mut StateDb, version: i64) -> rusqlite::Result<()> {
     let steps: &[&str] = match version {
-        1 => &[DEFAULTS, SET_ASIDE, TOPICS, BRING_OVER, START],
-        2 => &[SET_ASIDE, TOPICS, BRING_OVER, START],
-        _ => &[START],
+        1 => &[
+            ADD_DEFAULTS,
+            RENAME_OLD_TOPICS,
+            TOPICS,
+            COPY_OLD_TOPICS,
+            ADD_BOOT,
+        ],
+        2 => &[RENAME_OLD_TOPICS, TOPICS, COPY_OLD_TOPICS, ADD_BOOT],
+        _ => &[ADD_BOOT],
     };
     database.change(|change| {
         for step in steps {
@@ -173,6 +182,6 @@ fn set_version(change: &Transaction<'_>) -> rusqlite::Result<()> {
 }
 
 /// Adds the failed step to an SQLite error.
-fn control<T>(what: &'static str, result: rusqlite::Result<T>) -> Result<T, OpenError> {
+fn with_step<T>(what: &'static str, result: rusqlite::Result<T>) -> Result<T, OpenError> {
     result.map_err(|source| OpenError::Control { what, source })
 }

@@ -54,12 +54,12 @@ fn topics_are_there_after_a_reopen() {
     assert_eq!(
         metadata.owner().unwrap().storage.as_bytes(),
         &[1; 16],
-        "the first one stays"
+        "the first storage id is kept"
     );
 }
 
 #[test]
-fn more_of_a_topic_is_held_than_before() {
+fn holding_a_topic_again_adds_partitions() {
     let dir = tempfile::tempdir().unwrap();
     let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
     metadata.hold(&row("a")).unwrap();
@@ -94,10 +94,10 @@ fn producer_ids_only_grow() {
 }
 
 #[test]
-fn whose_it_is_is_remembered() {
+fn the_owner_is_stored() {
     let dir = tempfile::tempdir().unwrap();
     let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
-    let mut expected = Owner {
+    let mut expected = DatabaseOwner {
         storage: StorageId::from_bytes([1; 16]),
         boot: None,
         cluster: None,
@@ -110,14 +110,14 @@ fn whose_it_is_is_remembered() {
         .unwrap();
     metadata.set_opened().unwrap();
     let (storage, boot) = (StorageId::from_bytes([2; 16]), BootId::from_bytes([3; 16]));
-    metadata.set_start(storage, boot).unwrap();
+    metadata.set_boot(storage, boot).unwrap();
     (expected.storage, expected.boot) = (storage, Some(boot));
     expected.is_opened = true;
     assert_eq!(metadata.owner().unwrap(), expected);
 }
 
 #[test]
-fn snapshots_go_with_their_topic() {
+fn snapshots_are_deleted_with_their_topic() {
     let dir = tempfile::tempdir().unwrap();
     let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
     metadata.hold(&row("a")).unwrap();
@@ -142,7 +142,7 @@ fn snapshots_go_with_their_topic() {
 }
 
 #[test]
-fn new_defaults_concern_the_topics_that_follow_them() {
+fn new_defaults_affect_only_topics_that_inherit_them() {
     let dir = tempfile::tempdir().unwrap();
     let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
     let independent = TopicRow {
@@ -214,7 +214,7 @@ const VERSION_2: &str = "
 ";
 
 #[test]
-fn databases_of_older_versions_are_brought_up() {
+fn older_databases_are_migrated() {
     for (version, more) in [(1, ""), (2, VERSION_2)] {
         let dir = tempfile::tempdir().unwrap();
         let raw = Connection::open(dir.path().join("hark.db")).unwrap();
@@ -226,7 +226,7 @@ fn databases_of_older_versions_are_brought_up() {
         metadata
             .set_topic_defaults(&TopicSettings::default())
             .unwrap();
-        let owner = Owner {
+        let owner = DatabaseOwner {
             storage: StorageId::from_bytes([1; 16]),
             boot: None,
             cluster: None,
@@ -244,7 +244,7 @@ fn databases_of_older_versions_are_brought_up() {
 }
 
 #[test]
-fn a_database_of_version_3_lacks_only_its_start() {
+fn version_3_is_migrated_without_a_boot_id() {
     let dir = tempfile::tempdir().unwrap();
     drop(Metadata::open(dir.path(), [1; 16]).unwrap());
     let raw = Connection::open(dir.path().join("hark.db")).unwrap();

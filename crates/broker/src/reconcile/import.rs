@@ -13,7 +13,7 @@ use crate::seams::ProposeError;
 use crate::topics::applied::Inventory;
 
 /// Timeout of each proposal. A shutdown may be delayed by this long.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Reconciler {
     /// Adds this node's standalone topics to the catalog, and reserves the producer ids that it allocated. Returns
@@ -33,7 +33,7 @@ impl Reconciler {
             Err(why) => {
                 tracing::warn!(
                     why,
-                    "topics made before this node joined are not served yet; tried again soon"
+                    "could not import the topics created before this node joined; retrying"
                 );
                 false
             }
@@ -43,12 +43,12 @@ impl Reconciler {
     async fn import_to(&self, cluster: ClusterId, inventory: &Inventory) -> Result<(), String> {
         // Do this before the topics become visible: a reissued id would be mistaken for its original producer.
         self.skip_producer_ids().await?;
-        let mut is_all_taken = true;
+        let mut is_all_imported = true;
         for row in inventory.rows.values() {
-            is_all_taken &= self.import_topic(row).await?;
+            is_all_imported &= self.import_topic(row).await?;
         }
         self.import_groups().await?;
-        if is_all_taken {
+        if is_all_imported {
             let noted = self
                 .node
                 .metadata
@@ -81,13 +81,13 @@ impl Reconciler {
         };
         match self.propose(command).await {
             Ok(_) => {
-                tracing::info!(topic = %row.name, id = %row.id, "topic brought into the cluster");
+                tracing::info!(topic = %row.name, id = %row.id, "imported a topic into the cluster");
                 Ok(true)
             }
             Err(ProposeError::Refused(refusal)) => {
                 tracing::error!(
                     topic = %row.name, id = %row.id, %refusal,
-                    "a topic of this node cannot be brought into the cluster; its records are kept and not served"
+                    "could not import a topic of this node into the cluster; its records are kept and not served"
                 );
                 Ok(false)
             }
@@ -97,11 +97,11 @@ impl Reconciler {
 
     /// Creates `__groups` on this node if it has legacy groups, so that their commits carry over.
     async fn import_groups(&self) -> Result<(), String> {
-        if !self.groups.has_old_groups() {
+        if !self.groups.has_legacy_groups() {
             return Ok(());
         }
-        let made = self.groups.create_groups_topic().await;
-        made.map_err(|error| error.to_string())
+        let created = self.groups.create_groups_topic().await;
+        created.map_err(|error| error.to_string())
     }
 
     /// Advances the cluster's producer id counter past the ids that this node has already allocated.
@@ -115,7 +115,7 @@ impl Reconciler {
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             match self.propose(Command::TakeProducerIds { count }).await {
                 Ok(Outcome::ProducerIds { first, count }) => given = first + u64::from(count),
-                Ok(_) => return Err("an answer to another question".to_owned()),
+                Ok(_) => return Err("the cluster returned an unexpected response".to_owned()),
                 Err(error) => return Err(error.to_string()),
             }
         }
@@ -124,7 +124,7 @@ impl Reconciler {
 
     async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
         let late = || ProposeError::Unavailable("no answer in time".to_owned());
-        let proposed = timeout(PATIENCE, self.node.cluster.propose(command)).await;
+        let proposed = timeout(PROPOSE_TIMEOUT, self.node.cluster.propose(command)).await;
         proposed.unwrap_or_else(|_| Err(late()))
     }
 }

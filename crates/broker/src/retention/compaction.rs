@@ -4,7 +4,7 @@
 //! for the last offset of each key, and rewrites the finished parts of the log without superseded records. Only
 //! committed records supersede others, because they cannot be truncated. Offsets never change.
 
-mod newest;
+mod offset_map;
 mod survivors;
 
 use std::collections::BTreeMap;
@@ -15,19 +15,19 @@ use std::time::Duration;
 use model::{Offset, PartitionId};
 use seglog::{Health, Part, Store, StoreError};
 
-use self::newest::Newest;
-use self::survivors::{Limits, Survivors};
+use self::offset_map::OffsetMap;
+use self::survivors::{ExpiryOffsets, Survivors};
 use super::Retention;
 use crate::replica::Replica;
 use crate::revision::{News, every};
 use crate::topic::Topic;
 
 /// The retention of tombstones. A replica that is down for longer may miss the deletion.
-const DELETIONS_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
+const TOMBSTONE_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The compaction progress of one log since startup.
 #[derive(Debug, Default)]
-struct Known {
+struct CompactionState {
     /// The end of the finished parts at the previous pass. Newer batches stay intact, because producers may retry them.
     finished: Offset,
     /// The offset before which each key occurs only once.
@@ -38,27 +38,27 @@ impl Retention {
     /// Compacts periodically until shutdown.
     pub(crate) async fn compact_regularly(self: Arc<Self>, mut stopped: News) {
         let mut ticks = every(self.node.options.retention_interval);
-        let mut known = BTreeMap::new();
+        let mut state = BTreeMap::new();
         while stopped.unless_changed(ticks.tick()).await.is_some() {
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
-                () = self.compact_all(&mut known) => {}
+                () = self.compact_all(&mut state) => {}
             }
         }
     }
 
-    async fn compact_all(&self, known: &mut BTreeMap<PartitionId, Known>) {
+    async fn compact_all(&self, state: &mut BTreeMap<PartitionId, CompactionState>) {
         let catalog = self.node.catalog();
         let mut topics = self.topics.with_internal();
         topics.retain(|topic| catalog.is_compacted(topic.id) && !topic.is_deleted());
         let is_there = |id: &PartitionId| topics.iter().any(|topic| topic.id == id.topic);
-        known.retain(|id, _| is_there(id));
+        state.retain(|id, _| is_there(id));
         for topic in &topics {
             for log in topic.replicas() {
-                let known = known.entry(log.id).or_default();
-                if let Err(why) = self.compact(topic, &log, known).await {
-                    tracing::warn!(topic = %topic.name, partition = %log.id.index, why, "not compacted; it is tried again later");
+                let state = state.entry(log.id).or_default();
+                if let Err(why) = self.compact(topic, &log, state).await {
+                    tracing::warn!(topic = %topic.name, partition = %log.id.index, why, "compaction failed; retrying at the next interval");
                 }
             }
         }
@@ -68,17 +68,17 @@ impl Retention {
         &self,
         topic: &Arc<Topic>,
         log: &Arc<Replica>,
-        known: &mut Known,
+        state: &mut CompactionState,
     ) -> Result<(), String> {
         let parts = self.finished_parts(log, Offset::MAX).await?;
         let finished = parts.last().map_or(Offset::ZERO, |part| part.offsets.end);
-        let finished = std::mem::replace(&mut known.finished, finished);
+        let finished = std::mem::replace(&mut state.finished, finished);
         let bytes = |is_wanted: &dyn Fn(&Part) -> bool| -> u64 {
             let wanted = parts.iter().filter(|part| is_wanted(part));
             wanted.map(|part| part.bytes).sum()
         };
-        let clean = bytes(&|part| part.offsets.end <= known.clean);
-        let new = bytes(&|part| part.offsets.end > known.clean && part.offsets.end <= finished);
+        let clean = bytes(&|part| part.offsets.end <= state.clean);
+        let new = bytes(&|part| part.offsets.end > state.clean && part.offsets.end <= finished);
         let is_full = self.node.store.health() == Health::Full;
         // Wait for enough new data to bound write amplification, unless the disk is full.
         if new == 0 || 2 * new < clean && !is_full {
@@ -86,27 +86,27 @@ impl Retention {
         }
         // Snapshot the producer state first: a restart cannot rebuild it from rewritten batches.
         if !self.topics.save_producers().await {
-            return Err("the producers are not saved".to_owned());
+            return Err("could not save the producer state".to_owned());
         }
         let before = log.bytes();
-        while known.clean < finished {
-            let (from, committed) = (known.clean.max(log.start()), log.end());
+        while state.clean < finished {
+            let (from, committed) = (state.clean.max(log.start()), log.end());
             let newest = self.reading(log, move |store, id| {
-                Newest::find(store, id, from..committed)
+                OffsetMap::find(store, id, from..committed)
             });
             let newest = newest.await?;
             let end = newest.end;
-            if end <= known.clean {
-                return Err("nothing can be read of it".to_owned());
+            if end <= state.clean {
+                return Err("the scan of the log made no progress".to_owned());
             }
-            let pass = Pass {
+            let pass = CompactionPass {
                 topic: Arc::clone(topic),
                 log: Arc::clone(log),
                 newest: Arc::new(newest),
                 is_full,
             };
             self.rewrite(&pass, finished).await?;
-            known.clean = end.min(finished);
+            state.clean = end.min(finished);
         }
         let measured = Arc::clone(log);
         let measured = self
@@ -134,9 +134,9 @@ impl Retention {
     ///
     /// On a full disk, each part is rewritten separately to save space, and parts that do not fit stay unchanged.
     /// Tombstones are therefore kept.
-    async fn rewrite(&self, pass: &Pass, finished: Offset) -> Result<(), String> {
+    async fn rewrite(&self, pass: &CompactionPass, finished: Offset) -> Result<(), String> {
         let segment_bytes = pass.topic.effective().of_store().segment_bytes_max();
-        let (mut run, mut is_complete) = (Run::default(), true);
+        let (mut run, mut is_complete) = (MergeRun::default(), true);
         for part in self.finished_parts(&pass.log, finished).await? {
             let weighed = self.surviving(pass, part.offsets.clone(), |survivors| {
                 let mut bytes = 0;
@@ -165,7 +165,7 @@ impl Retention {
     }
 
     /// Replaces a run of parts with its surviving records. Returns false if the disk has no room for them.
-    async fn replace(&self, pass: &Pass, run: Run) -> Result<bool, String> {
+    async fn replace(&self, pass: &CompactionPass, run: MergeRun) -> Result<bool, String> {
         if !run.is_changed && run.parts < 2 {
             return Ok(true);
         }
@@ -186,30 +186,30 @@ impl Retention {
     /// Runs `work` on the surviving batches of `offsets`, on a blocking thread.
     async fn surviving<T: Send + 'static>(
         &self,
-        pass: &Pass,
+        pass: &CompactionPass,
         offsets: Range<Offset>,
         work: impl FnOnce(&mut Survivors<'_>) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let (topic, newest) = (Arc::clone(&pass.topic), Arc::clone(&pass.newest));
         let start = pass.log.start();
         // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
-        let is_all =
+        let holds_all_keys =
             !pass.is_full && topic.places_keys() && self.topics.topics_before(&topic).is_empty();
         let retention = topic.effective().retention;
         // On a full disk, keep expired records: an older record of the key may survive, and would become the newest.
         let retention = retention.filter(|_| !pass.is_full);
-        let deletions_kept = is_all.then_some(DELETIONS_KEPT);
+        let tombstone_retention = holds_all_keys.then_some(TOMBSTONE_RETENTION);
         let older_than =
             |age: Option<Duration>| age.map_or(Offset::ZERO, |age| self.older_than(&pass.log, age));
-        let limits = Limits {
-            drop_deletions_before: older_than(deletions_kept),
+        let limits = ExpiryOffsets {
+            drop_tombstones_before: older_than(tombstone_retention),
             drop_before: older_than(retention),
         };
         self.reading(&pass.log, move |store, id| {
             let duplicates = topic.duplicates();
-            let is_whole = |base| duplicates.is_some_and(|it| it.has_duplicate((id.index, base)));
+            let is_pinned = |base| duplicates.is_some_and(|it| it.has_duplicate((id.index, base)));
             let mut survivors = Survivors::new(store, id, start, offsets);
-            survivors.judge(&newest, limits, &is_whole);
+            survivors.retention_filter(&newest, limits, &is_pinned);
             work(&mut survivors)
         })
         .await
@@ -227,17 +227,17 @@ impl Retention {
 }
 
 /// One compaction pass over the finished parts of a log.
-struct Pass {
+struct CompactionPass {
     topic: Arc<Topic>,
     log: Arc<Replica>,
-    newest: Arc<Newest>,
+    newest: Arc<OffsetMap>,
     /// True if the disk was full when the pass started.
     is_full: bool,
 }
 
 /// Adjacent parts that are merged into one.
 #[derive(Debug)]
-struct Run {
+struct MergeRun {
     offsets: Range<Offset>,
     /// The size of the surviving records.
     bytes: u64,
@@ -245,7 +245,7 @@ struct Run {
     is_changed: bool,
 }
 
-impl Default for Run {
+impl Default for MergeRun {
     fn default() -> Self {
         Self {
             offsets: Offset::ZERO..Offset::ZERO,

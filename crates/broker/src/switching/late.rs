@@ -17,14 +17,14 @@ use crate::topic::GossipedTopic;
 
 /// The boundary between an origin log's regular and late messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Late {
+pub(super) struct LateBoundary {
     /// The end offset of the log before the change.
     pub(super) end: Offset,
     /// The offset of the first late message.
     first: Offset,
 }
 
-impl Late {
+impl LateBoundary {
     /// Finds the boundary among the offset ranges skipped between epochs.
     pub(super) fn find(left_out: &[(Offset, Offset)], limit: Offset) -> Option<Self> {
         let late = left_out.iter().filter(|(_, first)| *first > limit);
@@ -44,7 +44,8 @@ impl Switching {
         log: &Arc<Replica>,
     ) -> Result<(), PublishError> {
         let limit = self.topics.late_limit(topic);
-        let Some(late) = limit.and_then(|limit| Late::find(&log.origin.left_out.ranges(), limit))
+        let Some(late) =
+            limit.and_then(|limit| LateBoundary::find(&log.origin.left_out.ranges(), limit))
         else {
             return Ok(());
         };
@@ -54,14 +55,14 @@ impl Switching {
             let count = self.publish.republish(log.id, offsets, seed, &next).await?;
             tracing::info!(
                 topic = %topic.name, messages = count,
-                "messages that came after the change of the topic's mode are published again"
+                "republished messages that were accepted after the topic's mode changed"
             );
         }
         self.take_back(topic, log, late.end).await
     }
 
     /// Truncates late messages from replicas of other nodes' logs, once their origin has republished them.
-    pub(super) async fn drop_late_copies(&self) {
+    pub(super) async fn truncate_late_replicas(&self) {
         let mut topics = self.topics.gossiped();
         topics.retain(|topic| topic.is_former());
         for topic in topics {
@@ -72,11 +73,11 @@ impl Switching {
                 continue;
             };
             for log in topic.replicas() {
-                let late = Late::find(&log.origin.left_out.ranges(), limit);
+                let late = LateBoundary::find(&log.origin.left_out.ranges(), limit);
                 if let Some(late) = late.filter(|_| after.end_of(log.id.index).is_some())
                     && let Err(error) = self.take_back(&topic, &log, late.end).await
                 {
-                    tracing::debug!(topic = %topic.name, %error, "late messages are not dropped yet");
+                    tracing::debug!(topic = %topic.name, %error, "could not truncate late messages; retrying");
                 }
             }
         }
@@ -93,8 +94,8 @@ impl Switching {
             .node
             .try_on_disk(move |store| taking.take_back(store, end));
         taken.await.map_err(PublishError::Stopped)?;
-        self.gossip.tell_machine(Input::Forget(topic.id));
-        self.gossip.enter_topic(topic);
+        self.gossip.feed_machine(Input::Forget(topic.id));
+        self.gossip.register_topic(topic);
         Ok(())
     }
 }
@@ -115,7 +116,7 @@ mod tests {
             (201, Some((205, 301))),
             (301, None),
         ] {
-            let late = Late::find(&epochs, offset(limit));
+            let late = LateBoundary::find(&epochs, offset(limit));
             let found = late.map(|late| (late.end.get(), late.first.get()));
             assert_eq!(found, expected, "{limit}");
         }

@@ -1,4 +1,4 @@
-//! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot expire records. See [`Votes`].
+//! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot expire records. See [`ClockVotes`].
 
 mod votes;
 
@@ -11,41 +11,41 @@ use model::{Instant, NodeId, Timestamp};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-pub(crate) use self::votes::Range;
-use self::votes::{Votes, millis};
+pub(crate) use self::votes::TimeBounds;
+use self::votes::{ClockVotes, millis};
 use super::Watchdog;
 use crate::remote::version::VERSION_OF_CLOCKS;
 use crate::revision::News;
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
-/// The comparison interval during the first [`FIRST_TIME`] after startup, until all live nodes have responded.
-const FIRST_INTERVAL: Duration = Duration::from_millis(500);
-const FIRST_TIME: Duration = Duration::from_secs(60);
+/// The comparison interval during the first [`STARTUP_PERIOD`] after startup, until all live nodes have responded.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
+const STARTUP_PERIOD: Duration = Duration::from_secs(60);
 /// Maximum number of nodes queried. That is enough to outvote a wrong clock in a cluster of any size.
-const ASKED_MAX: usize = 8;
+const QUERIED_NODES_MAX: usize = 8;
 /// The minimum skew at which a clock counts as wrong.
-const OFF_MIN_MS: i64 = 1_000;
+const SKEW_MIN_MS: i64 = 1_000;
 
 /// Readings of this node's and other nodes' clocks.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    known: Mutex<Known>,
+    known: Mutex<ClockState>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    votes: Votes,
+struct ClockState {
+    votes: ClockVotes,
     /// The nodes whose clocks this node queries.
     asked: Vec<NodeId>,
     /// The nodes whose release is known to support the time request.
-    understand: BTreeSet<NodeId>,
+    supported: BTreeSet<NodeId>,
     /// The skew of this node's clock that was last logged, in milliseconds ahead.
-    told: i64,
+    logged_skew: i64,
 }
 
 impl Clocks {
     /// Returns bounds on the cluster time at which this process started, when its monotonic clock was 0.
-    pub(crate) fn began(&self) -> Range {
+    pub(crate) fn began(&self) -> TimeBounds {
         let known = self.known.lock();
         known.votes.began(&known.asked)
     }
@@ -59,12 +59,12 @@ impl Clocks {
     /// Returns the milliseconds to add to the local wall clock, or 0 if its skew is tolerable.
     fn correction(&self, wall: Timestamp, now: Instant) -> i64 {
         let began = wall.as_millis().saturating_sub(millis(now));
-        let Range { earliest, latest } = self.began();
+        let TimeBounds { earliest, latest } = self.began();
         let late = earliest.map_or(0, |it| it.as_millis().saturating_sub(began));
         let early = latest.map_or(0, |it| it.as_millis().saturating_sub(began));
         match (late, early) {
-            (late, _) if late >= OFF_MIN_MS => late,
-            (_, early) if early <= -OFF_MIN_MS => early,
+            (late, _) if late >= SKEW_MIN_MS => late,
+            (_, early) if early <= -SKEW_MIN_MS => early,
             _ => 0,
         }
     }
@@ -78,7 +78,7 @@ impl Clocks {
     /// Returns the nodes with wrong clocks, and how many milliseconds each is ahead.
     pub(crate) fn off(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
         let mut ahead = self.known.lock().votes.ahead(me);
-        ahead.retain(|_, ahead| ahead.abs() >= OFF_MIN_MS);
+        ahead.retain(|_, ahead| ahead.abs() >= SKEW_MIN_MS);
         ahead
     }
 }
@@ -90,9 +90,9 @@ impl Watchdog {
             let compared = async {
                 let have_all_answered = self.compare_clocks().await;
                 // Limit the fast retries, because nodes of earlier releases never respond.
-                let is_new = self.node.now() < Instant::ZERO.after(FIRST_TIME);
+                let is_new = self.node.now() < Instant::ZERO.after(STARTUP_PERIOD);
                 let pause = match is_new && !have_all_answered {
-                    true => FIRST_INTERVAL,
+                    true => STARTUP_INTERVAL,
                     false => COMPARE_INTERVAL,
                 };
                 sleep(pause).await;
@@ -106,17 +106,19 @@ impl Watchdog {
     }
 
     /// Reads the local clock, warns if it has jumped, and selects the nodes to query.
-    pub(crate) fn look_at_clock(&self) {
+    pub(crate) fn sample_clock(&self) {
         // Take the next nodes in id order, wrapping around, so that each node queries a different set.
         let mut asked = self.node.others();
         asked.sort_by_key(|id| *id < self.node.id());
-        asked.truncate(ASKED_MAX);
+        asked.truncate(QUERIED_NODES_MAX);
         let mut known = self.clocks.known.lock();
         known.votes.keep(&asked);
-        known.understand.retain(|id| asked.contains(id));
+        known.supported.retain(|id| asked.contains(id));
         known.asked = asked;
-        let set = known.votes.look(self.node.clock.wall(), self.node.now());
-        if set.abs() >= OFF_MIN_MS {
+        let set = known
+            .votes
+            .record_local(self.node.clock.wall(), self.node.now());
+        if set.abs() >= SKEW_MIN_MS {
             let by = Duration::from_millis(set.unsigned_abs());
             let way = if set > 0 { "forward" } else { "back" };
             tracing::warn!(
@@ -128,51 +130,58 @@ impl Watchdog {
 
     /// Queries the other clocks and updates the local correction. Returns whether all live nodes responded.
     async fn compare_clocks(&self) -> bool {
-        self.look_at_clock();
+        self.sample_clock();
         let asked = self.clocks.known.lock().asked.clone();
         let up = asked
             .iter()
             .filter(|node| !self.node.cluster.is_down(**node));
-        let answered = join_all(up.map(|node| self.ask_for_time(*node))).await;
+        let answered = join_all(up.map(|node| self.query_time(*node))).await;
         let correction = self
             .clocks
             .correction(self.node.clock.wall(), self.node.now());
         self.node.correct_clock(correction);
-        self.tell_of_clock();
+        self.log_skew();
         answered.into_iter().all(|it| it)
     }
 
-    async fn ask_for_time(&self, node: NodeId) -> bool {
-        if !self.clocks.known.lock().understand.contains(&node) {
+    async fn query_time(&self, node: NodeId) -> bool {
+        if !self.clocks.known.lock().supported.contains(&node) {
             let understands = self.remote.understands(node, VERSION_OF_CLOCKS).await;
             if understands.is_err() {
                 return false;
             }
-            self.clocks.known.lock().understand.insert(node);
+            self.clocks.known.lock().supported.insert(node);
         }
         let asked = self.node.now();
         let Some(time) = self.remote.time(node).await else {
             return false;
         };
         let now = self.node.now();
-        self.clocks.known.lock().votes.hear(node, time, asked, now);
+        self.clocks
+            .known
+            .lock()
+            .votes
+            .record_remote(node, time, asked, now);
         true
     }
 
     /// Logs once when this node's clock becomes wrong, and once when it is right again.
-    fn tell_of_clock(&self) {
+    fn log_skew(&self) {
         let off = self.clocks.off(self.node.id());
         let ahead = off.get(&self.node.id()).copied().unwrap_or_default();
-        let told = std::mem::replace(&mut self.clocks.known.lock().told, ahead);
+        let logged_skew = std::mem::replace(&mut self.clocks.known.lock().logged_skew, ahead);
         let by = Duration::from_millis(ahead.unsigned_abs());
-        match (told, ahead) {
+        match (logged_skew, ahead) {
             (0, 0) => {}
             (_, 0) => tracing::info!(
                 "the clock of this machine agrees with those of the other nodes again"
             ),
             // Do not warn again unless the skew has doubled: small changes come from drift or latency.
-            (told, ahead) if told.signum() == ahead.signum() && told.abs() > ahead.abs() / 2 => {
-                self.clocks.known.lock().told = told;
+            (logged_skew, ahead)
+                if logged_skew.signum() == ahead.signum()
+                    && logged_skew.abs() > ahead.abs() / 2 =>
+            {
+                self.clocks.known.lock().logged_skew = logged_skew;
             }
             (_, 1..) => tracing::warn!(
                 seconds = by.as_secs_f64(),

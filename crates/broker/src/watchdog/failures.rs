@@ -15,17 +15,17 @@ use tokio::time::{sleep, timeout};
 use super::Watchdog;
 
 /// The ping timeout on the node that first suspects a failure.
-const FIRST_PATIENCE: Duration = Duration::from_millis(200);
+const PING_TIMEOUT: Duration = Duration::from_millis(200);
 /// The ping timeout when verifying another node's report. Shorter, because the reporter has already waited.
-const SECOND_PATIENCE: Duration = Duration::from_millis(100);
+const VERIFY_TIMEOUT: Duration = Duration::from_millis(100);
 /// Round trips added to a timeout, because a ping may need a new connection.
 const ROUND_TRIPS: u32 = 4;
 /// The slice in which a ping timeout is counted down.
 const STEP: Duration = Duration::from_millis(10);
 /// The initial delay between checks for an exited process, whose port may close shortly after its connections.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
-const ELECTION_PATIENCE: Duration = Duration::from_secs(1);
-const ELECTION_LOOK: Duration = Duration::from_millis(5);
+const EXIT_CHECK_DELAY: Duration = Duration::from_millis(2);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Watchdog {
     /// Checks a suspected node, and has it fenced if it has failed.
@@ -34,19 +34,20 @@ impl Watchdog {
         let Some(known) = catalog.node(node).filter(|known| !known.fenced) else {
             return;
         };
-        if !self.is_gone(node, FIRST_PATIENCE).await {
+        if !self.has_failed(node, PING_TIMEOUT).await {
             return;
         }
         let (me, incarnation) = (self.node.id(), known.incarnation);
-        tracing::debug!(%node, "a node is gone, as seen from here");
-        match self.controller_but(node) {
+        tracing::debug!(%node, "detected a failed node");
+        match self.controller_other_than(node) {
             Some(controller) if controller == me => self.fence(node, incarnation).await,
             Some(controller) => self.remote.tell_of_end(controller, node, incarnation).await,
             None => {
                 let others = catalog.nodes().filter(|other| !other.fenced);
                 let others = others.filter(|other| other.id != node && other.id != me);
-                let told = others.map(|other| self.remote.tell_of_end(other.id, node, incarnation));
-                join(self.elect_without(node, incarnation), join_all(told)).await;
+                let reports =
+                    others.map(|other| self.remote.tell_of_end(other.id, node, incarnation));
+                join(self.elect_without(node, incarnation), join_all(reports)).await;
             }
         }
     }
@@ -69,10 +70,10 @@ impl Watchdog {
     }
 
     /// Handles another node's failure report, after verifying the failure from this node.
-    pub(crate) async fn hear_of_end(&self, node: NodeId, incarnation: Incarnation) {
+    pub(crate) async fn on_failure(&self, node: NodeId, incarnation: Incarnation) {
         let catalog = self.node.catalog();
-        let is_news = catalog.node(node).is_some_and(|known| !known.fenced);
-        if is_news && self.is_gone(node, SECOND_PATIENCE).await {
+        let is_unfenced = catalog.node(node).is_some_and(|known| !known.fenced);
+        if is_unfenced && self.has_failed(node, VERIFY_TIMEOUT).await {
             self.elect_without(node, incarnation).await;
         }
     }
@@ -80,15 +81,15 @@ impl Watchdog {
     /// Joins the election of a new controller if `node` was the controller. Then fences `node` if this node is the
     /// controller.
     async fn elect_without(&self, node: NodeId, incarnation: Incarnation) {
-        if self.controller_but(node).is_none() {
+        if self.controller_other_than(node).is_none() {
             self.node.cluster.heed_end(node).await;
         }
-        let patience = ELECTION_PATIENCE + self.node.farthest() * ROUND_TRIPS;
-        let elected = timeout(patience, async {
+        let max_wait = ELECTION_TIMEOUT + self.node.farthest() * ROUND_TRIPS;
+        let elected = timeout(max_wait, async {
             loop {
-                match self.controller_but(node) {
+                match self.controller_other_than(node) {
                     Some(controller) => return controller,
-                    None => sleep(ELECTION_LOOK).await,
+                    None => sleep(POLL_INTERVAL).await,
                 }
             }
         });
@@ -98,39 +99,39 @@ impl Watchdog {
     }
 
     /// Returns the current controller, unless that is the node `gone`.
-    fn controller_but(&self, gone: NodeId) -> Option<NodeId> {
+    fn controller_other_than(&self, gone: NodeId) -> Option<NodeId> {
         let controller = self.node.cluster.overview().controller;
         controller.filter(|controller| *controller != gone)
     }
 
     /// Returns whether a node's process has exited or does not respond to pings.
-    async fn is_gone(&self, node: NodeId, patience: Duration) -> bool {
+    async fn has_failed(&self, node: NodeId, max_wait: Duration) -> bool {
         tokio::select! {
             biased;
-            () = self.end_of(node) => true,
-            is_silent = self.is_silent(node, patience) => is_silent,
+            () = self.until_exited(node) => true,
+            is_silent = self.is_silent(node, max_wait) => is_silent,
         }
     }
 
     /// Waits until a node's process has exited.
-    async fn end_of(&self, node: NodeId) {
-        let mut pause = LOOK_AGAIN;
+    async fn until_exited(&self, node: NodeId) {
+        let mut pause = EXIT_CHECK_DELAY;
         while !self.node.cluster.has_ended(node).await {
             sleep(pause).await;
             pause *= 2;
         }
     }
 
-    async fn is_silent(&self, node: NodeId, patience: Duration) -> bool {
-        let patience = patience + self.node.round_trip(node) * ROUND_TRIPS;
+    async fn is_silent(&self, node: NodeId, max_wait: Duration) -> bool {
+        let max_wait = max_wait + self.node.round_trip(node) * ROUND_TRIPS;
         let answers = async {
             // A ping fails at once on a connection that just broke, so retry while it reconnects.
-            while !self.node.cluster.answers(node, patience).await {
-                sleep(ELECTION_LOOK).await;
+            while !self.node.cluster.answers(node, max_wait).await {
+                sleep(POLL_INTERVAL).await;
             }
         };
         tokio::pin!(answers);
-        let mut left = patience;
+        let mut left = max_wait;
         // Count down in small steps. On an overloaded machine the timers fire late, which extends the timeout for a
         // peer that may be just as overloaded.
         while !left.is_zero() {
@@ -154,7 +155,7 @@ impl Watchdog {
                 tracing::info!("node {node} does not answer and is fenced");
             }
             Err(error) => {
-                tracing::debug!(%node, %error, "a node that is gone is not taken out yet");
+                tracing::debug!(%node, %error, "could not fence a failed node");
             }
         }
     }

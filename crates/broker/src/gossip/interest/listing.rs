@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{NodeId, PartitionIndex, TopicName};
 
-use super::record::Why;
+use super::record::Reason;
 use crate::api::TopicSubscribers;
 use crate::gossip::Gossip;
 use crate::topic::Topic;
@@ -15,11 +15,11 @@ impl Gossip {
         let gossiped = self.subscribed().filter(|(topic, _)| !topic.is_former());
         let mut topics: BTreeSet<_> = gossiped.map(|(topic, _)| topic.name.clone()).collect();
         let own = self.directory.own();
-        let by_command = own
+        let explicit = own
             .subscriptions
             .iter()
             .filter(|(_, id)| !self.is_deleted(**id));
-        topics.extend(by_command.map(|(topic, _)| topic.clone()));
+        topics.extend(explicit.map(|(topic, _)| topic.clone()));
         topics.into_iter().collect()
     }
 
@@ -67,12 +67,12 @@ impl Gossip {
         }
         // `__subscriptions` adds the nodes with readers, and the nodes whose release has no profiles.
         let with_profile: BTreeSet<NodeId> = profiles.iter().map(|it| it.node).collect();
-        let logs = self.interests.said.lock();
+        let logs = self.interests.announced.lock();
         for node in catalog.nodes().filter(|node| node.id != me) {
             let log = logs.get(&PartitionIndex(node.slot.0));
             let entries = log.into_iter().flat_map(|log| &log.subscriptions);
-            let entries =
-                entries.filter(|(_, why)| **why == Why::Read || !with_profile.contains(&node.id));
+            let entries = entries
+                .filter(|(_, why)| **why == Reason::Read || !with_profile.contains(&node.id));
             let topics = entries.filter_map(|(id, _)| self.topics.by_id(*id));
             all.extend(
                 topics

@@ -15,14 +15,14 @@ const ENTRY_BYTES: usize = 17;
 
 /// The reason why a node is subscribed to a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Why {
+pub(super) enum Reason {
     /// A client requested the subscription.
-    Asked,
+    Explicit,
     /// Clients read the topic on that node.
     Read,
 }
 
-pub(super) type Subscriptions = BTreeMap<TopicId, Why>;
+pub(super) type Subscriptions = BTreeMap<TopicId, Reason>;
 
 pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
     let mut out = BytesMut::with_capacity(1 + subscriptions.len() * ENTRY_BYTES);
@@ -30,8 +30,8 @@ pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
     for (topic, why) in subscriptions {
         out.put_slice(topic.as_bytes());
         out.put_u8(match why {
-            Why::Asked => 1,
-            Why::Read => 2,
+            Reason::Explicit => 1,
+            Reason::Read => 2,
         });
     }
     out.freeze()
@@ -46,8 +46,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
     let entry = |entry: &[u8; ENTRY_BYTES]| {
         let (id, why) = entry.split_last_chunk::<1>()?;
         let why = match why {
-            [1] => Why::Asked,
-            [2] => Why::Read,
+            [1] => Reason::Explicit,
+            [2] => Reason::Read,
             _ => return None,
         };
         Some((TopicId::from_bytes(id.try_into().ok()?), why))
@@ -67,10 +67,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subscriptions_come_back_as_they_were_written() {
+    fn subscriptions_round_trip() {
         let topics = [
-            (TopicId::from_bytes([7; 16]), Why::Asked),
-            (TopicId::from_bytes([9; 16]), Why::Read),
+            (TopicId::from_bytes([7; 16]), Reason::Explicit),
+            (TopicId::from_bytes([9; 16]), Reason::Read),
         ];
         let subscriptions = Subscriptions::from(topics);
         let bytes = encode(&subscriptions);
@@ -83,10 +83,10 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_are_no_subscriptions() {
+    fn malformed_records_are_rejected() {
         let good = encode(&Subscriptions::from([(
             TopicId::from_bytes([7; 16]),
-            Why::Read,
+            Reason::Read,
         )]));
         let mut other_version = good.to_vec();
         other_version[0] = 2;

@@ -12,14 +12,14 @@ use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
 /// Timeout for the assigned replicas to confirm that they store a log.
-const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Gossip {
     pub(super) async fn release_unwanted(&self) {
         for topic in self.topics.gossiped() {
             if topic.is_listed() && !self.node.is_closed() {
                 let unwanted = self.unwanted_logs(&topic);
-                if !unwanted.is_empty() && self.are_at_home(&topic, &unwanted).await {
+                if !unwanted.is_empty() && self.are_on_assigned_replicas(&topic, &unwanted).await {
                     self.release(&topic, &unwanted).await;
                 }
             }
@@ -47,9 +47,9 @@ impl Gossip {
     }
 
     /// Returns whether every assigned replica of the topic has these logs up to their local end offsets.
-    async fn are_at_home(&self, topic: &GossipedTopic, logs: &[Arc<Replica>]) -> bool {
-        let patience = ANSWER_PATIENCE + self.node.farthest() * 2;
-        let (homes, until) = (self.topics.homes(topic), Instant::now() + patience);
+    async fn are_on_assigned_replicas(&self, topic: &GossipedTopic, logs: &[Arc<Replica>]) -> bool {
+        let max_wait = RESPONSE_TIMEOUT + self.node.farthest() * 2;
+        let (homes, until) = (self.topics.homes(topic), Instant::now() + max_wait);
         let asked = homes.iter().flat_map(|home| {
             let logs = logs.iter();
             logs.map(|log| self.remote.has(*home, log.id, log.synced_end(), until))
@@ -70,7 +70,7 @@ impl Gossip {
             self.topics.drop_replicas(topic, row, ids).await;
         }
         drop(inventory);
-        self.tell_machine(Input::Forget(topic.id));
-        self.enter_topic(topic);
+        self.feed_machine(Input::Forget(topic.id));
+        self.register_topic(topic);
     }
 }

@@ -90,7 +90,7 @@ impl Gossip {
             });
         });
         if let Err(error) = update.await {
-            tracing::debug!(%error, "the subscriptions of this node are not updated yet");
+            tracing::debug!(%error, "could not update this node's subscriptions; retrying");
         }
     }
 
@@ -146,7 +146,7 @@ impl Gossip {
             return Ok(());
         };
         let written = self
-            .tell_subscriptions(&log, self.interests.is_handed_on())
+            .announce_subscriptions(&log, self.interests.is_handed_off())
             .await;
         // A failed write is retried. Until then, a restart would restore an ended subscription from the log.
         if is_on { Ok(()) } else { written }

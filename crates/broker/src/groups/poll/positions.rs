@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{Offset, PartitionIndex};
 
-use super::Attempt;
+use super::PollAttempt;
 use crate::api::{Start, is_to_come};
 use crate::error::GroupError;
 use crate::groups::Groups;
@@ -14,9 +14,9 @@ impl Groups {
     /// A partition without either starts at the earliest record, if the poll says so or it is newer than the group.
     pub(super) async fn member_positions(
         &self,
-        attempt: &Attempt<'_>,
+        attempt: &PollAttempt<'_>,
     ) -> Result<Vec<(PartitionIndex, Offset)>, GroupError> {
-        let Attempt {
+        let PollAttempt {
             coordinator,
             slot,
             topic,
@@ -27,7 +27,7 @@ impl Groups {
         let never_commits = attempt.options.never_commits;
         let mut commits = coordinator.commits(&slot.group, Some(granted.clone()));
         if poll.start != Start::Earliest && commits.len() < granted.len() && !never_commits {
-            let begun = self.begin_group(
+            let begun = self.commit_initial_offsets(
                 coordinator,
                 slot,
                 attempt.membership,

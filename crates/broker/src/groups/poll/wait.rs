@@ -8,7 +8,7 @@ use futures_util::future::ready;
 use model::limits::HEARTBEAT_INTERVAL_MAX;
 use tokio::time::{Instant, timeout_at};
 
-use super::Attempt;
+use super::PollAttempt;
 use crate::error::GroupError;
 use crate::groups::Groups;
 use crate::node::budget::AnswerMemory;
@@ -20,7 +20,7 @@ impl Groups {
     /// Waits for records. Returns `None` if the member's readable partitions have changed or it must rejoin.
     pub(super) async fn wait_as_member(
         &self,
-        attempt: &Attempt<'_>,
+        attempt: &PollAttempt<'_>,
         mut read: GroupRead,
         memory: &mut AnswerMemory,
     ) -> Result<Option<GroupRead>, GroupError> {
@@ -64,7 +64,7 @@ impl Groups {
     }
 }
 
-impl Attempt<'_> {
+impl PollAttempt<'_> {
     /// Sends heartbeats until the assignment or the grant changes.
     async fn until_changed(&self) -> Result<(), GroupError> {
         let interval = heartbeat_interval(self.membership.session_timeout);

@@ -12,25 +12,25 @@ use std::collections::BTreeMap;
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
-use super::Mark;
+use super::GroupOffset;
 
 const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 32;
 
-pub(super) fn encode(marks: &BTreeMap<PartitionId, Mark>) -> Bytes {
-    let mut out = BytesMut::with_capacity(1 + marks.len() * ENTRY_BYTES);
+pub(super) fn encode(logs: &BTreeMap<PartitionId, GroupOffset>) -> Bytes {
+    let mut out = BytesMut::with_capacity(1 + logs.len() * ENTRY_BYTES);
     out.put_u8(VERSION);
-    for (log, mark) in marks {
+    for (log, progress) in logs {
         out.put_slice(log.topic.as_bytes());
         out.put_u32(log.index.0);
-        out.put_u32(mark.resets);
-        out.put_u64(mark.offset.map_or(u64::MAX, Offset::get));
+        out.put_u32(progress.resets);
+        out.put_u64(progress.offset.map_or(u64::MAX, Offset::get));
     }
     out.freeze()
 }
 
 /// Returns `None` if the record is malformed or has a newer version.
-pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, Mark>> {
+pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, GroupOffset>> {
     let (&VERSION, entries) = bytes.split_first()? else {
         return None;
     };
@@ -46,16 +46,16 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, Mark>> {
             u64::MAX => None,
             offset => Some(Offset::new(offset)?),
         };
-        Some((log, Mark { resets, offset }))
+        Some((log, GroupOffset { resets, offset }))
     };
-    let marks = entries.iter().map(entry).collect::<Option<_>>();
-    marks.filter(|_| rest.is_empty())
+    let logs = entries.iter().map(entry).collect::<Option<_>>();
+    logs.filter(|_| rest.is_empty())
 }
 
 /// Decodes and re-encodes a record, for fuzzing.
 #[must_use]
 pub fn reread_progress(bytes: &[u8]) -> Option<Bytes> {
-    decode(bytes).map(|marks| encode(&marks))
+    decode(bytes).map(|logs| encode(&logs))
 }
 
 #[cfg(test)]
@@ -70,25 +70,25 @@ mod tests {
     }
 
     #[test]
-    fn marks_come_back_as_they_were_written() {
-        let mark = |resets, offset| Mark {
+    fn offsets_round_trip() {
+        let progress = |resets, offset| GroupOffset {
             resets,
             offset: Some(Offset::new(offset).unwrap()),
         };
-        let marks = BTreeMap::from([
-            (log(1, 0), mark(0, 7)),
-            (log(1, 5), mark(3, 1 << 52)),
+        let logs = BTreeMap::from([
+            (log(1, 0), progress(0, 7)),
+            (log(1, 5), progress(3, 1 << 52)),
             (
                 log(2, 0),
-                Mark {
+                GroupOffset {
                     resets: 1,
                     offset: None,
                 },
             ),
         ]);
-        let bytes = encode(&marks);
+        let bytes = encode(&logs);
         assert_eq!(bytes.len(), 97);
-        assert_eq!(decode(&bytes), Some(marks));
+        assert_eq!(decode(&bytes), Some(logs));
         assert_eq!(decode(&[1]), Some(BTreeMap::new()));
         for other in [&[][..], &[2], &bytes[..96]] {
             assert_eq!(decode(other), None);

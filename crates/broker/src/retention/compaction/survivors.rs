@@ -7,7 +7,7 @@ use model::{LeaderEpoch, Offset, PartitionId, Record};
 use seglog::{ReadError, Store};
 use wire::{Batch, BatchBuilder, Gap};
 
-use super::newest::Newest;
+use super::offset_map::OffsetMap;
 
 const READ_BYTES: usize = 1 << 20;
 
@@ -19,7 +19,7 @@ pub(super) struct Survivors<'a> {
     start: Offset,
     next: Offset,
     end: Offset,
-    judge: Option<Judge<'a>>,
+    retention_filter: Option<RecordFilter<'a>>,
     /// Removed offsets for which no gap batch has been emitted yet.
     gap: Option<Gap>,
     ready: VecDeque<Batch>,
@@ -28,33 +28,33 @@ pub(super) struct Survivors<'a> {
 
 /// The offsets before which records have expired.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct ExpiryOffsets {
     /// Tombstones before this offset are dropped.
-    pub(super) drop_deletions_before: Offset,
+    pub(super) drop_tombstones_before: Offset,
     /// All records before this offset are dropped. Retention deletes only whole segments, so records that compaction
     /// keeps merging with newer ones would otherwise never expire.
     pub(super) drop_before: Offset,
 }
 
 /// The filter that decides which records survive.
-struct Judge<'a> {
-    newest: &'a Newest,
-    limits: Limits,
+struct RecordFilter<'a> {
+    newest: &'a OffsetMap,
+    limits: ExpiryOffsets,
     /// Returns whether the batch at a base offset must stay unchanged.
-    is_whole: &'a dyn Fn(Offset) -> bool,
+    is_pinned: &'a dyn Fn(Offset) -> bool,
 }
 
-impl Judge<'_> {
+impl RecordFilter<'_> {
     fn is_kept(&self, offset: Offset, record: &Record) -> bool {
         if offset < self.limits.drop_before {
             return false;
         }
         let Some(key) = &record.key else { return true };
         // Keep tombstones beyond the scanned range: the records that they delete may still exist.
-        let is_over = record.value.is_none()
+        let is_expired_tombstone = record.value.is_none()
             && offset < self.newest.end
-            && offset < self.limits.drop_deletions_before;
-        !is_over && !self.newest.replaces(key, offset)
+            && offset < self.limits.drop_tombstones_before;
+        !is_expired_tombstone && !self.newest.replaces(key, offset)
     }
 }
 
@@ -72,7 +72,7 @@ impl<'a> Survivors<'a> {
             start,
             next: offsets.start,
             end: offsets.end,
-            judge: None,
+            retention_filter: None,
             gap: None,
             ready: VecDeque::new(),
             is_changed: false,
@@ -80,16 +80,16 @@ impl<'a> Survivors<'a> {
     }
 
     /// Makes the iterator drop superseded and expired records.
-    pub(super) fn judge(
+    pub(super) fn retention_filter(
         &mut self,
-        newest: &'a Newest,
-        limits: Limits,
-        is_whole: &'a dyn Fn(Offset) -> bool,
+        newest: &'a OffsetMap,
+        limits: ExpiryOffsets,
+        is_pinned: &'a dyn Fn(Offset) -> bool,
     ) {
-        self.judge = Some(Judge {
+        self.retention_filter = Some(RecordFilter {
             newest,
             limits,
-            is_whole,
+            is_pinned,
         });
     }
 
@@ -102,19 +102,19 @@ impl<'a> Survivors<'a> {
         let header = batch.header();
         let (base, epoch) = (header.base_offset, header.leader_epoch);
         if self.next < base {
-            self.leave_out(self.next..base, epoch);
+            self.add_gap(self.next..base, epoch);
         }
         self.next = header.last_offset.saturating_add(1);
         if let Some(gap) = Gap::read(&batch) {
-            self.leave_out(gap.offsets, epoch);
+            self.add_gap(gap.offsets, epoch);
             return;
         }
-        let is_whole = |judge: &Judge<'_>| (judge.is_whole)(base);
-        let is_whole = header.is_control
+        let is_pinned = |retention_filter: &RecordFilter<'_>| (retention_filter.is_pinned)(base);
+        let is_pinned = header.is_control
             || header.is_transactional
-            || self.judge.as_ref().is_none_or(is_whole);
-        let thinned = (!is_whole).then(|| self.thinned(&batch)).flatten();
-        let Some(runs) = thinned else {
+            || self.retention_filter.as_ref().is_none_or(is_pinned);
+        let filter_batch = (!is_pinned).then(|| self.filter_batch(&batch)).flatten();
+        let Some(runs) = filter_batch else {
             self.keep(batch);
             return;
         };
@@ -123,25 +123,27 @@ impl<'a> Survivors<'a> {
         for run in runs {
             let header = run.header();
             if next < header.base_offset {
-                self.leave_out(next..header.base_offset, epoch);
+                self.add_gap(next..header.base_offset, epoch);
             }
             next = header.last_offset.saturating_add(1);
             self.keep(run);
         }
         if next < self.next {
-            self.leave_out(next..self.next, epoch);
+            self.add_gap(next..self.next, epoch);
         }
     }
 
     /// Returns the surviving records as new batches, or `None` if the batch is unchanged or cannot be decoded. The
     /// producer id is dropped, because its sequence numbers would have gaps.
-    fn thinned(&self, batch: &Batch) -> Option<Vec<Batch>> {
-        let (header, judge) = (batch.header(), self.judge.as_ref()?);
+    fn filter_batch(&self, batch: &Batch) -> Option<Vec<Batch>> {
+        let (header, retention_filter) = (batch.header(), self.retention_filter.as_ref()?);
         let records = compress::records(batch).ok()?;
         let records = records.collect::<Result<Vec<_>, _>>().ok()?;
         let all = records.len();
         let mut records = records;
-        records.retain(|(offset, record)| *offset >= self.start && judge.is_kept(*offset, record));
+        records.retain(|(offset, record)| {
+            *offset >= self.start && retention_filter.is_kept(*offset, record)
+        });
         if records.len() == all && header.producer.is_none() {
             return None;
         }
@@ -175,7 +177,7 @@ impl<'a> Survivors<'a> {
         self.ready.push_back(batch);
     }
 
-    fn leave_out(&mut self, offsets: Range<Offset>, epoch: LeaderEpoch) {
+    fn add_gap(&mut self, offsets: Range<Offset>, epoch: LeaderEpoch) {
         match &mut self.gap {
             Some(gap)
                 if gap.epoch == epoch
@@ -205,7 +207,7 @@ impl Iterator for Survivors<'_> {
             let from = self.next.max(self.start);
             if from >= self.end {
                 // The rest of the range was deleted concurrently.
-                self.leave_out(self.next..self.end, LeaderEpoch(0));
+                self.add_gap(self.next..self.end, LeaderEpoch(0));
                 self.next = self.end;
                 continue;
             }

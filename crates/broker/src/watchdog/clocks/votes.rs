@@ -11,14 +11,14 @@ use model::{Instant, NodeId, Timestamp};
 
 /// The clock readings, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Votes {
-    own: Option<Own>,
-    others: BTreeMap<NodeId, Heard>,
+pub(crate) struct ClockVotes {
+    own: Option<LocalReading>,
+    others: BTreeMap<NodeId, RemoteReading>,
 }
 
 /// The process's start time by the local clock: the current value, and its extremes if the clock has jumped.
 #[derive(Debug, Clone, Copy)]
-struct Own {
+struct LocalReading {
     now: i64,
     earliest: i64,
     latest: i64,
@@ -26,7 +26,7 @@ struct Own {
 
 /// This process's start time by another node's clock.
 #[derive(Debug, Clone, Copy)]
-struct Heard {
+struct RemoteReading {
     began: i64,
     /// The uncertainty: half the round-trip time.
     error: i64,
@@ -34,21 +34,21 @@ struct Heard {
 
 /// Bounds on a point in time; `None` for an unknown bound.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Range {
+pub(crate) struct TimeBounds {
     pub(crate) earliest: Option<Timestamp>,
     pub(crate) latest: Option<Timestamp>,
 }
 
-impl Votes {
+impl ClockVotes {
     /// Records a reading of the local clock. Returns how many milliseconds it has jumped since the last reading.
-    pub(crate) fn look(&mut self, wall: Timestamp, now: Instant) -> i64 {
+    pub(crate) fn record_local(&mut self, wall: Timestamp, now: Instant) -> i64 {
         let began = wall.as_millis().saturating_sub(millis(now));
-        let before = self.own.unwrap_or(Own {
+        let before = self.own.unwrap_or(LocalReading {
             now: began,
             earliest: began,
             latest: began,
         });
-        self.own = Some(Own {
+        self.own = Some(LocalReading {
             now: began,
             earliest: before.earliest.min(began),
             latest: before.latest.max(began),
@@ -57,10 +57,16 @@ impl Votes {
     }
 
     /// Records another node's time, from a request that was sent at `asked` and answered at `now`.
-    pub(crate) fn hear(&mut self, node: NodeId, time: Timestamp, asked: Instant, now: Instant) {
+    pub(crate) fn record_remote(
+        &mut self,
+        node: NodeId,
+        time: Timestamp,
+        asked: Instant,
+        now: Instant,
+    ) {
         let error = millis(now).saturating_sub(millis(asked)) / 2;
         let began = time.as_millis().saturating_sub(millis(now) - error);
-        self.others.insert(node, Heard { began, error });
+        self.others.insert(node, RemoteReading { began, error });
     }
 
     /// Drops the readings of all nodes except `nodes`.
@@ -69,11 +75,11 @@ impl Votes {
     }
 
     /// Returns bounds on this process's start time, from the local clock and the clocks of `others`.
-    pub(crate) fn began(&self, others: &[NodeId]) -> Range {
-        let heard = || others.iter().map(|node| self.others.get(node));
+    pub(crate) fn began(&self, others: &[NodeId]) -> TimeBounds {
+        let reading = || others.iter().map(|node| self.others.get(node));
         let own = self.own.as_ref();
-        let earliest = heard().map(|it| it.map(|it| it.began.saturating_sub(it.error)));
-        let latest = heard().map(|it| it.map(|it| it.began.saturating_add(it.error)));
+        let earliest = reading().map(|it| it.map(|it| it.began.saturating_sub(it.error)));
+        let latest = reading().map(|it| it.map(|it| it.began.saturating_add(it.error)));
         let mut earliest: Vec<_> = earliest.chain([own.map(|own| own.earliest)]).collect();
         let mut latest: Vec<_> = latest.chain([own.map(|own| own.latest)]).collect();
         // Assume the worst case for a missing reading: earliest for the lower bound, latest for the upper.
@@ -81,7 +87,7 @@ impl Votes {
         latest.sort_by_key(|time| time.unwrap_or(i64::MAX));
         let count = others.len() + 1;
         let of = |times: &[Option<i64>], place: usize| times.get(place).copied().flatten();
-        Range {
+        TimeBounds {
             earliest: of(&earliest, (count - 1) / 2).and_then(Timestamp::from_millis),
             latest: of(&latest, count / 2).and_then(Timestamp::from_millis),
         }
@@ -92,26 +98,27 @@ impl Votes {
         let own = self.own.map(|own| {
             (
                 me,
-                Heard {
+                RemoteReading {
                     began: own.now,
                     error: 0,
                 },
             )
         });
-        let all: BTreeMap<NodeId, Heard> = self.others.clone().into_iter().chain(own).collect();
-        let ahead = all.iter().filter_map(|(node, heard)| {
+        let all: BTreeMap<NodeId, RemoteReading> =
+            self.others.clone().into_iter().chain(own).collect();
+        let ahead = all.iter().filter_map(|(node, reading)| {
             let others = all.iter().filter(|(other, _)| *other != node);
-            let mut others: Vec<&Heard> = others.map(|(_, heard)| heard).collect();
-            others.sort_by_key(|heard| heard.began);
+            let mut others: Vec<&RemoteReading> = others.map(|(_, reading)| reading).collect();
+            others.sort_by_key(|reading| reading.began);
             let last = others.len().checked_sub(1)?;
             // With an even number of other clocks, any value between the middle two counts as right.
             let (low, high) = (others.get(last / 2)?, others.get(last.div_ceil(2))?);
-            let ahead = match heard.began {
+            let ahead = match reading.began {
                 began if began < low.began => {
-                    (began + heard.error + low.error).min(low.began) - low.began
+                    (began + reading.error + low.error).min(low.began) - low.began
                 }
                 began if began > high.began => {
-                    (began - heard.error - high.error).max(high.began) - high.began
+                    (began - reading.error - high.error).max(high.began) - high.began
                 }
                 _ => 0,
             };
@@ -137,13 +144,13 @@ mod tests {
     }
 
     /// Returns node 0's readings. Arguments are milliseconds ahead of the true time; `None` is a missing reading.
-    fn votes(own: i64, others: &[Option<i64>]) -> (Votes, Vec<NodeId>) {
-        let mut votes = Votes::default();
-        votes.look(time(1_010_000 + own).unwrap(), NOW);
+    fn votes(own: i64, others: &[Option<i64>]) -> (ClockVotes, Vec<NodeId>) {
+        let mut votes = ClockVotes::default();
+        votes.record_local(time(1_010_000 + own).unwrap(), NOW);
         let ids: Vec<NodeId> = (1..=others.len() as u16).map(NodeId).collect();
         for (id, ahead) in ids.iter().zip(others) {
             if let Some(ahead) = ahead {
-                votes.hear(*id, time(1_010_000 + ahead).unwrap(), NOW, NOW);
+                votes.record_remote(*id, time(1_010_000 + ahead).unwrap(), NOW, NOW);
             }
         }
         (votes, ids)
@@ -169,7 +176,7 @@ mod tests {
             (0, &[Some(1), Some(2), slow, late], Some(1), Some(1)),
         ] {
             let (votes, ids) = votes(own, others);
-            let expected = Range {
+            let expected = TimeBounds {
                 earliest: earliest.and_then(|it| time(1_000_000 + it)),
                 latest: latest.and_then(|it| time(1_000_000 + it)),
             };
@@ -195,13 +202,16 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_set_while_the_node_runs_is_noticed() {
-        let mut votes = Votes::default();
+        let mut votes = ClockVotes::default();
         let later = NOW.after(Duration::from_secs(5));
-        assert_eq!(votes.look(time(20_000).unwrap(), NOW), 0);
-        assert_eq!(votes.look(time(25_000).unwrap(), later), 0);
+        assert_eq!(votes.record_local(time(20_000).unwrap(), NOW), 0);
+        assert_eq!(votes.record_local(time(25_000).unwrap(), later), 0);
         // The machine booted with a clock in the past, which is now corrected.
-        assert_eq!(votes.look(time(9_025_000).unwrap(), later), 9_000_000);
-        let expected = Range {
+        assert_eq!(
+            votes.record_local(time(9_025_000).unwrap(), later),
+            9_000_000
+        );
+        let expected = TimeBounds {
             earliest: time(10_000),
             latest: time(9_010_000),
         };
@@ -209,14 +219,14 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_answer_is_no_wrong_clock() {
-        let mut votes = Votes::default();
+    fn latency_is_not_mistaken_for_skew() {
+        let mut votes = ClockVotes::default();
         let asked = NOW;
         let now = NOW.after(Duration::from_secs(4));
-        votes.look(time(24_000).unwrap(), now);
+        votes.record_local(time(24_000).unwrap(), now);
         // The remote clock may be read at either end of the round trip.
         for read in [20_000, 24_000] {
-            votes.hear(NodeId(1), time(read).unwrap(), asked, now);
+            votes.record_remote(NodeId(1), time(read).unwrap(), asked, now);
             let ahead: Vec<i64> = votes.ahead(NodeId(0)).into_values().collect();
             assert_eq!(ahead, [0, 0]);
         }

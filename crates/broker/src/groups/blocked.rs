@@ -10,24 +10,24 @@ use crate::topics::internal::GROUPS_ID;
 
 impl Groups {
     /// Rejects a reset or deletion that cannot be persisted while nodes are down. Polls and commits wait instead.
-    pub(crate) fn check_hindrance(&self, ask: &GroupAsk) -> Result<(), GroupError> {
-        match ask {
+    pub(crate) fn check_not_blocked(&self, request: &GroupAsk) -> Result<(), GroupError> {
+        match request {
             GroupAsk::Reset { group, .. } | GroupAsk::Delete { group } => {
-                let why = self.hindrance(group);
+                let why = self.blocked_reason(group);
                 why.map_or(Ok(()), |why| Err(FetchError::Unavailable(why).into()))
             }
             _ => Ok(()),
         }
     }
 
-    fn hindrance(&self, group: &str) -> Option<String> {
+    fn blocked_reason(&self, group: &str) -> Option<String> {
         let catalog = self.node.catalog();
         let topic = catalog.topic_by_id(GROUPS_ID)?;
-        self.hindrance_of(partition_of(topic, group))
+        self.partition_blocked_reason(partition_of(topic, group))
     }
 
     /// Returns the reason why a partition of `__groups` cannot accept writes until nodes return, if there is one.
-    pub(super) fn hindrance_of(&self, index: PartitionIndex) -> Option<String> {
+    pub(super) fn partition_blocked_reason(&self, index: PartitionIndex) -> Option<String> {
         let catalog = self.node.catalog();
         let state = catalog.topic_by_id(GROUPS_ID)?.partition(index)?;
         let me = self.node.id();

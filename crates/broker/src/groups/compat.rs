@@ -10,10 +10,10 @@ use bytes::Bytes;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use seglog::{Store, StoreError};
 
-use super::log::{batches, read_back};
+use super::log::{batches, replay_log};
 
 /// Returns the id of the legacy groups log, which is the same in every data directory.
-pub(crate) const fn old_log() -> PartitionId {
+pub(crate) const fn legacy_log() -> PartitionId {
     PartitionId {
         topic: TopicId::from_bytes(*b"hark-__groups-v1"),
         index: PartitionIndex(0),
@@ -22,22 +22,22 @@ pub(crate) const fn old_log() -> PartitionId {
 
 /// Copies group state from the legacy log into newly created partitions of `__groups` that this node leads. Safe to
 /// repeat after a crash. `count` is the topic's partition count. Blocks on the disk.
-pub(crate) fn carry_over(
+pub(crate) fn migrate_legacy_groups(
     store: &dyn Store,
-    made: &[(PartitionId, LeaderEpoch)],
+    created: &[(PartitionId, LeaderEpoch)],
     count: u32,
     now: Timestamp,
 ) -> Result<(), StoreError> {
-    if made.is_empty() || !store.partitions().contains(&old_log()) {
+    if created.is_empty() || !store.partitions().contains(&legacy_log()) {
         return Ok(());
     }
     let mut latest: BTreeMap<Bytes, StateRecord> = BTreeMap::new();
-    let read = read_back(store, old_log(), |record| {
+    let read = replay_log(store, legacy_log(), |record| {
         latest.insert(record.key(), record);
     });
     read.map_err(StoreError::Damaged)?;
     latest.retain(|_, record| record.value().is_some());
-    for (id, epoch) in made {
+    for (id, epoch) in created {
         let is_local = |record: &&StateRecord| {
             wire::partition_for_key(record.group().as_str().as_bytes(), count) == id.index
         };

@@ -21,66 +21,66 @@ use crate::error::GroupError;
 use crate::remote::message::groups::Visit;
 
 /// Two polls that overlap for this long come from different clients.
-const TOGETHER: Duration = Duration::from_millis(1500);
-/// This many responses during an overlap, each within [`REMEMBERED`] of the last, also indicate two clients.
-const ANSWERS: u32 = 10;
+const OVERLAP_DURATION: Duration = Duration::from_millis(1500);
+/// This many responses during an overlap, each within [`FLAG_DURATION`] of the last, also indicate two clients.
+const OVERLAP_COUNT: u32 = 10;
 /// The time for which a name stays flagged after a detection. The warning repeats only after a longer gap.
-const REMEMBERED: Duration = Duration::from_secs(60);
+const FLAG_DURATION: Duration = Duration::from_secs(60);
 
-type Reader = (GroupName, InstanceId, TopicName);
+type PollKey = (GroupName, InstanceId, TopicName);
 
 /// The consumers that have a poll in flight or were recently flagged as duplicates.
 #[derive(Debug, Default)]
-pub(super) struct Shared(Mutex<BTreeMap<Reader, Polls>>);
+pub(super) struct DuplicateNames(Mutex<BTreeMap<PollKey, PollStats>>);
 
 #[derive(Debug, Default)]
-struct Polls {
+struct PollStats {
     open: usize,
     /// The number of polls that completed while another poll was open.
-    beside: u32,
-    last_beside: Option<Instant>,
+    overlaps: u32,
+    last_overlap: Option<Instant>,
     /// The time of the last detection.
-    seen: Option<Instant>,
+    flagged_at: Option<Instant>,
 }
 
-impl Polls {
+impl PollStats {
     /// Records a detection. Returns true if the name was not flagged already.
-    fn see(&mut self, now: Instant) -> bool {
-        let before = self.seen.replace(now);
-        before.is_none_or(|before| now.duration_since(before) >= REMEMBERED)
+    fn flag(&mut self, now: Instant) -> bool {
+        let before = self.flagged_at.replace(now);
+        before.is_none_or(|before| now.duration_since(before) >= FLAG_DURATION)
     }
 
     fn is_shared(&self, now: Instant) -> bool {
-        is_recent(self.seen, now)
+        is_recent(self.flagged_at, now)
     }
 
     /// Returns whether the entry can be dropped.
-    fn is_over(&self, now: Instant) -> bool {
-        self.open == 0 && !self.is_shared(now) && !is_recent(self.last_beside, now)
+    fn is_expired(&self, now: Instant) -> bool {
+        self.open == 0 && !self.is_shared(now) && !is_recent(self.last_overlap, now)
     }
 }
 
-fn is_recent(seen: Option<Instant>, now: Instant) -> bool {
-    seen.is_some_and(|seen| now.duration_since(seen) < REMEMBERED)
+fn is_recent(flagged_at: Option<Instant>, now: Instant) -> bool {
+    flagged_at.is_some_and(|flagged_at| now.duration_since(flagged_at) < FLAG_DURATION)
 }
 
 /// A guard that counts one poll as open until it is dropped.
 #[derive(Debug)]
-pub(super) struct Polling<'a> {
-    shared: &'a Shared,
-    reader: Reader,
+pub(super) struct PollGuard<'a> {
+    duplicate_names: &'a DuplicateNames,
+    reader: PollKey,
 }
 
-impl Shared {
-    async fn watching<T>(
+impl DuplicateNames {
+    async fn watch_poll<T>(
         &self,
-        reader: Reader,
+        reader: PollKey,
         answer: Pin<&mut impl Future<Output = Result<T, GroupError>>>,
     ) -> Result<T, GroupError> {
         let polling = self.begin(reader);
         let watch = async {
-            polling.until_together().await;
-            if polling.look(Polls::see) {
+            polling.until_long_overlap().await;
+            if polling.check(PollStats::flag) {
                 polling.warn();
             }
             pending::<Infallible>().await
@@ -88,7 +88,7 @@ impl Shared {
         tokio::select! {
             biased;
             answer = answer => {
-                if answer.is_ok() && polling.answered() {
+                if answer.is_ok() && polling.record_completion() {
                     polling.warn();
                 }
                 answer
@@ -97,10 +97,10 @@ impl Shared {
         }
     }
 
-    fn begin(&self, reader: Reader) -> Polling<'_> {
+    fn begin(&self, reader: PollKey) -> PollGuard<'_> {
         self.0.lock().entry(reader.clone()).or_default().open += 1;
-        Polling {
-            shared: self,
+        PollGuard {
+            duplicate_names: self,
             reader,
         }
     }
@@ -108,7 +108,7 @@ impl Shared {
     /// Drops expired entries.
     pub(super) fn forget(&self) {
         let now = Instant::now();
-        self.0.lock().retain(|_, polls| !polls.is_over(now));
+        self.0.lock().retain(|_, polls| !polls.is_expired(now));
     }
 
     /// Returns the group's consumer names that are flagged as duplicates.
@@ -122,38 +122,38 @@ impl Shared {
     }
 }
 
-impl Polling<'_> {
+impl PollGuard<'_> {
     /// Runs `check` on the state of this poll's consumer and topic, and returns its result.
-    fn look(&self, look: impl FnOnce(&mut Polls, Instant) -> bool) -> bool {
-        let mut polls = self.shared.0.lock();
+    fn check(&self, check: impl FnOnce(&mut PollStats, Instant) -> bool) -> bool {
+        let mut polls = self.duplicate_names.0.lock();
         let known = polls.get_mut(&self.reader);
-        known.is_some_and(|known| look(known, Instant::now()))
+        known.is_some_and(|known| check(known, Instant::now()))
     }
 
-    /// Completes if this poll overlaps an earlier one for [`TOGETHER`]. Only the later poll runs the timer.
-    async fn until_together(&self) {
-        let is_beside = || self.look(|polls, _| polls.open > 1);
-        if !is_beside() {
+    /// Completes if this poll overlaps an earlier one for [`OVERLAP_DURATION`]. Only the later poll runs the timer.
+    async fn until_long_overlap(&self) {
+        let is_overlapping = || self.check(|polls, _| polls.open > 1);
+        if !is_overlapping() {
             pending::<()>().await;
         }
-        sleep(TOGETHER).await;
-        if !is_beside() {
+        sleep(OVERLAP_DURATION).await;
+        if !is_overlapping() {
             pending::<()>().await;
         }
     }
 
     /// Records that the poll has completed. Returns true if that newly flags the name.
-    fn answered(&self) -> bool {
-        self.look(|polls, now| {
+    fn record_completion(&self) -> bool {
+        self.check(|polls, now| {
             if polls.open < 2 {
                 return false;
             }
-            let last = polls.last_beside.replace(now);
+            let last = polls.last_overlap.replace(now);
             if !is_recent(last, now) {
-                polls.beside = 0;
+                polls.overlaps = 0;
             }
-            polls.beside += 1;
-            polls.beside >= ANSWERS && polls.see(now)
+            polls.overlaps += 1;
+            polls.overlaps >= OVERLAP_COUNT && polls.flag(now)
         })
     }
 
@@ -168,12 +168,12 @@ impl Polling<'_> {
     }
 }
 
-impl Drop for Polling<'_> {
+impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
-        let mut polls = self.shared.0.lock();
+        let mut polls = self.duplicate_names.0.lock();
         if let Some(known) = polls.get_mut(&self.reader) {
             known.open = known.open.saturating_sub(1);
-            if known.is_over(Instant::now()) {
+            if known.is_expired(Instant::now()) {
                 polls.remove(&self.reader);
             }
         }
@@ -183,7 +183,7 @@ impl Drop for Polling<'_> {
 impl Coordinator {
     /// Runs a poll while watching for another client with the same consumer name. The future is borrowed, because each
     /// async function that owned it would store another copy.
-    pub(crate) async fn watching<T>(
+    pub(crate) async fn watch_poll<T>(
         &self,
         (group, consumer, topic): (&str, &str, &TopicName),
         answer: Pin<&mut impl Future<Output = Result<T, GroupError>>>,
@@ -191,7 +191,7 @@ impl Coordinator {
         match (group.parse(), consumer.parse()) {
             (Ok(group), Ok(consumer)) => {
                 let reader = (group, consumer, topic.clone());
-                self.shared.watching(reader, answer).await
+                self.duplicate_names.watch_poll(reader, answer).await
             }
             _ => answer.await,
         }
@@ -200,13 +200,13 @@ impl Coordinator {
 
 impl Groups {
     /// Returns this node's activity records for a group's consumers. A duplicate name is encoded by listing it twice.
-    pub(crate) fn visits_of(&self, group: &str) -> Vec<Visit> {
+    pub(crate) fn activity_of(&self, group: &str) -> Vec<Visit> {
         let mut visits = self.visits.of(group);
         let Ok(name) = group.parse() else {
             return visits;
         };
         let shared = self.coordinators.all().into_iter();
-        for consumer in shared.flat_map(|groups| groups.shared.of(&name)) {
+        for consumer in shared.flat_map(|groups| groups.duplicate_names.of(&name)) {
             let visit = || Visit {
                 consumer: consumer.as_str().to_owned(),
                 ..Visit::default()
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     /// Runs a poll that takes `time` milliseconds, and that its client abandons after `limit`.
-    async fn poll(shared: &Shared, topic: &str, time: u64, limit: u64) {
+    async fn poll(shared: &DuplicateNames, topic: &str, time: u64, limit: u64) {
         let reader = (
             "g".parse().unwrap(),
             "one".parse().unwrap(),
@@ -235,11 +235,11 @@ mod tests {
             Ok(())
         };
         let answer = std::pin::pin!(answer);
-        let polled = shared.watching(reader, answer);
+        let polled = shared.watch_poll(reader, answer);
         let _ = timeout(Duration::from_millis(limit), polled).await;
     }
 
-    async fn program(shared: &Shared, topic: &str, time: u64, limit: u64, pause: u64) {
+    async fn program(shared: &DuplicateNames, topic: &str, time: u64, limit: u64, pause: u64) {
         for _ in 0..40 {
             poll(shared, topic, time, limit).await;
             sleep(Duration::from_millis(pause)).await;
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_two_programs_that_read_the_same_share_a_name() {
+    async fn only_overlapping_polls_of_one_topic_flag_a_name() {
         // Columns: second client's topic, poll duration, client timeout, pause between polls, expected detection.
         let cases = [
             ("t", 9000, 9999, 0, true),
@@ -258,7 +258,7 @@ mod tests {
             ("none", 50, 9999, 10, false),
         ];
         for (second, time, limit, pause, expected) in cases {
-            let shared = Shared::default();
+            let shared = DuplicateNames::default();
             let first = program(&shared, "t", time, limit, pause);
             if second == "none" {
                 first.await;
@@ -267,8 +267,8 @@ mod tests {
             }
             let found = shared.of(&"g".parse().unwrap());
             assert_eq!(!found.is_empty(), expected, "{second} {time} {pause}");
-            sleep(REMEMBERED).await;
-            assert_eq!(shared.of(&"g".parse().unwrap()), [], "it is long ago");
+            sleep(FLAG_DURATION).await;
+            assert_eq!(shared.of(&"g".parse().unwrap()), [], "the flag has expired");
             shared.forget();
             assert!(shared.0.lock().is_empty());
         }

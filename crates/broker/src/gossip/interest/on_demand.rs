@@ -16,17 +16,17 @@ use crate::gossip::Gossip;
 use crate::topic::GossipedTopic;
 
 /// Timeout for other nodes to report their log end offsets.
-const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time that the first read waits for the catch-up. Remaining records arrive in the background.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between catch-up attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of nodes that are queried, and of logs that are pulled concurrently.
-const ASKED_AT_ONCE: usize = 4;
+const CONCURRENT_REQUESTS_MAX: usize = 4;
 
 impl Gossip {
     /// Records a read of the topic on this node, and catches up first if the local logs may be incomplete.
-    pub(crate) async fn attend(&self, topic: &GossipedTopic) {
+    pub(crate) async fn prepare_read(&self, topic: &GossipedTopic) {
         if is_quiet() {
             return;
         }
@@ -36,13 +36,13 @@ impl Gossip {
             self.interests.changed.notify_one();
         }
         if !topic.gossip.demand.is_whole() {
-            Box::pin(self.get_what_there_is(topic)).await;
+            Box::pin(self.catch_up(topic)).await;
         }
     }
 
     /// Pulls the records that other nodes have. If they do not respond, consumers get only the local records.
-    async fn get_what_there_is(&self, topic: &GossipedTopic) {
-        let until = Deadline::now() + CATCH_UP_PATIENCE;
+    async fn catch_up(&self, topic: &GossipedTopic) {
+        let until = Deadline::now() + CATCH_UP_TIMEOUT;
         let Ok(mut last) = timeout_at(until, topic.gossip.demand.asking.lock()).await else {
             return;
         };
@@ -53,16 +53,16 @@ impl Gossip {
         }
         *last = Some(now);
         // Join the topic first, so that new records are pushed to this node.
-        self.enter_topic(topic);
+        self.register_topic(topic);
         let others = self.others_nearest_first(topic);
         if others.is_empty() {
             // Nodes that are down announce their records when they return.
             topic.gossip.demand.is_whole.store(true, Ordering::Release);
             return;
         }
-        let told = self.ask_how_far(topic, others).await;
+        let responses = self.fetch_heads(topic, others).await;
         let mut furthest: BTreeMap<PartitionIndex, (Offset, NodeId)> = BTreeMap::new();
-        for (node, heads) in &told {
+        for (node, heads) in &responses {
             for (index, end) in heads {
                 topic.grow(index.0 + 1);
                 topic
@@ -75,14 +75,14 @@ impl Gossip {
         }
         let logs = furthest.into_iter();
         let logs = logs.map(|(index, (end, node))| self.pull_up_to(topic, index, end, node));
-        let pulled = stream::iter(logs).buffer_unordered(ASKED_AT_ONCE);
+        let pulled = stream::iter(logs).buffer_unordered(CONCURRENT_REQUESTS_MAX);
         let is_complete = pulled.all(async |is_done| is_done);
         let is_complete = timeout_at(until, is_complete).await.unwrap_or(false);
-        for (node, heads) in told.iter().filter(|_| !is_complete) {
+        for (node, heads) in responses.iter().filter(|_| !is_complete) {
             let (by, topic, heads) = ((*node).into(), topic.id, heads.clone());
-            self.tell_machine(Input::Told { by, topic, heads });
+            self.feed_machine(Input::Told { by, topic, heads });
         }
-        let is_whole = is_complete && !told.is_empty();
+        let is_whole = is_complete && !responses.is_empty();
         topic
             .gossip
             .demand
@@ -91,20 +91,20 @@ impl Gossip {
     }
 
     /// Queries a few nodes for the end offsets of the logs in which they are ahead of this node.
-    async fn ask_how_far(
+    async fn fetch_heads(
         &self,
         topic: &GossipedTopic,
         nodes: impl IntoIterator<Item = NodeId>,
     ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
         let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
         let (heads, revision): (Vec<_>, _) = (heads.collect(), topic.agreed().changed);
-        let asked = nodes.into_iter().take(ASKED_AT_ONCE).map(|node| {
-            let asked = self
+        let request = nodes.into_iter().take(CONCURRENT_REQUESTS_MAX).map(|node| {
+            let request = self
                 .remote
                 .tell_heads(node, topic.id, revision, heads.clone(), true);
-            let patience = ANSWER_PATIENCE + self.node.round_trip(node) * 2;
-            async move { Some((node, timeout(patience, asked).await.ok()?.ok()?)) }
+            let max_wait = RESPONSE_TIMEOUT + self.node.round_trip(node) * 2;
+            async move { Some((node, timeout(max_wait, request).await.ok()?.ok()?)) }
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(request).await.into_iter().flatten().collect()
     }
 }

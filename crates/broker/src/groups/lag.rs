@@ -13,10 +13,10 @@ use crate::remote::message::origin::LogExtent;
 use crate::topic::Topic;
 
 /// Maximum number of topics that are queried concurrently.
-const ASKED_AT_ONCE: usize = 16;
+const CONCURRENT_TOPICS_MAX: usize = 16;
 
 /// A topic with the offset range of each partition, or the reason why that is unknown.
-struct Measured {
+struct TopicExtents {
     topic: Arc<Topic>,
     partitions: BTreeMap<PartitionIndex, Result<LogExtent, String>>,
 }
@@ -24,16 +24,16 @@ struct Measured {
 impl Groups {
     /// Adds end offsets, lags and uncommitted partitions to group descriptions. Sends one request per leader and topic,
     /// regardless of the number of groups.
-    pub(crate) async fn add_ahead(&self, groups: &mut [GroupDescription]) {
-        self.look_ahead(groups, false).await;
+    pub(crate) async fn add_offsets_and_lags(&self, groups: &mut [GroupDescription]) {
+        self.measure_lags(groups, false).await;
     }
 
     /// Adds only the lags of commits, for a remote caller that adds the rest itself or whose release supports no more.
     pub(crate) async fn add_lags(&self, groups: &mut [GroupDescription]) {
-        self.look_ahead(groups, true).await;
+        self.measure_lags(groups, true).await;
     }
 
-    async fn look_ahead(&self, groups: &mut [GroupDescription], only_lags: bool) {
+    async fn measure_lags(&self, groups: &mut [GroupDescription], only_lags: bool) {
         let names: BTreeSet<TopicName> = groups.iter().flat_map(topics_of).collect();
         // Include the predecessors of each topic, oldest first.
         let mut topics = Vec::new();
@@ -42,12 +42,12 @@ impl Groups {
             topics.push(topic);
         }
         let measured = stream::iter(topics).map(|topic| self.measured(topic));
-        let measured: Vec<Measured> = measured.buffered(ASKED_AT_ONCE).collect().await;
+        let measured: Vec<TopicExtents> = measured.buffered(CONCURRENT_TOPICS_MAX).collect().await;
         for group in groups {
             for name in topics_of(group) {
                 let of_name = measured.iter().filter(|it| it.topic.name == name);
                 let of_name: Vec<_> = of_name.collect();
-                let (finished, uncommitted) = self.look_ahead_in(group, &name, &of_name);
+                let (finished, uncommitted) = self.measure_topic_lags(group, &name, &of_name);
                 match only_lags {
                     true => group.commits.extend(finished),
                     false => group.uncommitted.extend(uncommitted),
@@ -59,11 +59,11 @@ impl Groups {
     /// Describes the groups of this node's running coordinators, with lags. Does not wait for starting coordinators.
     pub(crate) async fn groups_of_this_node(&self) -> Vec<GroupDescription> {
         let (mut groups, _) = self.groups_of(&self.coordinators.all(), None, usize::MAX);
-        self.add_ahead(&mut groups).await;
+        self.add_offsets_and_lags(&mut groups).await;
         groups
     }
 
-    async fn measured(&self, topic: Arc<Topic>) -> Measured {
+    async fn measured(&self, topic: Arc<Topic>) -> TopicExtents {
         let partitions = if let Some(topic) = topic.gossiped() {
             let logs = self.gossip.logs_anywhere(&topic).await.into_iter();
             logs.map(|log| (log.index, Ok(log))).collect()
@@ -84,16 +84,16 @@ impl Groups {
             all.extend(remote.map(|(index, it)| (index, it.map(|extent| whole(index, extent)))));
             all
         };
-        Measured { topic, partitions }
+        TopicExtents { topic, partitions }
     }
 
     /// Adds the lags for one topic name; `topics` are its predecessors and the current topic. Returns the commits in
     /// fully read predecessors, which it removes from `group`, and the partitions without a commit.
-    fn look_ahead_in(
+    fn measure_topic_lags(
         &self,
         group: &mut GroupDescription,
         name: &TopicName,
-        topics: &[&Measured],
+        topics: &[&TopicExtents],
     ) -> (Vec<GroupCommit>, Vec<GroupCommit>) {
         let (mut finished, mut committed) = (Vec::new(), BTreeSet::new());
         let commits = std::mem::take(&mut group.commits);

@@ -14,14 +14,14 @@ const READ_BYTES: usize = 4 << 20;
 /// The newest offset of each key in an offset range. Keys are stored as two independent 64-bit hashes, which makes
 /// collisions negligible.
 #[derive(Debug, Default)]
-pub(super) struct Newest {
+pub(super) struct OffsetMap {
     offsets: HashMap<(u64, u64), Offset>,
     hashers: (RandomState, RandomState),
     /// The offset up to which the log was scanned.
     pub(super) end: Offset,
 }
 
-impl Newest {
+impl OffsetMap {
     /// Scans `offsets`, stopping early once the map has [`KEYS_MAX`] keys.
     pub(super) fn find(
         store: &dyn Store,

@@ -24,24 +24,24 @@ use crate::seams::Cluster;
 use crate::topics::internal::GROUPS_ID;
 
 /// The pseudo partition of `__groups` that addresses the fallback coordinator.
-pub(crate) const STAND_IN: PartitionIndex = PartitionIndex(u32::MAX);
+pub(crate) const FALLBACK_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 /// Interval at which a pending request checks whether it must switch to the fallback coordinator.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the fallback coordinator checks whether it is still needed.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Groups {
     /// Returns the fallback coordinator's node if the request is about gossip topics and its group needs one.
-    pub(crate) fn stand_in(&self, ask: &GroupAsk) -> Option<NodeId> {
-        match self.is_about_gossip(ask) {
-            true => self.stand_in_of(ask.group()),
+    pub(crate) fn fallback_for(&self, request: &GroupAsk) -> Option<NodeId> {
+        match self.is_about_gossip(request) {
+            true => self.fallback_node(request.group()),
             false => None,
         }
     }
 
-    fn is_about_gossip(&self, ask: &GroupAsk) -> bool {
+    fn is_about_gossip(&self, request: &GroupAsk) -> bool {
         let is_found = |name: &TopicName| self.topics.gossiped_by_name(name).is_some();
-        match ask {
+        match request {
             GroupAsk::Poll(poll) | GroupAsk::PollAfter(poll, _) | GroupAsk::PollWith(poll, _) => {
                 is_found(&poll.topic)
             }
@@ -53,7 +53,7 @@ impl Groups {
     }
 
     /// Returns the fallback coordinator's node if the group needs one, regardless of the group's topics.
-    pub(crate) fn stand_in_of(&self, group: &str) -> Option<NodeId> {
+    pub(crate) fn fallback_node(&self, group: &str) -> Option<NodeId> {
         if !is_needed(&*self.node.cluster, Some(group)) {
             return None;
         }
@@ -63,17 +63,17 @@ impl Groups {
     }
 
     /// Waits until the request must switch to the fallback coordinator. Never completes if it already uses that one.
-    pub(crate) async fn until_stand_in(&self, ask: &GroupAsk) {
-        if !self.is_about_gossip(ask) || self.stand_in(ask).is_some() {
+    pub(crate) async fn until_fallback_needed(&self, request: &GroupAsk) {
+        if !self.is_about_gossip(request) || self.fallback_for(request).is_some() {
             pending::<()>().await;
         }
-        while self.stand_in(ask).is_none() {
+        while self.fallback_for(request).is_none() {
             sleep(WATCH_INTERVAL).await;
         }
     }
 
     /// Returns this node's fallback coordinator, starting it if necessary.
-    pub(crate) async fn local_stand_in(&self, group: &str) -> Result<Arc<Coordinator>, GroupError> {
+    pub(crate) async fn local_fallback(&self, group: &str) -> Result<Arc<Coordinator>, GroupError> {
         if self.node.is_closed() {
             return Err(stopping());
         }
@@ -82,27 +82,29 @@ impl Groups {
             return Err(GroupError::CoordinatorUnavailable(why.to_owned()));
         }
         let inventory = self.topics.applied.inventory.lock().await;
-        if let Some(known) = self.coordinators.at(STAND_IN) {
+        if let Some(known) = self.coordinators.at(FALLBACK_PARTITION) {
             return Ok(known);
         }
         let epoch = LeaderEpoch(0);
-        let groups = self.restored(Restoring::new(), &inventory, epoch, Log::of_nothing());
-        self.coordinators.begin(STAND_IN, &groups);
-        tracing::info!("coordinators are out of reach: this node stands in for gossiped topics");
+        let groups = self.restored(Restoring::new(), &inventory, epoch, Log::discarding());
+        self.coordinators.begin(FALLBACK_PARTITION, &groups);
+        tracing::info!(
+            "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"
+        );
         let (cluster, groups_too) = (Arc::clone(&self.node.cluster), Arc::clone(&groups));
         tokio::spawn(async move {
             tokio::select! {
                 () = Arc::clone(&groups_too).drive() => {}
-                () = until_needless(&*cluster) => groups_too.stop(),
+                () = until_not_needed(&*cluster) => groups_too.stop(),
             }
         });
         Ok(groups)
     }
 }
 
-async fn until_needless(cluster: &dyn Cluster) {
+async fn until_not_needed(cluster: &dyn Cluster) {
     while is_needed(cluster, None) {
-        sleep(LOOK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -34,9 +34,9 @@ impl Groups {
             }
             // Sends a heartbeat, and rejoins after a rebalance.
             let membership = coordinator
-                .member_by(&slot, poll, name.clone(), until)
+                .join_before(&slot, poll, name.clone(), until)
                 .await?;
-            slot.note_before(name);
+            slot.mark_subscribed_early(name);
             let now = Instant::now();
             if now >= until || self.node.is_closed() {
                 let assignment = membership.map(|membership| self.assignment(&membership));

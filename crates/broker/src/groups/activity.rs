@@ -16,28 +16,34 @@ use crate::remote::GroupAsk;
 use crate::remote::message::groups::Visit;
 
 #[derive(Debug, Default)]
-struct Known {
+struct ConsumerState {
     visit: Visit,
     /// True if the last response contained records, which the next poll commits.
-    has_some: bool,
+    has_records: bool,
     /// Topics that did not exist at the consumer's first poll. It reads them from the first record, even if the
     /// coordinator learns of the topic before it learns of the consumer.
-    was_before: BTreeSet<TopicName>,
+    subscribed_early: BTreeSet<TopicName>,
 }
 
 /// The activity of this node's consumers, by group and consumer name.
 #[derive(Debug, Default)]
-pub(crate) struct Visits(Mutex<BTreeMap<String, BTreeMap<String, Known>>>);
+pub(crate) struct ConsumerActivity(Mutex<BTreeMap<String, BTreeMap<String, ConsumerState>>>);
 
-impl Visits {
+impl ConsumerActivity {
     /// Updates a consumer's entry. A missing entry is created only if `may_create`.
-    fn note(&self, group: &str, consumer: &str, made: bool, change: impl FnOnce(&mut Known)) {
+    fn update(
+        &self,
+        group: &str,
+        consumer: &str,
+        may_create: bool,
+        change: impl FnOnce(&mut ConsumerState),
+    ) {
         let mut groups = self.0.lock();
         if let Some(known) = groups.get_mut(group).and_then(|it| it.get_mut(consumer)) {
             return change(known);
         }
-        if made {
-            let mut known = Known::default();
+        if may_create {
+            let mut known = ConsumerState::default();
             consumer.clone_into(&mut known.visit.consumer);
             change(&mut known);
             let consumers = groups.entry(group.to_owned()).or_default();
@@ -66,7 +72,7 @@ impl Visits {
 
 impl Groups {
     /// Polls as a member of a group for a client of this node, and records the activity.
-    pub(crate) async fn group_poll_of(
+    pub(crate) async fn poll_for_client(
         &self,
         client: Option<SocketAddr>,
         mut poll: GroupPoll,
@@ -99,65 +105,69 @@ impl Groups {
         // Record the commit now, because it happens before a possibly long wait. Create no entry yet: the names may be
         // invalid.
         let mut before = None;
-        self.visits.note(&group, &consumer, false, |known| {
-            if known.was_before.contains(&topic) {
+        self.visits.update(&group, &consumer, false, |known| {
+            if known.subscribed_early.contains(&topic) {
                 poll.start = Start::Earliest;
             }
-            before = Some((known.visit.committed, known.has_some));
+            before = Some((known.visit.committed, known.has_records));
             known.visit.heard = begun;
-            if is_done && std::mem::take(&mut known.has_some) {
+            if is_done && std::mem::take(&mut known.has_records) {
                 known.visit.committed = Some(begun);
             }
         });
-        let ask = GroupAsk::poll(poll, options);
-        let polled = self.ask_group(ask).await.and_then(|answer| answer.polled());
+        let request = GroupAsk::poll(poll, options);
+        let polled = self
+            .call_group(request)
+            .await
+            .and_then(|answer| answer.polled());
         let polled = polled.inspect_err(|_| {
-            self.visits.note(&group, &consumer, false, |known| {
+            self.visits.update(&group, &consumer, false, |known| {
                 if let Some(before) = before {
-                    (known.visit.committed, known.has_some) = before;
+                    (known.visit.committed, known.has_records) = before;
                 }
             });
         })?;
-        let (now, has_some) = (self.node.time(), !polled.polled.records.is_empty());
-        self.visits.note(&group, &consumer, true, |known| {
+        let (now, has_records) = (self.node.time(), !polled.polled.records.is_empty());
+        self.visits.update(&group, &consumer, true, |known| {
             let visit = &mut known.visit;
             visit.heard = now;
             visit.client = client.map(crate::address::describe);
-            if auto_commit && has_some {
+            if auto_commit && has_records {
                 visit.committed = Some(now);
             }
-            known.has_some = has_some;
+            known.has_records = has_records;
             if is_early {
-                known.was_before.insert(topic);
+                known.subscribed_early.insert(topic);
             }
         });
         Ok(self.read.with_away(polled))
     }
 
     /// Commits for a client of this node, and records the activity.
-    pub(crate) async fn commit_of(&self, commit: Commit) -> Result<(), GroupError> {
+    pub(crate) async fn commit_for_client(&self, commit: Commit) -> Result<(), GroupError> {
         if commit.cursor.awaits_topic() {
             return Ok(());
         }
         let (group, consumer) = (commit.group.clone(), commit.consumer.clone());
-        self.ask_group(GroupAsk::Commit(commit)).await?.done()?;
+        self.call_group(GroupAsk::Commit(commit)).await?.done()?;
         let now = self.node.time();
         let consumer = consumer.unwrap_or_default();
-        self.visits.note(&group, &consumer, true, |known| {
+        self.visits.update(&group, &consumer, true, |known| {
             known.visit.heard = now;
             known.visit.committed = Some(now);
-            known.has_some = false;
+            known.has_records = false;
         });
         Ok(())
     }
 
     /// Sends a request that returns a group description, and adds lags and member activity to it.
-    pub(crate) async fn group_in_full(
+    pub(crate) async fn describe_in_full(
         &self,
-        ask: GroupAsk,
+        request: GroupAsk,
     ) -> Result<GroupDescription, GroupError> {
-        let mut group = self.ask_group(ask).await?.described()?;
-        self.add_ahead(std::slice::from_mut(&mut group)).await;
+        let mut group = self.call_group(request).await?.described()?;
+        self.add_offsets_and_lags(std::slice::from_mut(&mut group))
+            .await;
         self.add_visits(&mut group).await;
         Ok(group)
     }
@@ -166,16 +176,16 @@ impl Groups {
     async fn add_visits(&self, group: &mut GroupDescription) {
         let others = self.node.others();
         let asked = others.iter().map(|id| self.remote.visits(*id, &group.name));
-        let mut told = join_all(asked).await;
-        told.push(self.visits_of(&group.name));
+        let mut reports = join_all(asked).await;
+        reports.push(self.activity_of(&group.name));
         let (mut newest, mut shared) = (BTreeMap::<String, Visit>::new(), BTreeSet::new());
-        for visits in &told {
+        for visits in &reports {
             // A node lists a consumer twice to report that two clients use its name.
             let mut named = BTreeSet::new();
             let again = visits.iter().filter(|visit| !named.insert(&visit.consumer));
             shared.extend(again.map(|visit| visit.consumer.clone()));
         }
-        for visit in told.into_iter().flatten() {
+        for visit in reports.into_iter().flatten() {
             group.committed = group.committed.max(visit.committed);
             match newest.get(&visit.consumer) {
                 Some(known) if known.heard >= visit.heard => {}

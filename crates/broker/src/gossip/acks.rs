@@ -16,11 +16,11 @@ use crate::remote::Response;
 use crate::topic::GossipedTopic;
 
 /// Maximum wait at shutdown for other nodes to store this node's records.
-const HANDED_ON_WITHIN: Duration = Duration::from_secs(1);
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of disks that must store a publisher's records before they are acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Disks {
+pub(crate) enum RequiredDisks {
     /// No other node's disk.
     Own,
     AtLeast(u16),
@@ -39,8 +39,8 @@ impl Gossip {
         keepers.insert(self.node.id());
         match usize::from(wanted) > keepers.len() {
             true => {
-                let (name, there) = (&topic.name, keepers.len());
-                let why = format!("acks=copies={wanted}: only {there} nodes keep '{name}'");
+                let (name, count) = (&topic.name, keepers.len());
+                let why = format!("acks=copies={wanted}: only {count} nodes keep '{name}'");
                 Err(TopicError::Setting(why).into())
             }
             false => Ok(()),
@@ -52,64 +52,66 @@ impl Gossip {
         &self,
         log: PartitionId,
         end: Offset,
-        disks: Disks,
+        disks: RequiredDisks,
         until: Instant,
     ) -> Result<u16, PublishError> {
         let mut others = match disks {
-            Disks::Own => return Ok(1),
-            Disks::AtLeast(_) | Disks::All => match self.topics.gossiped_by_id(log.topic) {
-                Some(topic) => self.others_nearest_first(&topic),
-                None => return Err(TopicError::Unknown(log.topic.to_string()).into()),
-            },
+            RequiredDisks::Own => return Ok(1),
+            RequiredDisks::AtLeast(_) | RequiredDisks::All => {
+                match self.topics.gossiped_by_id(log.topic) {
+                    Some(topic) => self.others_nearest_first(&topic),
+                    None => return Err(TopicError::Unknown(log.topic.to_string()).into()),
+                }
+            }
         };
         let wanted = match disks {
-            Disks::AtLeast(count) => usize::from(count).saturating_sub(1),
+            RequiredDisks::AtLeast(count) => usize::from(count).saturating_sub(1),
             _ => others.len(),
         };
-        let (mut confirmed, mut asked) = (0, FuturesUnordered::new());
+        let (mut confirmed, mut pending) = (0, FuturesUnordered::new());
         while confirmed < wanted {
-            while asked.len() + confirmed < wanted
+            while pending.len() + confirmed < wanted
                 && let Some(node) = others.pop_front()
             {
-                asked.push(self.remote.has(node, log, end, until));
+                pending.push(self.remote.has(node, log, end, until));
             }
-            match timeout_at(until, asked.next()).await {
-                Ok(Some(has_it)) => confirmed += usize::from(has_it),
+            match timeout_at(until, pending.next()).await {
+                Ok(Some(is_stored)) => confirmed += usize::from(is_stored),
                 Ok(None) | Err(_) => break,
             }
         }
         // The count fits, because node ids are 16 bits.
-        let there = 1 + confirmed as u16;
+        let count = 1 + confirmed as u16;
         if confirmed >= wanted {
-            return Ok(there);
+            return Ok(count);
         }
         Err(PublishError::OutcomeUnknown(format!(
-            "it is on {there} of {} disks; the other nodes get it later",
+            "it is on {count} of {} disks; the other nodes get it later",
             wanted + 1
         )))
     }
 
     /// Waits briefly at shutdown until this node's records are on another node too, in case it never restarts.
-    pub(crate) async fn until_handed_on(&self) {
+    pub(crate) async fn hand_off_logs(&self) {
         if self.node.others().is_empty() {
             return;
         }
-        let until = Instant::now() + HANDED_ON_WITHIN;
+        let until = Instant::now() + HANDOFF_TIMEOUT;
         let topics = self.topics.gossiped();
         let own = topics.iter().filter_map(GossipedTopic::own_log);
-        let handed_on = own.map(|log| {
-            let another = Disks::AtLeast(2);
+        let handed_off = own.map(|log| {
+            let another = RequiredDisks::AtLeast(2);
             self.until_on_disks(log.id, log.synced_end(), another, until)
         });
         let mut is_all = true;
-        for outcome in join_all(handed_on).await {
+        for outcome in join_all(handed_off).await {
             if let Err(why) = outcome {
                 is_all = false;
                 tracing::warn!(%why, "the last records of a gossiped topic are on this node only");
             }
         }
-        if is_all && let Some((log, end)) = self.say_handed_on().await {
-            let another = Disks::AtLeast(2);
+        if is_all && let Some((log, end)) = self.write_handoff_marker().await {
+            let another = RequiredDisks::AtLeast(2);
             // If the handoff marker is not replicated, this node cannot be removed until it has restarted.
             let _ = self.until_on_disks(log, end, another, until).await;
         }
@@ -127,7 +129,7 @@ impl Gossip {
     }
 
     /// Responds once the local replica of `log` reaches `end`, or at the deadline.
-    pub(crate) async fn answer_await(
+    pub(crate) async fn handle_await(
         &self,
         log: PartitionId,
         end: Offset,
@@ -136,18 +138,18 @@ impl Gossip {
         let Some(topic) = self.topics.any_by_id(log.topic) else {
             return Response::Taken(vec![None]);
         };
-        let has_it = || {
+        let is_stored = || {
             let local = topic.replica(log.index);
             local
                 .map(|log| log.synced_end())
-                .filter(|there| *there >= end)
+                .filter(|count| *count >= end)
         };
         let waiter = topic.waiters.wait_for([log.index]);
         loop {
             let grown = waiter.notified();
-            let there = has_it();
-            if there.is_some() || self.node.is_closed() || timeout_at(until, grown).await.is_err() {
-                return Response::Taken(vec![there]);
+            let count = is_stored();
+            if count.is_some() || self.node.is_closed() || timeout_at(until, grown).await.is_err() {
+                return Response::Taken(vec![count]);
             }
         }
     }

@@ -9,23 +9,23 @@ use model::{Offset, PartitionId, PartitionIndex};
 use super::Groups;
 use super::commit::Positions;
 use super::coordinator::Coordinator;
-use super::slot::{Membership, Slot};
+use super::slot::{ConsumerSlot, Membership};
 use crate::api::{Start, is_to_come};
 use crate::error::{FetchError, GroupError};
 use crate::topic::Topic;
 
 impl Groups {
     /// Commits initial offsets in partitions without a commit. Returns the group's commits in the partitions `mine`.
-    pub(super) async fn begin_group(
+    pub(super) async fn commit_initial_offsets(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         membership: &Membership,
         topic: &Arc<Topic>,
         mine: &[PartitionId],
         start: &Start,
     ) -> Result<BTreeMap<PartitionId, Offset>, GroupError> {
-        let _in_turn = slot.beginning.lock().await;
+        let _lock = slot.beginning.lock().await;
         let mut known = coordinator.commits(&slot.group, None);
         known.retain(|id, _| id.topic == topic.id);
         let partitions: Vec<PartitionIndex> = match (known.is_empty(), topic.gains_partitions()) {
@@ -39,7 +39,7 @@ impl Groups {
             }
         };
         if !partitions.is_empty() {
-            let positions = self.beginnings(topic, &partitions, start).await?;
+            let positions = self.initial_offsets(topic, &partitions, start).await?;
             let gossiped = self.in_gossiped(&positions);
             coordinator.begin_at(slot, membership, positions).await?;
             self.progress.advance(&slot.group, &gossiped);
@@ -48,7 +48,7 @@ impl Groups {
     }
 
     /// Resolves `start` to current offsets, omitting unresolved partitions. An empty origin log starts at offset 0.
-    async fn beginnings(
+    async fn initial_offsets(
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],

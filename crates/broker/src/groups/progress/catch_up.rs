@@ -15,18 +15,21 @@ use crate::read::{Decoder, Scan};
 use crate::topic::GossipedTopic;
 use crate::topics::internal::PROGRESS_ID;
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const PULL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Groups {
     /// Drops the scanned records that members on the other side of a network partition have already committed.
-    pub(in crate::groups) async fn leave_out_handled(
+    pub(in crate::groups) async fn drop_committed_records(
         &self,
         coordinator: &Coordinator,
         group: &GroupName,
         scan: &mut Scan<Decoder>,
     ) {
         let found = &mut scan.output.found;
-        if scan.topic.needs_leaders() || found.records.is_empty() || !self.hear_returned().await {
+        if scan.topic.needs_leaders()
+            || found.records.is_empty()
+            || !self.pull_from_returned_nodes().await
+        {
             return;
         }
         let topic = Arc::clone(&scan.topic);
@@ -43,7 +46,7 @@ impl Groups {
     }
 
     /// Pulls the progress of all nodes that have become reachable again. Returns false if there are none.
-    async fn hear_returned(&self) -> bool {
+    async fn pull_from_returned_nodes(&self) -> bool {
         let Some(topic) = self.topics.gossiped_by_id(PROGRESS_ID) else {
             return false;
         };
@@ -53,10 +56,10 @@ impl Groups {
         }
         let asked = returned
             .iter()
-            .map(|node| self.hear_progress_of(*node, &topic));
+            .map(|node| self.pull_progress(*node, &topic));
         // On a timeout, some records may be delivered twice.
-        let _ = timeout(PATIENCE, join_all(asked)).await;
-        self.learn_progress().await;
+        let _ = timeout(PULL_TIMEOUT, join_all(asked)).await;
+        self.read_progress().await;
         true
     }
 
@@ -66,18 +69,18 @@ impl Groups {
         let others: BTreeSet<NodeId> = others
             .filter(|id| !self.node.cluster.is_down(*id))
             .collect();
-        let mut heard = self.progress.heard.lock();
-        heard.retain(|node| others.contains(node));
-        others.difference(&heard).copied().collect()
+        let mut pulled_from = self.progress.pulled_from.lock();
+        pulled_from.retain(|node| others.contains(node));
+        others.difference(&pulled_from).copied().collect()
     }
 
-    async fn hear_progress_of(&self, node: NodeId, topic: &GossipedTopic) {
+    async fn pull_progress(&self, node: NodeId, topic: &GossipedTopic) {
         let heads = topic.replicas().map(|log| (log.id.index, log.synced_end()));
         let revision = topic.agreed().changed;
-        let told = self
+        let request = self
             .remote
             .tell_heads(node, topic.id, revision, heads.collect(), true);
-        let Ok(ahead) = told.await else {
+        let Ok(ahead) = request.await else {
             return;
         };
         for (index, end) in ahead {
@@ -85,11 +88,11 @@ impl Groups {
                 return;
             }
         }
-        self.progress.heard.lock().insert(node);
+        self.progress.pulled_from.lock().insert(node);
     }
 
     /// Records which nodes are down, so that their progress is pulled when they return.
-    pub(super) fn note_absent(&self) {
+    pub(super) fn track_down_nodes(&self) {
         // Called for its side effect of pruning the set.
         let _ = self.returned();
     }

@@ -10,33 +10,33 @@ use crate::api::Condition;
 const HAS_SPACE_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum DiskEvent {
     IsFull,
     HasSpace,
 }
 
 /// Debounces the store's condition into one event per change.
 #[derive(Debug, Default)]
-pub(super) struct Teller {
-    /// True if the last event was [`News::IsFull`].
+pub(super) struct DiskEvents {
+    /// True if the last event was [`DiskEvent::IsFull`].
     is_full: bool,
     /// The time since which the store has accepted records again.
-    well_since: Option<Instant>,
+    healthy_since: Option<Instant>,
 }
 
-impl Teller {
-    pub(super) fn next(&mut self, condition: Condition, now: Instant) -> Option<News> {
+impl DiskEvents {
+    pub(super) fn next(&mut self, condition: Condition, now: Instant) -> Option<DiskEvent> {
         match condition {
             Condition::DiskFull => {
-                self.well_since = None;
+                self.healthy_since = None;
                 let is_new = !std::mem::replace(&mut self.is_full, true);
-                is_new.then_some(News::IsFull)
+                is_new.then_some(DiskEvent::IsFull)
             }
             Condition::Ok if self.is_full => {
-                let since = *self.well_since.get_or_insert(now);
+                let since = *self.healthy_since.get_or_insert(now);
                 let is_over = now.since(since) >= HAS_SPACE_FOR;
                 self.is_full = !is_over;
-                is_over.then_some(News::HasSpace)
+                is_over.then_some(DiskEvent::HasSpace)
             }
             // A stopped store logs its own error.
             Condition::Ok | Condition::Stopped => None,
@@ -49,25 +49,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_change_is_said_once_and_the_brink_is_one_full_disk() {
+    fn each_change_is_reported_once_and_flapping_is_debounced() {
         use Condition::{DiskFull, Ok, Stopped};
-        let mut teller = Teller::default();
-        let story = [
+        let mut events = DiskEvents::default();
+        let steps = [
             (0, Ok, None),
-            (1, DiskFull, Some(News::IsFull)),
+            (1, DiskFull, Some(DiskEvent::IsFull)),
             (2, DiskFull, None),
             (3, Ok, None),
             (7, Ok, None),
             (8, DiskFull, None),
             (9, Ok, None),
-            (14, Ok, Some(News::HasSpace)),
+            (14, Ok, Some(DiskEvent::HasSpace)),
             (30, Ok, None),
-            (31, DiskFull, Some(News::IsFull)),
+            (31, DiskFull, Some(DiskEvent::IsFull)),
             (32, Stopped, None),
         ];
-        for (second, condition, expected) in story {
+        for (second, condition, expected) in steps {
             let now = Instant::from_nanos(second * 1_000_000_000);
-            assert_eq!(teller.next(condition, now), expected, "second {second}");
+            assert_eq!(events.next(condition, now), expected, "second {second}");
         }
     }
 }
