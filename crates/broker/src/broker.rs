@@ -109,7 +109,7 @@ impl Broker {
             topics.expected.notify_all();
 
             replication.until_copied().await;
-            gossip.until_handed_on().await;
+            gossip.hand_off_logs().await;
             self.tasks.stop().await;
 
             let _no_change = topics.applied.inventory.lock().await;

@@ -19,9 +19,9 @@ use crate::api::settings::{check_settings, effective};
 use crate::blocking::unblock;
 use crate::bond::stood_alone;
 use crate::error::OpenError;
-use crate::groups::old_log;
+use crate::groups::legacy_log;
 use crate::metadata::rows::SavedAges;
-use crate::metadata::{Metadata, Owner, TopicRow, provisional};
+use crate::metadata::{DatabaseOwner, Metadata, TopicRow, provisional};
 use crate::node::Seams;
 use crate::node::registration::Registration;
 use crate::seams::Cluster;
@@ -102,7 +102,7 @@ impl Opening {
     /// not in this `hark.db` was never made here. One that was just made knows of no records. While the
     /// registration is waited for only the directory is compared; nothing is taken before the rest was.
     /// Gives the start.
-    fn check_owner(&self, owner: &Owner) -> Result<BootId, OpenError> {
+    fn check_owner(&self, owner: &DatabaseOwner) -> Result<BootId, OpenError> {
         // Before the catalog, which has it by the time that nothing is waited for.
         let is_waiting = self.cluster.waits_for().is_some();
         let catalog = self.cluster.catalog();
@@ -115,7 +115,7 @@ impl Opening {
                 "another process has been registered as this node since it started".to_owned(),
             ));
         };
-        let is_of_users = |id: &PartitionId| *id != old_log();
+        let is_of_users = |id: &PartitionId| *id != legacy_log();
         if owner.is_opened || !self.store.partitions().iter().any(is_of_users) {
             return Ok(boot);
         }

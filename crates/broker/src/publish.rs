@@ -311,7 +311,7 @@ impl Publishing {
             return Err(PublishError::stopping());
         }
         // Looked at while others of this line wait, so that those who look after the line see all that was taken.
-        if is_origin && self.gossip.passes_on(replica.id.topic) {
+        if is_origin && self.gossip.forwards_publishes(replica.id.topic) {
             return Err(drained());
         }
         match replica.append(&*self.node.store, batch, acks, memory) {

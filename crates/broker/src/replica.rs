@@ -37,7 +37,7 @@ pub(crate) use self::outcome::Appended;
 use self::outcome::Outcomes;
 use self::producers::{ProducerTable, Remembered, Verdict};
 use self::unfinished::Unfinished;
-use crate::ages::Marks;
+use crate::ages::AgeMarks;
 use crate::api::Acks;
 use crate::error::{PublishError, TopicError};
 use crate::node::counts::Counts;
@@ -49,7 +49,7 @@ pub(crate) struct Replica {
     pub(crate) id: PartitionId,
     pub(crate) cache: Cache,
     /// How old its records are.
-    pub(crate) marks: Mutex<Marks>,
+    pub(crate) marks: Mutex<AgeMarks>,
     context: Context,
     log: Mutex<Log>,
     outcomes: Mutex<Outcomes>,
@@ -112,7 +112,7 @@ pub(crate) struct Held {
     pub(crate) producers: Option<ProducerTable>,
     pub(crate) left_out: LeftOut,
     /// How old its records are.
-    pub(crate) marks: Marks,
+    pub(crate) marks: AgeMarks,
 }
 
 /// What a replica shares with its node and topic.

@@ -14,7 +14,7 @@ use wire::Batch;
 use crate::api::{Acks, ReadRequest, Start, deadline};
 use crate::directory::Profile;
 use crate::error::{PublishError, TopicError};
-use crate::groups::STAND_IN;
+use crate::groups::FALLBACK_PARTITION;
 use crate::node::budget::AnswerMemory;
 use crate::partition::extent;
 use crate::remote::FetchSize;
@@ -204,7 +204,7 @@ impl Services {
                 Response::TakenFor { taken, copies }.into()
             }
             Ask::Ended { node, incarnation } => {
-                Box::pin(self.watchdog.hear_of_end(node, Incarnation(incarnation))).await;
+                Box::pin(self.watchdog.on_failure(node, Incarnation(incarnation))).await;
                 Response::Noted.into()
             }
             Ask::Batches {
@@ -219,20 +219,20 @@ impl Services {
                 )
                 .await?
             }
-            Ask::Push { parts } => Box::pin(self.gossip.take_pushed(from, parts)).await.into(),
+            Ask::Push { parts } => Box::pin(self.gossip.handle_push(from, parts)).await.into(),
             Ask::Tell {
                 topic,
                 heads,
                 is_all,
-            } => self.gossip.hear_heads(from, topic, &heads, is_all).into(),
+            } => self.gossip.handle_heads(from, topic, &heads, is_all).into(),
             Ask::Pull {
                 log,
                 from: at,
                 max_bytes,
-            } => Box::pin(self.gossip.answer_pull(from, log, at, max_bytes)).await,
+            } => Box::pin(self.gossip.handle_pull(from, log, at, max_bytes)).await,
             Ask::Await { log, end, wait } => {
                 let until = deadline(wait);
-                Box::pin(self.gossip.answer_await(log, end, until))
+                Box::pin(self.gossip.handle_await(log, end, until))
                     .await
                     .into()
             }
@@ -273,13 +273,13 @@ impl Services {
             Ask::Understands { version } => {
                 Response::Refused(format!("it does not know version {version}")).into()
             }
-            Ask::Health(health) => Response::Health(self.watchdog.hear_health(from, health)).into(),
-            Ask::Visits { group } => Response::Visits(self.groups.visits_of(&group)).into(),
+            Ask::Health(health) => Response::Health(self.watchdog.on_health(from, health)).into(),
+            Ask::Visits { group } => Response::Visits(self.groups.activity_of(&group)).into(),
             Ask::Publishers { topic } => {
                 Response::Publishers(self.publish.local_publishers(topic)).into()
             }
             Ask::Time => Response::Time(self.node.clock.wall()).into(),
-            Ask::Ages { logs } => Response::Ages(self.retention.told_ages(&logs)).into(),
+            Ask::Ages { logs } => Response::Ages(self.retention.ages_for_peer(&logs)).into(),
             Ask::Groups { after } => {
                 let listed = self.groups.local_groups(after.as_deref(), FETCH_BYTES_MAX);
                 let (mut groups, more) = Box::pin(listed).await;
@@ -375,7 +375,7 @@ impl Services {
         ask: GroupAsk,
     ) -> Answered {
         let mut memory = AnswerMemory::to(from);
-        let mut answer = self.groups.answer_group(index, ask, &mut memory).await;
+        let mut answer = self.groups.serve_group(index, ask, &mut memory).await;
         if let Ok(GroupAnswer::Described(group)) = &mut answer {
             Box::pin(self.groups.add_lags(std::slice::from_mut(group))).await;
         }
@@ -416,7 +416,7 @@ impl Services {
     }
 
     fn check_coordinator(&self, coordinator: Led) -> Result<(), Response> {
-        if coordinator.index == STAND_IN {
+        if coordinator.index == FALLBACK_PARTITION {
             return Ok(());
         }
         let catalog = self.node.catalog();

@@ -11,7 +11,7 @@ use wire::{Batch, BatchError, Spread};
 use super::Publishing;
 use crate::api::Acks;
 use crate::error::{PublishError, TopicError};
-use crate::gossip::Disks;
+use crate::gossip::RequiredDisks;
 use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
 
@@ -42,7 +42,7 @@ pub(super) enum Route {
     OwnLog {
         topic: GossipedTopic,
         own: PartitionIndex,
-        disks: Disks,
+        disks: RequiredDisks,
     },
     /// To the log of another node, because this one is drained.
     OtherNode(GossipedTopic),
@@ -92,16 +92,16 @@ impl Publishing {
         acks: Acks,
     ) -> Result<(Acks, Route), PublishError> {
         let (of_log, disks) = match acks {
-            Acks::None => (Acks::None, Disks::Own),
-            Acks::Usual | Acks::Leader => (Acks::Leader, Disks::Own),
-            Acks::All => (Acks::Leader, Disks::All),
+            Acks::None => (Acks::None, RequiredDisks::Own),
+            Acks::Usual | Acks::Leader => (Acks::Leader, RequiredDisks::Own),
+            Acks::All => (Acks::Leader, RequiredDisks::All),
             Acks::Copies(count) => {
                 self.gossip.check_disks(&topic, count)?;
-                (Acks::Leader, Disks::AtLeast(count))
+                (Acks::Leader, RequiredDisks::AtLeast(count))
             }
         };
         self.until_open(&topic).await;
-        if self.gossip.passes_on(topic.id) {
+        if self.gossip.forwards_publishes(topic.id) {
             return Ok((of_log, Route::OtherNode(topic)));
         }
         let own = self.gossip.begin_own_log(&topic).await?;

@@ -125,7 +125,7 @@ impl Publishing {
         let until = Instant::now() + ANSWER_PATIENCE;
         let mut why = "no other node can be reached".to_owned();
         let mut is_older = Vec::new();
-        for node in self.gossip.staying(topic) {
+        for node in self.gossip.active_peers(topic) {
             let _permit = self
                 .node
                 .budget
@@ -161,7 +161,7 @@ impl Publishing {
         }
         if is_older.contains(&Some(true)) && !is_older.contains(&Some(false)) {
             self.gossip
-                .be_alone_among_old(self.node.now().after(ALONE_FOR));
+                .assume_only_old_peers(self.node.now().after(ALONE_FOR));
             return Err(drained());
         }
         Err(PublishError::LeaderUnavailable(format!(
@@ -178,7 +178,7 @@ impl Publishing {
     ) -> Appended {
         let unknown = || crate::error::TopicError::Unknown(topic.to_string());
         let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
-        if self.gossip.passes_on(topic.id) {
+        if self.gossip.forwards_publishes(topic.id) {
             return Err(drained());
         }
         let topic = topic.gossiped().ok_or(PublishError::Succeeded)?;

@@ -148,7 +148,7 @@ impl Reading {
     /// Subscribes this node to a gossiped topic that is about to be read.
     pub(super) async fn with_subscription(&self, topic: Arc<Topic>) -> Arc<Topic> {
         if let Some(topic) = topic.gossiped() {
-            self.gossip.attend(&topic).await;
+            self.gossip.prepare_read(&topic).await;
         }
         topic
     }

@@ -415,7 +415,7 @@ impl Replication {
                     noted.map_err(|error| error.to_string())?;
                 }
                 if catches_up && !batches.is_empty() {
-                    replica.marks.lock().elder = Some(leader);
+                    replica.marks.lock().source_node = Some(leader);
                 }
                 let copied = replica.copy(&*self.node.store, epoch, batches);
                 if start > replica.start() && start <= replica.synced_end() {

@@ -13,7 +13,7 @@ use wire::Batch;
 
 use super::Topics;
 use super::applied::Inventory;
-use crate::ages::Marks;
+use crate::ages::AgeMarks;
 use crate::blocking::unblock;
 use crate::error::TopicError;
 use crate::metadata::{Metadata, MetadataError, SavedProducers, TopicRow};
@@ -292,7 +292,7 @@ fn find(
         bytes,
         producers,
         left_out,
-        marks: Marks::default(),
+        marks: AgeMarks::default(),
     })
 }
 
