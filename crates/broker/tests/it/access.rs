@@ -1,4 +1,4 @@
-//! Changes through a node whose catalog is stale, and what a client may learn or create.
+//! Authorization: changes sent through a node with a stale catalog, and the topics that a client may see or create.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +46,7 @@ fn message(topic: &str) -> Publish {
     Publish::new(&name(topic), vec![Record::default()])
 }
 
-/// Adds the user ann, an administrator if there are no `rules`, and logs in with her token at `node`.
+/// Adds the user ann, as an administrator if `rules` is empty, and logs in with her token at `node`.
 async fn ann(owner: &Broker, node: &Broker, rules: &[&str]) -> Client {
     owner.add_user("root", role(true)).await.unwrap();
     owner.add_user("ann", role(rules.is_empty())).await.unwrap();
@@ -63,7 +63,7 @@ async fn ann(owner: &Broker, node: &Broker, rules: &[&str]) -> Client {
     })
 }
 
-/// Makes one of the [`CHANGES`] that clients can ask for, and returns whose fault its failure is.
+/// Requests change `number` of the [`CHANGES`] that clients can make. Returns the fault if it fails.
 async fn change(client: &Client, number: usize) -> Option<Fault> {
     macro_rules! fault {
         ($call:expr) => {
@@ -102,7 +102,7 @@ async fn change(client: &Client, number: usize) -> Option<Fault> {
     }
 }
 
-/// Two nodes and the topic `t`. `guards` says whether all nodes announce that they understand them.
+/// Starts two nodes with the topic `t`. With `has_guards`, they announce support for guarded commands.
 async fn cluster(has_guards: bool) -> (Arc<Hub>, Vec<ClusterNode>) {
     let hub = Hub::new(1);
     let mut nodes = Vec::new();
@@ -124,7 +124,7 @@ async fn cluster(has_guards: bool) -> (Arc<Hub>, Vec<ClusterNode>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_change_gets_through_a_node_that_missed_the_end_of_a_right() {
+async fn a_stale_node_rejects_every_change_after_a_right_is_revoked() {
     for has_guards in [true, false] {
         let (hub, nodes) = cluster(has_guards).await;
         let owner = &nodes[0].broker;
@@ -138,7 +138,7 @@ async fn no_change_gets_through_a_node_that_missed_the_end_of_a_right() {
         assert_eq!(hub.catalog().version() >= 11, has_guards);
         let denials = everything.map(|it| rule(&it.replace("allow ann", "deny *")));
         for number in 0..CHANGES {
-            hub.make_late(STALE, true);
+            hub.set_stale(STALE, true);
             for denial in &denials {
                 owner.add_rule(denial).await.unwrap();
             }
@@ -149,7 +149,7 @@ async fn no_change_gets_through_a_node_that_missed_the_end_of_a_right() {
                 "{number}"
             );
             assert_eq!((owner.topic_names(), owner.users(), owner.rules()), before);
-            hub.make_late(STALE, false);
+            hub.set_stale(STALE, false);
             for denial in &denials {
                 owner.remove_rule(denial).await.unwrap();
             }
@@ -167,7 +167,7 @@ async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
             client = ann(owner, &nodes[1].broker, &[]).await;
             client.add_user("bob", role(false)).await.unwrap();
         }
-        hub.make_late(STALE, true);
+        hub.set_stale(STALE, true);
         match ending {
             "deleted" => owner.delete_user("ann", false).await,
             "revoked" => owner.revoke_token("ann", "ci").await,
@@ -190,7 +190,7 @@ async fn a_harmless_change_of_the_account_does_not_fail_a_request() {
     let (hub, nodes) = cluster(true).await;
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
     client.add_user("bob", role(false)).await.unwrap();
-    hub.make_late(STALE, true);
+    hub.set_stale(STALE, true);
     nodes[0]
         .broker
         .add_token("ann", "second", None)
@@ -200,7 +200,7 @@ async fn a_harmless_change_of_the_account_does_not_fail_a_request() {
 }
 
 #[tokio::test]
-async fn a_cluster_without_logins_keeps_its_rollback() {
+async fn a_cluster_without_logins_can_still_roll_back() {
     let (hub, nodes) = cluster(true).await;
     let client = nodes[1].broker.client(LoginOptions::default());
     assert_eq!(change(&client, 1).await, None);

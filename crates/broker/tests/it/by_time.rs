@@ -1,4 +1,4 @@
-//! Reading in the order of time, whatever partition or node a record is from.
+//! Reading in timestamp order across partitions and nodes.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -7,10 +7,10 @@ use model::{PartitionIndex, Timestamp, TopicName};
 
 use crate::cluster::Hub;
 use crate::fetch::by_time;
-use crate::gossip::{cluster_with, say};
+use crate::gossip::{cluster_with, send};
 use crate::node::{poll, record, texts, topic};
 
-/// Reads from the beginning, a few at a time, until `count` records have come.
+/// Reads `count` records from the beginning, two per poll.
 async fn read_by_time(broker: &Broker, name: &TopicName, count: usize) -> Vec<String> {
     let (mut read, mut start) = (Vec::new(), Start::Earliest);
     while read.len() < count {
@@ -26,21 +26,21 @@ async fn read_by_time(broker: &Broker, name: &TopicName, count: usize) -> Vec<St
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_comes_after_what_it_answers_though_the_clocks_differ() {
+async fn a_reply_sorts_after_its_cause_despite_clock_skew() {
     let (_hub, nodes, name) = cluster_with(3, 3).await;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let mut ahead = record("0");
-    // As if the clock of its node were ahead.
+    // Simulate a node whose clock is ahead.
     ahead.timestamp = Timestamp::from_millis(now.as_millis() as i64 + 700);
     let first = Publish::new(&name, vec![ahead]);
     nodes[2].broker.publish(first, Acks::Usual).await.unwrap();
     let mut expected = vec!["0".to_owned()];
     for number in 1..10 {
         let broker = &nodes[number * 2 % 3].broker;
-        // Each node answers what it has read.
+        // Each node reads all earlier messages before publishing its reply.
         read_by_time(broker, &name, number).await;
         expected.push(number.to_string());
-        say(broker, &name, &expected[number..]).await;
+        send(broker, &name, &expected[number..]).await;
     }
     for node in &nodes {
         assert_eq!(read_by_time(&node.broker, &name, 10).await, expected);

@@ -1,4 +1,4 @@
-//! Whatever the store does, what is acknowledged is what is read, once and in order.
+//! A property test: despite store delays and failures, exactly the acknowledged records are read, once and in order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ const PARTITIONS: u32 = 2;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// A record to a partition, without a producer.
+    /// Publishes a record to this partition, without a producer id.
     Plain(u32),
-    /// An idempotent producer's next batch, or its last one again.
+    /// Appends an idempotent producer's next batch, or retries its last one.
     Idempotent {
         again: bool,
     },
@@ -43,8 +43,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-/// Something that was asked to be written: where it went and what it says, once acknowledged.
-type Asked = tokio::task::JoinHandle<Option<(Receipt, String)>>;
+/// A running publish. Yields the receipt and the record's text if it is acknowledged.
+type PendingPublish = tokio::task::JoinHandle<Option<(Receipt, String)>>;
 type Records = BTreeMap<(PartitionIndex, Offset), String>;
 
 async fn run(steps: Vec<Step>) {
@@ -53,13 +53,13 @@ async fn run(steps: Vec<Step>) {
     let name = node.topic("t", PARTITIONS).await;
     let grant = node.broker.new_producer().await.unwrap();
     let mut sequence = 0;
-    let mut asked = Vec::new();
+    let mut pending = Vec::new();
     for (number, step) in steps.into_iter().enumerate() {
         match step {
-            Step::Plain(partition) => asked.push(plain(&node, &name, partition, number)),
+            Step::Plain(partition) => pending.push(plain(&node, &name, partition, number)),
             Step::Idempotent { again } => {
                 sequence += i32::from(!again);
-                asked.push(idempotent(&node, &name, grant.id, sequence));
+                pending.push(idempotent(&node, &name, grant.id, sequence));
             }
             Step::Hold => store.hold(),
             Step::Release => store.release(),
@@ -70,20 +70,20 @@ async fn run(steps: Vec<Step>) {
     }
     store.fail_with(None);
     store.release();
-    let acknowledged = outcomes(asked).await;
+    let acknowledged = outcomes(pending).await;
     check(&acknowledged, &node.read_all(&name).await);
 }
 
-fn plain(node: &Arc<Node>, name: &TopicName, partition: u32, number: usize) -> Asked {
+fn plain(node: &Arc<Node>, name: &TopicName, partition: u32, number: usize) -> PendingPublish {
     let (node, name) = (Arc::clone(node), name.clone());
     tokio::spawn(async move {
         let text = format!("plain {number}");
-        let receipts = node.say_in(&name, partition, &[&text]).await.ok()?;
+        let receipts = node.send_to(&name, partition, &[&text]).await.ok()?;
         Some((receipts[0], text))
     })
 }
 
-fn idempotent(node: &Arc<Node>, name: &TopicName, id: ProducerId, sequence: i32) -> Asked {
+fn idempotent(node: &Arc<Node>, name: &TopicName, id: ProducerId, sequence: i32) -> PendingPublish {
     let text = format!("sequence {sequence}");
     let mut builder = BatchBuilder::new(time(1)).producer(Producer {
         id,
@@ -102,13 +102,13 @@ fn idempotent(node: &Arc<Node>, name: &TopicName, id: ProducerId, sequence: i32)
     })
 }
 
-async fn outcomes(asked: Vec<Asked>) -> Records {
+async fn outcomes(pending: Vec<PendingPublish>) -> Records {
     let mut acknowledged = Records::new();
-    for asked in asked {
-        if let Some((receipt, text)) = asked.await.unwrap() {
+    for pending in pending {
+        if let Some((receipt, text)) = pending.await.unwrap() {
             let place = (receipt.partition, receipt.offset);
             let before = acknowledged.insert(place, text.clone());
-            // Only a retry is given a place that was given before.
+            // Only a retry may get an offset that was already acknowledged.
             assert!(before.is_none_or(|before| before == text), "{place:?}");
         }
     }
@@ -139,7 +139,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
-    fn acknowledged_is_read(steps in steps()) {
+    fn exactly_the_acknowledged_records_are_read(steps in steps()) {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
         runtime.block_on(run(steps));

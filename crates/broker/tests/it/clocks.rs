@@ -13,15 +13,17 @@ use crate::node::{Engine, eventually, open_store, options, record, topic};
 const HOUR: Duration = Duration::from_secs(3600);
 
 async fn open(hub: &Arc<Hub>, id: u16, dir: &TempDir) -> Broker {
-    let often = BrokerOptions {
+    let frequent_retention = BrokerOptions {
         retention_interval: Duration::from_millis(10),
         ..options()
     };
     let store = open_store(Engine::Log, dir);
-    hub.open(NodeId(id), dir, store, often).await.unwrap()
+    hub.open(NodeId(id), dir, store, frequent_retention)
+        .await
+        .unwrap()
 }
 
-/// A topic with a partition on each of three nodes, and a message in the one of node 1.
+/// Creates a topic with one partition on each of three nodes, and publishes to the one on node 1.
 async fn published(broker: &Broker, name: &str, retention: Duration) -> TopicName {
     let new = NewTopic {
         partitions: Some(3),
@@ -32,20 +34,20 @@ async fn published(broker: &Broker, name: &str, retention: Duration) -> TopicNam
         },
         ..NewTopic::named(topic(name))
     };
-    let made = broker.create_topic(new).await.unwrap();
-    let led = made.partitions.iter();
+    let created = broker.create_topic(new).await.unwrap();
+    let led = created.partitions.iter();
     let led = led.filter(|it| it.leader == Some(NodeId(1)));
     let partition = led.map(|it| it.index).next();
     let publish = Publish {
-        topic: made.name.clone(),
+        topic: created.name.clone(),
         partition,
         records: vec![record("a")],
     };
     broker.publish(publish, Acks::Usual).await.unwrap();
-    made.name
+    created.name
 }
 
-/// How many messages are there, as node 1 knows it.
+/// Returns the number of records in the partition that node 1 leads.
 fn count(broker: &Broker, name: &TopicName) -> Option<u64> {
     let topic = broker.topic(name).ok()?;
     let led = topic.partitions.iter();
@@ -71,7 +73,7 @@ async fn a_wrong_clock_is_named_and_deletes_nothing() {
         })
         .await;
     }
-    // One node restarts with a wrong clock, and later an hour has passed for all.
+    // First node 1 restarts with a wrong clock; then an hour really passes on all nodes.
     for (ahead, left) in [([0, 1, 0], 1), ([1, 1, 1], 0)] {
         node.close().await;
         hub.forget(NodeId(1));
@@ -86,11 +88,11 @@ async fn a_wrong_clock_is_named_and_deletes_nothing() {
         })
         .await;
         let moment = published(&node, &format!("moment-{left}"), Duration::from_millis(1)).await;
-        eventually("it looks for old messages", || {
-            count(&node, &moment) == Some(0)
+        eventually("retention runs", || count(&node, &moment) == Some(0)).await;
+        eventually("records expire on time", || {
+            count(&node, &name) == Some(left)
         })
         .await;
-        eventually("they go in time", || count(&node, &name) == Some(left)).await;
     }
     node.close().await;
 }

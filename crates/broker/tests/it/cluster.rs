@@ -1,4 +1,4 @@
-//! Several brokers in one process over one catalog: agreement is a lock, and a call is a function.
+//! An in-process test cluster: brokers share one catalog behind a lock, and their RPCs are function calls.
 
 mod member;
 
@@ -19,22 +19,22 @@ use tokio::sync::{Notify, watch};
 
 use self::member::Member;
 use crate::memory::MemoryStore;
-use crate::node::{after_a_crash, eventually, options};
+use crate::node::{copy_as_crashed, eventually, options};
 
-/// Answers up to this size never stand in line.
+/// Responses up to this size are never queued.
 const SMALL_BYTES: usize = 64 * 1024;
 
-/// What all nodes agree on, and how they reach each other.
+/// The shared catalog and the simulated network, with injectable faults.
 #[derive(Debug)]
 pub(crate) struct Hub {
     state: Mutex<State>,
-    /// Notified when answers that stood in line are on their way.
+    /// Notified when queued responses are released.
     gone: Notify,
-    /// By how much the clocks of nodes are ahead.
+    /// The amount by which each node's clock is ahead.
     clocks: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
-/// The clock of a node, which may be wrong.
+/// A node's clock, with the skew set in the hub.
 #[derive(Debug)]
 struct HubClock {
     real: SystemClock,
@@ -58,33 +58,32 @@ struct State {
     catalog: Arc<Catalog>,
     views: BTreeMap<NodeId, watch::Sender<Arc<Catalog>>>,
     brokers: BTreeMap<NodeId, Broker>,
-    /// Nodes that nobody reaches, and that reach nobody.
+    /// Nodes that are isolated from all others.
     cut: BTreeSet<NodeId>,
-    /// The nodes of one of two halves that do not reach each other.
+    /// The nodes on one side of a network partition.
     half: BTreeSet<NodeId>,
-    /// Nodes that take every question and never answer.
+    /// Hung nodes, which accept requests but never handle them.
     mute: BTreeSet<NodeId>,
-    /// Nodes that learn what was agreed on only when they ask.
-    late: BTreeSet<NodeId>,
-    /// This many answers of a node are lost, after it has done what was asked.
+    /// Nodes whose catalog is updated only when they refresh it or propose.
+    stale: BTreeSet<NodeId>,
+    /// The number of each node's next responses that are lost after it has handled the request.
     lost_answers: BTreeMap<NodeId, usize>,
-    /// This many answers of a node are lost on a link that is then routed around.
+    /// The number of each node's next responses that fail with [`CallError::Rerouted`].
     rerouted_answers: BTreeMap<NodeId, usize>,
-    /// Nodes that are paused: their answers do not arrive.
+    /// Nodes that handle requests, but whose responses never arrive.
     paused: BTreeSet<NodeId>,
-    /// Nodes that no majority answers.
+    /// Nodes that cannot reach a majority.
     minority: BTreeSet<NodeId>,
-    /// Nodes whose start is not registered yet.
+    /// Nodes whose current boot is not registered yet.
     unregistered: BTreeSet<NodeId>,
-    /// Nodes whose large answers stand in line until they are let go.
+    /// Nodes whose large responses are queued until the test releases them.
     congested: BTreeSet<NodeId>,
-    registration: Vec<Bytes>,
+    queued: Vec<Bytes>,
     queued_bytes_max: usize,
     answer_bytes: usize,
     calls: usize,
 }
 
-/// A node of the cluster.
 pub(crate) struct ClusterNode {
     pub(crate) id: NodeId,
     pub(crate) broker: Broker,
@@ -93,15 +92,15 @@ pub(crate) struct ClusterNode {
 }
 
 impl ClusterNode {
-    /// What a crash leaves of a node. Its files are copied first, for a broker that is dropped writes them
-    /// whole and closes them, in a moment of its own choice.
+    /// Simulates a crash, and returns the node's files and store. Copies the files first, because a dropped broker
+    /// closes them cleanly at an unpredictable time.
     pub(crate) fn crash(self) -> (TempDir, Arc<MemoryStore>) {
-        (after_a_crash(&self.dir), self.store)
+        (copy_as_crashed(&self.dir), self.store)
     }
 }
 
 impl Hub {
-    /// A cluster of this name that has no nodes yet.
+    /// Creates a cluster without nodes, whose id derives from `name`.
     pub(crate) fn new(name: u8) -> Arc<Self> {
         let mut catalog = Catalog::default();
         let cluster = ClusterId::from_bytes([name; 16]);
@@ -114,14 +113,14 @@ impl Hub {
                 cut: BTreeSet::new(),
                 half: BTreeSet::new(),
                 mute: BTreeSet::new(),
-                late: BTreeSet::new(),
+                stale: BTreeSet::new(),
                 lost_answers: BTreeMap::new(),
                 rerouted_answers: BTreeMap::new(),
                 paused: BTreeSet::new(),
                 minority: BTreeSet::new(),
                 unregistered: BTreeSet::new(),
                 congested: BTreeSet::new(),
-                registration: Vec::new(),
+                queued: Vec::new(),
                 queued_bytes_max: 0,
                 answer_bytes: 0,
                 calls: 0,
@@ -131,7 +130,7 @@ impl Hub {
         })
     }
 
-    /// A cluster of this many nodes, numbered from 0.
+    /// Starts a cluster of this many nodes, numbered from 0.
     pub(crate) async fn of(nodes: u16) -> (Arc<Self>, Vec<ClusterNode>) {
         let hub = Self::new(1);
         (0..nodes).for_each(|id| hub.register(NodeId(id)));
@@ -172,7 +171,7 @@ impl Hub {
         self.agree(&Command::Register(registration)).unwrap();
     }
 
-    /// The cluster as this node sees it.
+    /// Returns a node's view of the cluster.
     pub(crate) fn member(self: &Arc<Self>, me: NodeId) -> Arc<dyn Cluster> {
         let mut state = self.state.lock();
         let newest = Arc::clone(&state.catalog);
@@ -186,7 +185,7 @@ impl Hub {
         })
     }
 
-    /// A broker of this node on an empty directory.
+    /// Starts a node with an empty directory and store.
     pub(crate) async fn start(self: &Arc<Self>, id: NodeId, options: BrokerOptions) -> ClusterNode {
         let dir = tempfile::tempdir().unwrap();
         self.start_on(id, dir, MemoryStore::new(), options)
@@ -194,7 +193,7 @@ impl Hub {
             .unwrap()
     }
 
-    /// A broker of this node on what an earlier one left there.
+    /// Starts a node with an existing directory and store.
     pub(crate) async fn start_on(
         self: &Arc<Self>,
         id: NodeId,
@@ -211,7 +210,7 @@ impl Hub {
         })
     }
 
-    /// The same on any store.
+    /// Binds `hark.db` to the node, and opens a broker on any store.
     pub(crate) async fn open(
         self: &Arc<Self>,
         id: NodeId,
@@ -228,7 +227,7 @@ impl Hub {
         self.open_bound(id, dir, store, options).await
     }
 
-    /// The same where `hark.db` was seen to.
+    /// Opens a broker whose `hark.db` is already bound.
     pub(crate) async fn open_bound(
         self: &Arc<Self>,
         id: NodeId,
@@ -248,7 +247,7 @@ impl Hub {
         Ok(broker)
     }
 
-    /// What a node as registered says of itself when it knows no earlier start.
+    /// Returns a claim that matches the node's registration and lists no earlier boots.
     pub(crate) fn claim(&self, id: NodeId) -> Claim {
         let catalog = self.catalog();
         let node = catalog.node(id).unwrap();
@@ -262,72 +261,72 @@ impl Hub {
         }
     }
 
-    /// What the cluster agrees on now.
+    /// Returns the latest catalog.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         Arc::clone(&self.state.lock().catalog)
     }
 
-    /// From now on the clock of this node is so much ahead of the right time.
+    /// Sets a node's wall clock ahead of the true time.
     pub(crate) fn set_clock(&self, id: NodeId, ahead: Duration) {
         self.clocks.lock().insert(id, ahead);
     }
 
-    /// Nobody reaches this node any more, or everybody does again.
+    /// Isolates a node, or reconnects it.
     pub(crate) fn cut(&self, id: NodeId, is_cut: bool) {
         let mut state = self.state.lock();
         if is_cut {
             state.cut.insert(id);
         } else {
             state.cut.remove(&id);
-            state.tell(id);
+            state.push_catalog(id);
         }
     }
 
-    /// From now on these nodes and all others do not reach each other; with none they do again.
+    /// Partitions the network between `half` and all other nodes. An empty `half` heals it.
     pub(crate) fn part(&self, half: impl IntoIterator<Item = NodeId>) {
         self.state.lock().half = half.into_iter().collect();
     }
 
-    /// The node's process has ended.
+    /// Removes a node's broker, as if its process had exited.
     pub(crate) fn forget(&self, id: NodeId) {
         let mut state = self.state.lock();
         state.brokers.remove(&id);
         state.views.remove(&id);
     }
 
-    /// From now on this node takes every question and never answers.
+    /// Makes a node accept requests without ever handling them.
     pub(crate) fn mute(&self, id: NodeId) {
         self.state.lock().mute.insert(id);
     }
 
-    /// From now on this node learns what was agreed on only when it asks, or at once again.
-    pub(crate) fn make_late(&self, id: NodeId, is_late: bool) {
+    /// Stops or resumes pushing catalog updates to a node.
+    pub(crate) fn set_stale(&self, id: NodeId, is_late: bool) {
         let mut state = self.state.lock();
         if is_late {
-            state.late.insert(id);
+            state.stale.insert(id);
         } else {
-            state.late.remove(&id);
-            state.tell(id);
+            state.stale.remove(&id);
+            state.push_catalog(id);
         }
     }
 
-    /// The next answers of this node are lost, after it has done what was asked.
+    /// Loses a node's next `count` responses, after it has handled the requests.
     pub(crate) fn lose_answers(&self, id: NodeId, count: usize) {
         self.state.lock().lost_answers.insert(id, count);
     }
 
-    /// Loses the next answers of this node to clients' requests, as a link does that is cut and then routed around.
+    /// Fails a node's next `count` responses to client requests, as if the link had been cut and rerouted.
     pub(crate) fn reroute_answers(&self, id: NodeId, count: usize) {
         self.state.lock().rerouted_answers.insert(id, count);
     }
 
-    /// Withholds every answer of this node from now on, also to calls in flight and to pings.
+    /// Withholds all further responses of a node, including those to pings and to calls in flight.
     pub(crate) fn pause(&self, id: NodeId) {
         self.state.lock().paused.insert(id);
     }
 
-    /// Waits until all nodes of a cluster in which nothing was done yet have taken producer ids.
-    pub(crate) async fn until_ids_are_taken(&self, nodes: &[ClusterNode]) {
+    /// Waits until every node of a new cluster has allocated its first block of producer ids.
+    pub(crate) async fn until_ids_allocated(&self, nodes: &[ClusterNode]) {
         let taken = |first| Ok(Outcome::ProducerIds { first, count: 1 });
         let each = u64::from(PRODUCER_IDS_PER_BLOCK);
         eventually("all have taken producer ids", || {
@@ -338,18 +337,17 @@ impl Hub {
         .await;
     }
 
-    /// From now on no majority answers this node.
-    pub(crate) fn leave_to_minority(&self, id: NodeId) {
+    /// Cuts a node off from the majority.
+    pub(crate) fn move_to_minority(&self, id: NodeId) {
         self.state.lock().minority.insert(id);
     }
 
-    /// A majority answers this node again.
     pub(crate) fn return_to_majority(&self, id: NodeId) {
         self.state.lock().minority.remove(&id);
     }
 
-    /// The start of this node waits to be registered, or is registered.
-    pub(crate) fn wait_for_majority(&self, id: NodeId, waits: bool) {
+    /// Marks a node's boot as unregistered or as registered.
+    pub(crate) fn set_unregistered(&self, id: NodeId, waits: bool) {
         let mut state = self.state.lock();
         if waits {
             state.unregistered.insert(id);
@@ -358,42 +356,42 @@ impl Hub {
         }
     }
 
-    /// From now on large answers of this node stand in line until they are let go.
+    /// Queues a node's large responses until the test releases them.
     pub(crate) fn congest(&self, id: NodeId) {
         self.state.lock().congested.insert(id);
     }
 
-    /// Lets go what stands in line. Gives its bytes.
-    pub(crate) fn let_go(&self) -> usize {
-        let gone = std::mem::take(&mut self.state.lock().registration);
+    /// Releases the queued responses, and returns their total size.
+    pub(crate) fn release_queued(&self) -> usize {
+        let gone = std::mem::take(&mut self.state.lock().queued);
         let bytes = gone.iter().map(Bytes::len).sum();
         drop(gone);
         self.gone.notify_waiters();
         bytes
     }
 
-    /// The most bytes that ever stood in line.
+    /// Returns the peak size of the queued responses.
     pub(crate) fn queued_bytes_max(&self) -> usize {
         self.state.lock().queued_bytes_max
     }
 
-    /// Bytes of all answers so far.
+    /// Returns the total size of all responses so far.
     pub(crate) fn answer_bytes(&self) -> usize {
         self.state.lock().answer_bytes
     }
 
-    /// An answer on its way, like one on a connection: what arrives is a copy.
+    /// Delivers a copy of a response, as a connection would, after waiting in the queue if the node is congested.
     async fn send(&self, from: NodeId, answer: Bytes) -> Bytes {
         let copy = Bytes::copy_from_slice(&answer);
         let gone = self.gone.notified();
-        let stands = self.state.lock().push(from, answer);
-        if stands {
+        let is_queued = self.state.lock().push(from, answer);
+        if is_queued {
             gone.await;
         }
         copy
     }
 
-    /// How often brokers have asked each other.
+    /// Returns the number of calls between brokers, except clock comparisons.
     pub(crate) fn calls(&self) -> usize {
         self.state.lock().calls
     }
@@ -406,8 +404,8 @@ impl Hub {
         let ids: Vec<NodeId> = state.views.keys().copied().collect();
         for id in ids {
             let is_reached = !state.cut.contains(&id) && !state.minority.contains(&id);
-            if is_reached && !state.late.contains(&id) {
-                state.tell(id);
+            if is_reached && !state.stale.contains(&id) {
+                state.push_catalog(id);
             }
         }
         Ok(outcome)
@@ -415,13 +413,13 @@ impl Hub {
 }
 
 impl State {
-    fn tell(&mut self, id: NodeId) {
+    fn push_catalog(&mut self, id: NodeId) {
         if let Some(view) = self.views.get(&id) {
             view.send_replace(Arc::clone(&self.catalog));
         }
     }
 
-    /// Whom a call reaches.
+    /// Returns the target broker of a call, if it is reachable.
     fn reached(&self, from: NodeId, to: NodeId) -> Result<Broker, CallError> {
         let broker = self.brokers.get(&to).cloned();
         let is_parted = self.half.contains(&from) != self.half.contains(&to);
@@ -430,14 +428,14 @@ impl State {
         broker.ok_or_else(|| CallError::Unreachable(format!("node {to} is cut off")))
     }
 
-    /// Whether the answer stands in line now.
+    /// Queues a response if it is large and its node is congested. Returns whether it was queued.
     fn push(&mut self, from: NodeId, answer: Bytes) -> bool {
         self.answer_bytes += answer.len();
         if answer.len() <= SMALL_BYTES || !self.congested.contains(&from) {
             return false;
         }
-        self.registration.push(answer);
-        let bytes = self.registration.iter().map(Bytes::len).sum();
+        self.queued.push(answer);
+        let bytes = self.queued.iter().map(Bytes::len).sum();
         self.queued_bytes_max = self.queued_bytes_max.max(bytes);
         true
     }

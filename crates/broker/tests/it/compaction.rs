@@ -15,19 +15,19 @@ use simdisk::SimDisk;
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 
-use crate::node::{AppendAcked, Engine, Node, on_both, options, poll, record, time};
+use crate::node::{AppendAcked, Engine, Node, on_both_engines, options, poll, record, time};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: u32 = 40;
 
-on_both!(
+on_both_engines!(
     the_newest_record_of_each_key_stays,
-    what_was_deleted_goes_in_the_end,
-    a_producer_goes_on_after_a_start,
-    what_is_too_old_goes_also_from_among_newer_records,
+    tombstones_expire,
+    producer_state_survives_compaction_and_a_restart,
+    compaction_drops_expired_records_among_newer_ones,
 );
 
-fn often() -> BrokerOptions {
+fn frequent_retention() -> BrokerOptions {
     BrokerOptions {
         retention_interval: Duration::from_millis(20),
         ..options()
@@ -35,7 +35,7 @@ fn often() -> BrokerOptions {
 }
 
 async fn compacted(engine: Engine) -> (Node, TopicName) {
-    let node = Node::with(engine, often()).await;
+    let node = Node::with(engine, frequent_retention()).await;
     let settings = TopicSettings {
         segment_bytes: Some(SEGMENT_BYTES_MIN),
         ..TopicSettings::default()
@@ -46,7 +46,7 @@ async fn compacted(engine: Engine) -> (Node, TopicName) {
     (node, name)
 }
 
-/// Numbers in about a kilobyte each, with one of the keys.
+/// Returns a publish of numbered 1 KB records that cycle through the keys.
 fn numbered(topic: &TopicName, numbers: impl Iterator<Item = u32>) -> Publish {
     let records = numbers.map(|number| Record {
         key: Some(format!("key {}", number % KEYS).into()),
@@ -55,7 +55,7 @@ fn numbered(topic: &TopicName, numbers: impl Iterator<Item = u32>) -> Publish {
     Publish::new(topic, records.collect())
 }
 
-/// Writes numbers, each with one of the keys, in batches of different sizes.
+/// Publishes numbered records in batches of seven.
 async fn write(node: &Node, name: &TopicName, numbers: std::ops::Range<u32>) {
     let all: Vec<u32> = numbers.collect();
     for numbers in all.chunks(7) {
@@ -86,7 +86,7 @@ fn number_of(record: &Delivered) -> u32 {
     text.trim().parse().unwrap()
 }
 
-/// Waits until little more is left than one record of each key and what may still be written to.
+/// Waits until the log has shrunk to about one record per key plus the active segment.
 async fn until_small(node: &Node, name: &TopicName) -> Vec<Delivered> {
     let started = Instant::now();
     loop {
@@ -94,7 +94,7 @@ async fn until_small(node: &Node, name: &TopicName) -> Vec<Delivered> {
         if all.len() < 6 * KEYS as usize {
             return all;
         }
-        assert!(started.elapsed() < PATIENCE, "{} records", all.len());
+        assert!(started.elapsed() < TIMEOUT, "{} records", all.len());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -111,7 +111,7 @@ fn check(all: &[Delivered], count: u32) {
         newest.iter().all(|number| number + KEYS >= count),
         "{newest:?}"
     );
-    // A record never moves.
+    // Compaction never changes an offset.
     for record in all {
         assert_eq!(record.offset.get(), u64::from(number_of(record)));
     }
@@ -127,19 +127,18 @@ async fn the_newest_record_of_each_key_stays(engine: Engine) {
         .held
         .unwrap();
     assert!(size.bytes < 1_000_000, "{size:?}");
-    let node = node.reopen_with(engine, often()).await;
+    let node = node.reopen_with(engine, frequent_retention()).await;
     check(&read(&node, &name).await, 4_000);
     let key = Bytes::from_static(b"key 7");
     let last = node.broker.last_of_key(&name, &key).await.unwrap();
     assert_eq!(number_of(&last.unwrap()), 3_967);
-    // From now on everything stays.
     let topic = node.broker.set_compaction(&name, false).await.unwrap();
     assert!(!topic.is_compacted);
 }
 
-async fn what_was_deleted_goes_in_the_end(engine: Engine) {
+async fn tombstones_expire(engine: Engine) {
     let (node, name) = compacted(engine).await;
-    let say = async |key: Option<&'static str>, value: Option<&'static str>| {
+    let send = async |key: Option<&'static str>, value: Option<&'static str>| {
         let publish = Publish::new(
             &name,
             vec![Record {
@@ -150,9 +149,9 @@ async fn what_was_deleted_goes_in_the_end(engine: Engine) {
         );
         node.broker.publish(publish, Acks::Usual).await.unwrap();
     };
-    say(Some("gone"), Some("once")).await;
-    say(None, Some("without a key")).await;
-    say(Some("gone"), None).await;
+    send(Some("gone"), Some("once")).await;
+    send(None, Some("without a key")).await;
+    send(Some("gone"), None).await;
     write(&node, &name, 0..2_000).await;
     let found = async |key: Option<&'static str>| {
         let all = read(&node, &name).await;
@@ -162,15 +161,15 @@ async fn what_was_deleted_goes_in_the_end(engine: Engine) {
     };
     let started = Instant::now();
     while found(Some("gone")).await != [None] {
-        assert!(started.elapsed() < PATIENCE);
+        assert!(started.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Who reads now learns of it for a week more.
+    // The tombstone is kept for a week.
     node.clock.pass(Duration::from_secs(8 * 24 * 3600));
     write(&node, &name, 2_000..6_000).await;
     let started = Instant::now();
     while !found(Some("gone")).await.is_empty() {
-        assert!(started.elapsed() < PATIENCE);
+        assert!(started.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(
@@ -179,7 +178,7 @@ async fn what_was_deleted_goes_in_the_end(engine: Engine) {
     );
 }
 
-async fn a_producer_goes_on_after_a_start(engine: Engine) {
+async fn producer_state_survives_compaction_and_a_restart(engine: Engine) {
     let (node, name) = compacted(engine).await;
     let grant = node.broker.new_producer().await.unwrap();
     let batch = |base: i32| -> Batch {
@@ -204,20 +203,20 @@ async fn a_producer_goes_on_after_a_start(engine: Engine) {
     for base in 0..10 {
         append(&node, base).await.unwrap();
     }
-    // Its records are replaced, and it says nothing meanwhile.
+    // Supersede all records of the idle producer.
     write(&node, &name, 0..2_000).await;
     let started = Instant::now();
     while read(&node, &name).await.len() > 6 * KEYS as usize {
-        assert!(started.elapsed() < PATIENCE);
+        assert!(started.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let node = node.reopen_with(engine, often()).await;
+    let node = node.reopen_with(engine, frequent_retention()).await;
     assert!(append(&node, 9).await.unwrap().duplicate);
     assert!(append(&node, 11).await.is_err());
     assert!(!append(&node, 10).await.unwrap().duplicate);
 }
 
-async fn what_is_too_old_goes_also_from_among_newer_records(engine: Engine) {
+async fn compaction_drops_expired_records_among_newer_ones(engine: Engine) {
     let (node, name) = compacted(engine).await;
     let hour = 3_600_000;
     let changes = TopicChanges {
@@ -225,7 +224,7 @@ async fn what_is_too_old_goes_also_from_among_newer_records(engine: Engine) {
         ..TopicChanges::default()
     };
     node.broker.configure_topic(&name, changes).await.unwrap();
-    let say = async |key: &'static str| {
+    let send = async |key: &'static str| {
         let publish = Publish::new(
             &name,
             vec![Record {
@@ -235,12 +234,12 @@ async fn what_is_too_old_goes_also_from_among_newer_records(engine: Engine) {
         );
         node.broker.publish(publish, Acks::Usual).await.unwrap();
     };
-    say("old").await;
+    send("old").await;
     write(&node, &name, 0..1_000).await;
     until_small(&node, &name).await;
     node.clock.pass(Duration::from_millis(9 * hour));
-    say("newer").await;
-    // Of all before the last records only those two stay, and have room in one segment.
+    send("newer").await;
+    // After compaction, the records "old" and "newer" share one segment.
     write(&node, &name, 0..1_000).await;
     until_small(&node, &name).await;
     node.clock.pass(Duration::from_millis(6 * hour));
@@ -253,12 +252,12 @@ async fn what_is_too_old_goes_also_from_among_newer_records(engine: Engine) {
         if !has(b"old") {
             break;
         }
-        assert!(started.elapsed() < PATIENCE, "it is still there");
+        assert!(started.elapsed() < TIMEOUT, "it is still there");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// Its only segment is not full, and it has filled the disk.
+/// The topic's only segment fills the disk before it reaches the size at which it rolls.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_gets_room_from_compaction() {
     let disk = SimDisk::new(1);
@@ -269,7 +268,7 @@ async fn a_full_disk_gets_room_from_compaction() {
         ..LogOptions::default()
     };
     let store = LogStore::open(Arc::new(disk.another_process()), options, None).unwrap();
-    let node = Node::on(Arc::new(store), often()).await;
+    let node = Node::on(Arc::new(store), frequent_retention()).await;
     let name = node.topic("t", 1).await;
     node.broker.set_compaction(&name, true).await.unwrap();
     disk.set_capacity(Some(8 << 20));
@@ -284,7 +283,7 @@ async fn a_full_disk_gets_room_from_compaction() {
     let started = Instant::now();
     while let Err(error) = publish().await {
         assert!(matches!(error, PublishError::Full), "{error}");
-        assert!(started.elapsed() < PATIENCE, "there is still no room");
+        assert!(started.elapsed() < TIMEOUT, "there is still no room");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let all = read(&node, &name).await;

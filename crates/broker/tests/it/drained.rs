@@ -1,4 +1,4 @@
-//! Nodes that are drained and then removed: nothing that they have acknowledged for a gossiped topic is lost.
+//! Draining and removing a node loses no message that it acknowledged in a gossip topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use tokio::time::sleep;
 use wire::BatchBuilder;
 use wire::batch::Producer;
 
-use crate::gossip::{Reader, cluster_with, said, say};
+use crate::gossip::{Reader, cluster_with, numbered_texts, send};
 use crate::node::{AppendAcked, eventually, record};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const REMOVE: NodeChange = NodeChange::Remove {
     lose_partitions: false,
 };
 
-/// How a client publishes.
+/// The API through which the client publishes.
 #[derive(Debug, Clone, Copy)]
 enum Client {
     /// Records, as over HTTP.
     Records,
-    /// Batches with an identity, as `hark pub` does.
+    /// Batches with a producer id, as `hark pub` sends them.
     Batches,
 }
 
@@ -57,7 +57,7 @@ async fn publish(
     }
 }
 
-/// Somebody publishes through a node before, while and after it is drained and removed.
+/// Publishes through a node before, while and after it is drained and removed.
 async fn check(client: Client) {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let grant = nodes[0].broker.new_producer().await.unwrap();
@@ -86,7 +86,7 @@ async fn check(client: Client) {
     });
     let more = async || {
         let before = count.load(Ordering::SeqCst);
-        eventually("more was taken", || {
+        eventually("more records are acknowledged", || {
             count.load(Ordering::SeqCst) > before + 20
         })
         .await;
@@ -100,12 +100,12 @@ async fn check(client: Client) {
     let started = Instant::now();
     while let Err(error) = change(REMOVE).await {
         assert_eq!(error.code().as_str(), "node_in_use");
-        assert!(started.elapsed() < PATIENCE, "{error}");
+        assert!(started.elapsed() < TIMEOUT, "{error}");
     }
-    // It learns that it was removed a moment later. Until then nobody talks to it.
+    // Other nodes stop talking to a removed node before it learns of its removal.
     hub.cut(NodeId(0), true);
     let refused = publisher.await.unwrap();
-    // Of the last message nobody may know.
+    // The outcome of the last publish may be unknown.
     let codes = ["leader_unavailable", "outcome_unknown"];
     assert!(codes.contains(&refused.code().as_str()), "{refused}");
     let (taken, mut reader) = (taken.lock().clone(), Reader::default());
@@ -117,12 +117,12 @@ async fn check(client: Client) {
         if lost.is_empty() {
             return;
         }
-        assert!(started.elapsed() < PATIENCE, "{lost:?}");
+        assert!(started.elapsed() < TIMEOUT, "{lost:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_that_a_drained_node_has_acknowledged_is_lost_when_it_is_removed() {
+async fn removing_a_drained_node_loses_no_acknowledged_message() {
     check(Client::Records).await;
     check(Client::Batches).await;
 }
@@ -132,10 +132,10 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
     let (hub, nodes, name) = cluster_with(3, 3).await;
     let broker = &nodes[1].broker;
     let change = async |change| broker.change_node(NodeId(0), change).await;
-    say(&nodes[0].broker, &name, &said(0, 0..3)).await;
-    // It is cut off, and takes messages all the same.
+    send(&nodes[0].broker, &name, &numbered_texts(0, 0..3)).await;
+    // The isolated node still accepts messages.
     hub.cut(NodeId(0), true);
-    say(&nodes[0].broker, &name, &said(0, 3..6)).await;
+    send(&nodes[0].broker, &name, &numbered_texts(0, 3..6)).await;
     let fence = |fenced| Command::Fence {
         id: NodeId(0),
         incarnation: Incarnation(1),
@@ -149,7 +149,7 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
         let error = change(refused).await.unwrap_err();
         assert!(error.to_string().contains("cut off"), "{error}");
     }
-    // Back again and drained, it hands on what it took, and the cluster knows that also once it has stopped.
+    // Reconnected and drained, the node hands off its records.
     hub.cut(NodeId(0), false);
     hub.agree(&fence(false)).unwrap();
     change(NodeChange::State(NodeState::Draining))
@@ -157,7 +157,7 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
         .unwrap();
     let mut reader = Reader::default();
     reader.read_all(broker, &name, 6).await;
-    // What it takes from now on is in the log of another node.
+    // From now on, publishes through it go to another node's origin log.
     let acks = [Acks::Usual, Acks::All, Acks::Copies(2)];
     for (number, acks) in acks.into_iter().enumerate() {
         let publish = Publish::new(&name, vec![record(&format!("0:{number}"))]);
@@ -168,19 +168,19 @@ async fn a_node_that_may_have_the_only_copy_of_messages_is_not_removed() {
             if receipt.partition != PartitionIndex(0) {
                 break receipt;
             }
-            assert!(started.elapsed() < PATIENCE);
+            assert!(started.elapsed() < TIMEOUT);
             sleep(Duration::from_millis(5)).await;
         };
         assert!(receipt.copies >= [1, 2, 2][number], "{receipt:?}");
     }
     let started = Instant::now();
     while let Err(error) = change(REMOVE).await {
-        assert!(started.elapsed() < PATIENCE, "{error}");
+        assert!(started.elapsed() < TIMEOUT, "{error}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_takes_messages_itself_again_once_it_is_active() {
+async fn a_reactivated_node_stops_forwarding() {
     let (_hub, nodes, name) = cluster_with(2, 2).await;
     let own = |receipts: Vec<broker::Receipt>| receipts[0].partition == PartitionIndex(0);
     for (state, is_own) in [(NodeState::Draining, false), (NodeState::Active, true)] {
@@ -191,8 +191,8 @@ async fn a_node_takes_messages_itself_again_once_it_is_active() {
             .await
             .unwrap();
         let started = Instant::now();
-        while own(say(&nodes[0].broker, &name, &said(0, 0..1)).await) != is_own {
-            assert!(started.elapsed() < PATIENCE, "{state:?}");
+        while own(send(&nodes[0].broker, &name, &numbered_texts(0, 0..1)).await) != is_own {
+            assert!(started.elapsed() < TIMEOUT, "{state:?}");
             sleep(Duration::from_millis(5)).await;
         }
     }

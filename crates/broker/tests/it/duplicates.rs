@@ -1,4 +1,4 @@
-//! Batches that two nodes took at the same moment: every reader has them once, and so has a group.
+//! A batch that two nodes accept at the same time is delivered once, to plain consumers and to groups.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,11 +12,11 @@ use crate::groups::group_poll;
 use crate::idempotence::batch;
 use crate::node::{AppendAcked, texts};
 
-/// How many batches.
+/// The number of batches.
 const COUNT: i32 = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_two_nodes_take_at_once_is_read_once() {
+async fn a_batch_accepted_by_two_nodes_at_once_is_read_once() {
     let (_hub, nodes, name) = cluster_with(3, 3).await;
     let grant = nodes[0].broker.new_producer_for(&name).await.unwrap().grant;
     let expected: Vec<String> = (0..COUNT).map(|number| format!("{number:04}")).collect();

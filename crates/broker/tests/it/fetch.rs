@@ -10,17 +10,17 @@ use model::{NodeId, PartitionId, PartitionIndex, TopicName};
 use tokio::time::timeout;
 
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, eventually, gap, offset, on_both, poll, topic};
+use crate::node::{Engine, Node, gap, offset, on_both_engines, poll, topic, until_waiting};
 
-on_both!(
+on_both_engines!(
     whole_batches,
     a_fetch_waits_for_enough_bytes,
-    errors_are_told_at_once,
+    errors_are_returned_at_once,
     the_first_batch_comes_whole,
-    batches_go_on_by_cursor,
+    a_cursor_continues_a_batch_read,
 );
 
-/// A request for batches at exact positions.
+/// Returns a request for batches at exact offsets.
 pub(crate) fn fetch(topic: &TopicName, positions: &[(u32, u64)]) -> ReadRequest {
     let position = |(index, at): &(u32, u64)| (PartitionIndex(*index), offset(*at));
     let positions = Positions::Exact(positions.iter().map(position).collect());
@@ -41,7 +41,7 @@ pub(crate) fn from_copy(node: NodeId, poll: Poll) -> ReadRequest {
     }
 }
 
-/// Reads of one topic.
+/// Shortcuts for reading a single topic.
 pub(crate) trait ReadOne {
     async fn batches(&self, request: impl Into<ReadRequest>) -> Result<Batches, FetchError>;
 
@@ -56,7 +56,7 @@ impl ReadOne for Broker {
     }
 }
 
-/// Base offsets of the batches.
+/// Returns the base offsets of the batches.
 fn bases(row: &Part) -> Vec<u64> {
     let batches = row.batches.as_ref().unwrap();
     batches
@@ -69,9 +69,9 @@ async fn whole_batches(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
     for texts in [["a", "b"], ["c", "d"]] {
-        node.say(&name, &texts).await;
+        node.send(&name, &texts).await;
     }
-    // An offset inside a batch gives all of it; the end gives nothing.
+    // An offset inside a batch returns the whole batch; the end offset returns nothing.
     let rows = node
         .broker
         .fetch(fetch(&name, &[(0, 1), (1, 0)]))
@@ -88,7 +88,7 @@ async fn whole_batches(engine: Engine) {
 async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 1).await;
-    node.say(&name, &["first"]).await;
+    node.send(&name, &["first"]).await;
     let waiting = {
         let (node, name) = (Arc::clone(&node), name.clone());
         let fetch = ReadRequest {
@@ -97,13 +97,10 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
         };
         tokio::spawn(async move { node.broker.fetch(fetch).await.unwrap() })
     };
-    eventually("it waits", || {
-        node.broker.monitor().counters().polls_waiting == 1
-    })
-    .await;
-    node.say(&name, &["second"]).await;
-    node.say(&name, &["third"]).await;
-    node.say(&name, &["fourth"]).await;
+    until_waiting(&node.broker, 1).await;
+    node.send(&name, &["second"]).await;
+    node.send(&name, &["third"]).await;
+    node.send(&name, &["fourth"]).await;
     let rows = waiting.await.unwrap();
     assert_eq!(bases(&rows[0])[..3], [0, 1, 2]);
 
@@ -120,10 +117,10 @@ async fn a_fetch_waits_for_enough_bytes(engine: Engine) {
     assert!(started.elapsed() >= wait);
 }
 
-async fn errors_are_told_at_once(engine: Engine) {
+async fn errors_are_returned_at_once(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     let started = Instant::now();
     let patient = ReadRequest {
         wait: Duration::from_secs(60),
@@ -143,7 +140,7 @@ async fn errors_are_told_at_once(engine: Engine) {
         rows[0].batches.as_ref().unwrap_err().code().as_str(),
         "offset_out_of_range"
     );
-    assert_eq!(rows[0].end, offset(1), "bounds are told with the error");
+    assert_eq!(rows[0].end, offset(1), "the error comes with the bounds");
     let nothing = ReadRequest {
         positions: Positions::Exact(vec![]),
         ..patient
@@ -157,7 +154,7 @@ async fn the_first_batch_comes_whole(engine: Engine) {
     let name = node.topic("t", 2).await;
     let large = "x".repeat(10_000);
     for partition in [0, 0, 1] {
-        node.say_in(&name, partition, &[&large]).await.unwrap();
+        node.send_to(&name, partition, &[&large]).await.unwrap();
     }
     let small = ReadRequest {
         max_bytes: Share::new(100),
@@ -173,14 +170,14 @@ async fn the_first_batch_comes_whole(engine: Engine) {
     assert_eq!((bases(&rows[0]), bases(&rows[1])), (vec![0, 1], vec![]));
 }
 
-/// More is there than may be answered: that is enough, whatever was asked for.
+/// A response that has reached `max_bytes` returns at once, even below `min_bytes`.
 #[tokio::test]
-async fn a_full_answer_does_not_wait() {
+async fn a_full_response_does_not_wait() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     let large = "x".repeat(10_000);
-    node.say(&name, &[&large]).await;
-    node.say(&name, &[&large]).await;
+    node.send(&name, &[&large]).await;
+    node.send(&name, &[&large]).await;
     let started = Instant::now();
     let fetch = ReadRequest {
         min_bytes: 15_000,
@@ -193,15 +190,14 @@ async fn a_full_answer_does_not_wait() {
     assert!(started.elapsed() < Duration::from_secs(30));
 }
 
-/// A partition with more than its share does not keep the next one out, and nobody waits for bytes
-/// that are there.
+/// A partition that exceeds the byte limit does not keep out the next one, and the fetch does not wait.
 #[tokio::test]
 async fn a_full_partition_leaves_the_rest_to_the_next() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;
     let large = "x".repeat(10_000);
     for (partition, message) in [(0, &*large), (0, &*large), (1, &large[..1_000])] {
-        node.say_in(&name, partition, &[message]).await.unwrap();
+        node.send_to(&name, partition, &[message]).await.unwrap();
     }
     let started = Instant::now();
     let fetch = ReadRequest {
@@ -221,7 +217,7 @@ async fn damage_is_an_error_of_its_partition() {
     let node = Node::on_memory(&store).await;
     let name = node.topic("t", 2).await;
     for partition in [0, 1] {
-        node.say_in(&name, partition, &["a"]).await.unwrap();
+        node.send_to(&name, partition, &["a"]).await.unwrap();
     }
     let (topic, index) = (node.broker.topic(&name).unwrap().id, PartitionIndex(0));
     store.damage(PartitionId { topic, index }, 0);
@@ -240,7 +236,7 @@ async fn damage_is_an_error_of_its_partition() {
     assert_eq!(bases(&rows[1]), [0]);
 }
 
-/// Partition, where reading began, and the first offset of each batch.
+/// Returns each part's partition, start offset, and batch base offsets.
 fn shown(polled: &Batches) -> Vec<(u32, u64, Vec<u64>)> {
     let bases = |part: &Part| {
         let bases = part
@@ -255,31 +251,31 @@ fn shown(polled: &Batches) -> Vec<(u32, u64, Vec<u64>)> {
     shown
 }
 
-async fn batches_go_on_by_cursor(engine: Engine) {
+async fn a_cursor_continues_a_batch_read(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
-    node.say(&name, &["a", "b", "c"]).await;
-    node.say_in(&name, 1, &["A"]).await.unwrap();
+    node.send(&name, &["a", "b", "c"]).await;
+    node.send_to(&name, 1, &["A"]).await.unwrap();
     let ask = |start| node.broker.batches(poll(&name, start));
 
     let first = ask(Start::Earliest).await.unwrap();
     assert_eq!(shown(&first), [(0, 0, vec![0]), (1, 0, vec![0])]);
-    node.say(&name, &["d"]).await;
+    node.send(&name, &["d"]).await;
     let second = ask(Start::Cursor(first.cursor)).await.unwrap();
     assert_eq!(shown(&second), [(0, 3, vec![3])]);
     let inside = ask(Start::Offset(offset(1))).await.unwrap();
     assert_eq!(shown(&inside), [(0, 1, vec![0, 3])], "a batch comes whole");
 
-    // What was deleted since is told once.
+    // Records deleted since the cursor was issued are reported once, as a gap.
     let index = PartitionIndex(0);
     let late = ask(Start::Latest);
     let (late, deleted) = tokio::join!(late, async {
-        node.say(&name, &["e"]).await;
+        node.send(&name, &["e"]).await;
         node.broker.delete_records(&name, index, offset(5)).await
     });
     deleted.unwrap();
     assert_eq!(shown(&late.unwrap()), [(0, 4, vec![4])]);
-    node.say(&name, &["f"]).await;
+    node.send(&name, &["f"]).await;
     let after_gap = ask(Start::Cursor(second.cursor)).await.unwrap();
     let gap = gap(index, 4..5, GapReason::Deleted);
     assert_eq!(after_gap.gaps, [gap]);
@@ -295,11 +291,8 @@ async fn one_read_waits_for_several_topics() {
     let requests = [idle, busy.clone(), topic("not-yet")].map(request);
     let read = timeout(Duration::from_secs(60), node.broker.read(requests.into()));
     let (answers, ()) = tokio::join!(read, async {
-        eventually("all wait", || {
-            node.broker.monitor().counters().polls_waiting == 3
-        })
-        .await;
-        node.say(&busy, &["a"]).await;
+        until_waiting(&node.broker, 3).await;
+        node.send(&busy, &["a"]).await;
     });
     let answers = answers.unwrap().into_iter().map(|it| shown(&it.unwrap()));
     assert_eq!(
@@ -315,7 +308,7 @@ async fn several_topics_share_the_byte_limit() {
     let mut requests = Vec::new();
     for name in ["a", "b", "c"] {
         let name = node.topic(name, 1).await;
-        node.say(&name, &[&"x".repeat(10_000)]).await;
+        node.send(&name, &[&"x".repeat(10_000)]).await;
         requests.push(ReadRequest {
             max_bytes: Share::new(25_000),
             ..fetch(&name, &[(0, 0)])

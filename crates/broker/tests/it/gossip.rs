@@ -1,4 +1,4 @@
-//! Gossiped topics: every node takes records, and all readers have all of them once and in order.
+//! Gossip topics: every node accepts records, and every consumer gets each one once, in order per origin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,22 +15,22 @@ use crate::cluster::{ClusterNode, Hub};
 use crate::groups::{group_poll, poll_until};
 use crate::node::{AppendAcked, options, poll, record, texts, topic};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Nodes that all keep the topic.
+/// Starts a cluster with a gossip topic that every node stores.
 async fn cluster(nodes: u16) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
     cluster_with(nodes, nodes).await
 }
 
-/// A cluster in which `homes` nodes keep each gossiped topic even while nobody reads it.
+/// Starts a cluster with a gossip topic that has this many assigned replicas.
 pub(crate) async fn cluster_with(
     nodes: u16,
-    homes: u16,
+    replicas: u16,
 ) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
     let (hub, nodes) = Hub::of(nodes).await;
     let name = topic("news");
     let new = NewTopic {
-        replication_factor: Some(homes),
+        replication_factor: Some(replicas),
         mode: Mode::Gossip,
         ..NewTopic::named(name.clone())
     };
@@ -38,19 +38,19 @@ pub(crate) async fn cluster_with(
     (hub, nodes, name)
 }
 
-pub(crate) async fn say(broker: &Broker, topic: &TopicName, texts: &[String]) -> Vec<Receipt> {
+pub(crate) async fn send(broker: &Broker, topic: &TopicName, texts: &[String]) -> Vec<Receipt> {
     let publish = Publish::new(topic, texts.iter().map(|text| record(text)).collect());
     broker.publish(publish, Acks::Usual).await.unwrap()
 }
 
-/// Somebody who reads a topic from the beginning, from any node.
+/// A consumer that reads a topic from the beginning, and may switch nodes.
 #[derive(Default)]
 pub(crate) struct Reader {
     cursor: Option<Cursor>,
-    /// What came from each log, in order.
+    /// The texts received from each origin log, in order.
     read: BTreeMap<PartitionIndex, Vec<String>>,
     count: usize,
-    /// Of one answer, if it is to be small.
+    /// An optional limit on the records per poll.
     max_records: Option<usize>,
 }
 
@@ -70,12 +70,12 @@ impl Reader {
         }
     }
 
-    /// Reads until this many have come, and a little longer: nothing may come twice.
+    /// Reads `count` records, and polls once more to check that no duplicate follows.
     pub(crate) async fn read_all(&mut self, broker: &Broker, topic: &TopicName, count: usize) {
         let started = Instant::now();
         while self.count < count {
             assert!(
-                started.elapsed() < PATIENCE,
+                started.elapsed() < TIMEOUT,
                 "{} of {count}: {:?}",
                 self.count,
                 self.read
@@ -86,12 +86,11 @@ impl Reader {
         assert_eq!(self.count, count);
     }
 
-    /// Everything that was read.
     pub(crate) fn all(&self) -> Vec<String> {
         self.read.values().flatten().cloned().collect()
     }
 
-    /// Every publisher's messages are there, each once and in its order.
+    /// Asserts that each publisher's messages were read exactly once and in order.
     pub(crate) fn check(&self, expected: &[Vec<String>]) {
         let mut read: Vec<&Vec<String>> = self.read.values().collect();
         let mut expected: Vec<&Vec<String>> =
@@ -102,13 +101,13 @@ impl Reader {
     }
 }
 
-pub(crate) fn said(node: usize, range: std::ops::Range<usize>) -> Vec<String> {
+pub(crate) fn numbered_texts(node: usize, range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|number| format!("{node}:{number:04}")).collect()
 }
 
-/// While a disk is full, no epoch can begin on it. Others must not wait for what was never written.
+/// A full disk cannot start a new epoch. Other nodes must not wait for offsets that were never written.
 #[tokio::test]
-async fn a_log_that_could_not_begin_on_a_full_disk_reaches_all_once_there_is_room() {
+async fn an_origin_log_recovers_from_a_full_disk() {
     let (_hub, nodes, name) = cluster(2).await;
     nodes[1].store.fail_with(Some(AppendError::Full));
     for _ in 0..3 {
@@ -122,7 +121,7 @@ async fn a_log_that_could_not_begin_on_a_full_disk_reaches_all_once_there_is_roo
     }
     nodes[1].store.fail_with(None);
     let texts = ["first".to_owned(), "second".to_owned()];
-    say(&nodes[1].broker, &name, &texts).await;
+    send(&nodes[1].broker, &name, &texts).await;
     let mut reader = Reader::default();
     reader.read_all(&nodes[0].broker, &name, texts.len()).await;
     assert_eq!(reader.all(), texts);
@@ -134,8 +133,8 @@ async fn all_nodes_write_and_all_readers_have_everything_once() {
     let mut expected = vec![Vec::new(); nodes.len()];
     for round in 0..10 {
         for (id, node) in nodes.iter().enumerate() {
-            let texts = said(id, round * 3..round * 3 + 3);
-            let receipts = say(&node.broker, &name, &texts).await;
+            let texts = numbered_texts(id, round * 3..round * 3 + 3);
+            let receipts = send(&node.broker, &name, &texts).await;
             assert!(
                 receipts
                     .iter()
@@ -153,12 +152,12 @@ async fn all_nodes_write_and_all_readers_have_everything_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_halves_go_on_and_have_everything_afterwards() {
+async fn both_sides_of_a_partition_accept_records_and_converge() {
     let (hub, nodes, name) = cluster(5).await;
     let mut expected = vec![Vec::new(); nodes.len()];
     let mut readers: Vec<Reader> = nodes.iter().map(|_| Reader::default()).collect();
     for phase in 0..3 {
-        // Together, apart, and together again.
+        // The network is partitioned only during phase 1.
         hub.part(
             (phase == 1)
                 .then_some([NodeId(1), NodeId(3)])
@@ -167,8 +166,8 @@ async fn both_halves_go_on_and_have_everything_afterwards() {
         );
         for round in 0..5 {
             for (id, node) in nodes.iter().enumerate() {
-                let texts = said(id, phase * 5 + round..phase * 5 + round + 1);
-                say(&node.broker, &name, &texts).await;
+                let texts = numbered_texts(id, phase * 5 + round..phase * 5 + round + 1);
+                send(&node.broker, &name, &texts).await;
                 expected[id].extend(texts);
             }
             for (reader, node) in readers.iter_mut().zip(&nodes) {
@@ -177,7 +176,7 @@ async fn both_halves_go_on_and_have_everything_afterwards() {
         }
     }
     for (id, reader) in readers.iter_mut().enumerate() {
-        // Its place is good on any node.
+        // A cursor is valid on any node.
         let other = &nodes[(id + 1) % nodes.len()];
         reader.read_all(&other.broker, &name, 75).await;
         reader.check(&expected);
@@ -185,9 +184,9 @@ async fn both_halves_go_on_and_have_everything_afterwards() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_publisher_chooses_on_how_many_disks_its_records_are() {
+async fn acks_choose_the_number_of_disks() {
     let (_hub, nodes, name) = cluster(4).await;
-    let say = async |acks| {
+    let send = async |acks| {
         let publish = Publish::new(&name, vec![record("m"), record("n")]);
         nodes[1].broker.publish(publish, acks).await
     };
@@ -198,19 +197,19 @@ async fn a_publisher_chooses_on_how_many_disks_its_records_are() {
         (Acks::All, 4),
     ];
     for (acks, copies) in cases {
-        let receipts = say(acks).await.unwrap();
+        let receipts = send(acks).await.unwrap();
         assert!(
             receipts.iter().all(|it| it.copies == copies),
             "{receipts:?}"
         );
     }
-    // All have it when everybody was waited for.
+    // After `Acks::All`, every node has the records.
     for node in &nodes {
         let mut reader = Reader::default();
         reader.read_from(&node.broker, &name).await;
         assert_eq!(reader.count, 8);
     }
-    let refused = say(Acks::Copies(5)).await.unwrap_err();
+    let refused = send(Acks::Copies(5)).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "invalid_setting", "{refused}");
 }
 
@@ -218,7 +217,7 @@ async fn a_publisher_chooses_on_how_many_disks_its_records_are() {
 async fn a_group_shares_the_logs_and_its_lag_counts_messages() {
     let (_hub, nodes, name) = cluster(3).await;
     for (id, node) in nodes.iter().enumerate() {
-        say(&node.broker, &name, &said(id, 0..4)).await;
+        send(&node.broker, &name, &numbered_texts(id, 0..4)).await;
     }
     let mut reader = Reader::default();
     reader.read_all(&nodes[1].broker, &name, 12).await;
@@ -238,8 +237,8 @@ async fn a_group_shares_the_logs_and_its_lag_counts_messages() {
         }
         polling.done = Some(found.cursor);
     }
-    say(&nodes[0].broker, &name, &said(0, 4..7)).await;
-    // Commits what came last.
+    send(&nodes[0].broker, &name, &numbered_texts(0, 4..7)).await;
+    // This poll commits the last response.
     polling.max_records = 1;
     let next = poll_until(broker, polling.clone(), 3).await.polled;
     let group = broker.group("g").await.unwrap();
@@ -247,11 +246,11 @@ async fn a_group_shares_the_logs_and_its_lag_counts_messages() {
     assert!(lag.sum::<u64>() <= 3, "{group:?} {next:?}");
 }
 
-/// What "latest" means is decided when somebody begins to read, also for nodes that have published nothing until then.
+/// "Latest" is fixed at the first read, also for nodes that have not published anything yet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn those_who_begin_at_the_latest_get_the_first_messages_of_every_node() {
+async fn latest_includes_the_first_messages_of_new_origins() {
     let (hub, mut nodes, name) = cluster(3).await;
-    say(&nodes[0].broker, &name, &said(0, 0..2)).await;
+    send(&nodes[0].broker, &name, &numbered_texts(0, 0..2)).await;
     let mut before = Reader::default();
     before.read_all(&nodes[1].broker, &name, 2).await;
     let mut polling = group_poll(&name, "one");
@@ -260,22 +259,22 @@ async fn those_who_begin_at_the_latest_get_the_first_messages_of_every_node() {
     poll_until(&broker, polling.clone(), 3).await;
     let alone = broker.poll(poll(&name, Start::Latest)).await.unwrap();
     assert_eq!(alone.records, []);
-    // The third one comes only now.
+    // A fourth node joins after the first read.
     hub.register(NodeId(3));
     nodes.push(hub.start(NodeId(3), options()).await);
     let mut expected = Vec::new();
     for (id, node) in nodes.iter().enumerate() {
-        let texts = said(id, 2..5);
-        say(&node.broker, &name, &texts).await;
+        let texts = numbered_texts(id, 2..5);
+        send(&node.broker, &name, &texts).await;
         expected.extend(texts);
     }
-    // Another member looks first after that.
+    // A second member polls for the first time after these publishes.
     let mut other = group_poll(&name, "two");
     other.start = Start::Latest;
     let started = Instant::now();
     let (mut of_group, mut cursor, mut of_reader) = (Vec::new(), alone.cursor, Vec::new());
     while of_group.len() < expected.len() || of_reader.len() < expected.len() {
-        assert!(started.elapsed() < PATIENCE, "{of_group:?} {of_reader:?}");
+        assert!(started.elapsed() < TIMEOUT, "{of_group:?} {of_reader:?}");
         for polling in [&mut polling, &mut other] {
             let polled = broker
                 .group_poll(polling.clone(), None)
@@ -299,35 +298,35 @@ async fn those_who_begin_at_the_latest_get_the_first_messages_of_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_starts_alone_takes_records_behind_its_old_ones() {
+async fn offsets_grow_across_isolated_restarts() {
     let (hub, mut nodes, name) = cluster(3).await;
     let mut expected = vec![Vec::new(); 3];
     let mut reader = Reader::default();
     let mut last = None;
     for round in 0..4 {
-        let texts = said(2, round..round + 1);
-        let receipt = say(&nodes[2].broker, &name, &texts).await.remove(0);
+        let texts = numbered_texts(2, round..round + 1);
+        let receipt = send(&nodes[2].broker, &name, &texts).await.remove(0);
         assert!(last < Some(receipt.offset), "{last:?} {receipt:?}");
         last = Some(receipt.offset);
         expected[2].extend(texts);
         reader.read_from(&nodes[round % 2].broker, &name).await;
-        // It starts again, sees nobody, and is not registered yet.
+        // The node restarts; in even rounds it is isolated and unregistered.
         let node = nodes.remove(2);
         hub.forget(NodeId(2));
         let (dir, store) = node.crash();
         hub.cut(NodeId(2), round % 2 == 0);
-        hub.wait_for_majority(NodeId(2), round % 2 == 0);
+        hub.set_unregistered(NodeId(2), round % 2 == 0);
         let again = hub.start_on(NodeId(2), dir, store, options()).await;
         nodes.push(again.unwrap());
     }
     hub.cut(NodeId(2), false);
-    hub.wait_for_majority(NodeId(2), false);
+    hub.set_unregistered(NodeId(2), false);
     reader.read_all(&nodes[0].broker, &name, 4).await;
     reader.check(&expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_that_two_nodes_have_taken_is_read_once() {
+async fn a_batch_resent_across_a_partition_is_read_once() {
     let (hub, nodes, name) = cluster(3).await;
     let grant = nodes[0].broker.new_producer().await.unwrap();
     let batch = |number: u32| {
@@ -347,7 +346,7 @@ async fn a_batch_that_two_nodes_have_taken_is_read_once() {
         let sent = nodes[node].broker.append_acked(&name, log, batch(number));
         sent.await.unwrap()
     };
-    // The publisher turns to another node whenever one does not answer in time, and they cannot ask each other.
+    // Simulate a publisher that resends timed-out batches to a node across a network partition.
     let mut readers: Vec<Reader> = nodes.iter().map(|_| Reader::default()).collect();
     hub.part([NodeId(1)]);
     for number in (0..120).step_by(3) {
@@ -356,7 +355,7 @@ async fn a_batch_that_two_nodes_have_taken_is_read_once() {
             assert!(!send(1, number).await.duplicate);
         }
         if number == 60 {
-            // Some have read one copy, some the other.
+            // Consumers on each side read their side's copy of the duplicates.
             for (reader, node) in readers.iter_mut().zip(&nodes) {
                 reader.read_from(&node.broker, &name).await;
             }
@@ -368,14 +367,14 @@ async fn a_batch_that_two_nodes_have_taken_is_read_once() {
         let all: std::collections::BTreeSet<_> = reader.read.values().flatten().collect();
         assert_eq!(all.len(), 120);
     }
-    // A new reader gets each record once too, also when a batch is sent again much later.
+    // A new consumer also gets each record once, even if a batch is resent much later.
     assert!(send(1, 3).await.duplicate);
     for node in &nodes {
         let mut reader = Reader {
             max_records: Some(7),
             ..Reader::default()
         };
-        // An answer ends in the middle of a batch.
+        // With 7 records per poll, responses end in the middle of batches.
         reader.read_all(&node.broker, &name, 120).await;
     }
 }

@@ -1,13 +1,13 @@
-//! Groups: sharing, taking over, committing, and refusing those who come too late.
+//! Consumer groups: assignment, takeover, commits and fencing.
 
-mod ahead;
-mod apart;
+mod admin;
+mod failures;
 mod handover;
+mod lag;
 mod late;
-mod looking;
-mod people;
+mod network_partition;
+mod no_commit;
 mod slow;
-mod trouble;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use tokio::task::JoinHandle;
 use wire::cursor::Cursor;
 
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, eventually, offset, on_both, texts};
+use crate::node::{Engine, Node, eventually, offset, on_both_engines, texts, until_waiting};
 
-on_both!(
+on_both_engines!(
     one_member_reads_and_commits,
-    records_that_were_not_committed_come_again,
+    uncommitted_records_are_redelivered,
     two_members_share,
     a_member_takes_over_from_one_that_left,
     a_member_takes_over_from_one_that_is_silent,
@@ -73,7 +73,7 @@ pub(crate) async fn commit(
     node.broker.commit(commit).await
 }
 
-/// Polls until the member holds this many partitions.
+/// Polls until the member is assigned this many partitions.
 pub(crate) async fn poll_until(
     broker: &Broker,
     polling: GroupPoll,
@@ -91,7 +91,7 @@ pub(crate) async fn poll_until(
     }
 }
 
-/// Brings two consumers into the group, each with one of two partitions.
+/// Joins two consumers to the group, each assigned one of two partitions.
 async fn share(node: &Node, name: &TopicName) {
     tokio::join!(
         poll_until(&node.broker, group_poll(name, "one"), 1),
@@ -99,7 +99,7 @@ async fn share(node: &Node, name: &TopicName) {
     );
 }
 
-/// A poll of the first member that waits for records.
+/// Starts a long poll of consumer `one`, and returns once it is waiting.
 async fn one_waits(node: &Arc<Node>, name: &TopicName) -> JoinHandle<GroupPolled> {
     let polling = GroupPoll {
         wait: Duration::from_secs(30),
@@ -109,25 +109,22 @@ async fn one_waits(node: &Arc<Node>, name: &TopicName) -> JoinHandle<GroupPolled
         let node = Arc::clone(node);
         tokio::spawn(async move { poll(&node, polling).await })
     };
-    eventually("it waits", || {
-        node.broker.monitor().counters().polls_waiting == 1
-    })
-    .await;
+    until_waiting(&node.broker, 1).await;
     waiting
 }
 
 async fn one_member_reads_and_commits(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
-    node.say(&name, &["a", "b"]).await;
-    node.say_in(&name, 1, &["c"]).await.unwrap();
+    node.send(&name, &["a", "b"]).await;
+    node.send_to(&name, 1, &["c"]).await.unwrap();
     let polled = poll(&node, group_poll(&name, "one")).await;
     assert_eq!(mine(&polled), [0, 1]);
     let mut read = texts(&polled.polled.records);
     read.sort();
     assert_eq!(read, ["a", "b", "c"]);
 
-    node.say(&name, &["d"]).await;
+    node.send(&name, &["d"]).await;
     let done = Some(polled.polled.cursor.clone());
     let next = poll(
         &node,
@@ -154,10 +151,10 @@ async fn one_member_reads_and_commits(engine: Engine) {
     assert_eq!(node.broker.monitor().counters().commits, 2);
 }
 
-async fn records_that_were_not_committed_come_again(engine: Engine) {
+async fn uncommitted_records_are_redelivered(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a", "b", "c"]).await;
+    node.send(&name, &["a", "b", "c"]).await;
     for _ in 0..2 {
         let polled = poll(&node, group_poll(&name, "one")).await;
         assert_eq!(texts(&polled.polled.records), ["a", "b", "c"]);
@@ -180,7 +177,7 @@ async fn two_members_share(engine: Engine) {
     let name = node.topic("t", 4).await;
     let alone = poll(&node, group_poll(&name, "one")).await;
     assert_eq!(mine(&alone).len(), 4);
-    // One waits for records; it hears of two, and answers at once with what it still holds.
+    // When `two` joins, the waiting poll of `one` returns at once with its reduced assignment.
     let started = Instant::now();
     let waiting = one_waits(&node, &name).await;
     let two = poll_until(&node.broker, group_poll(&name, "two"), 2).await;
@@ -192,7 +189,7 @@ async fn two_members_share(engine: Engine) {
     assert_eq!(held(&one).union(&held(&two)).count(), 4);
 
     for partition in 0..4 {
-        node.say_in(&name, partition, &[&partition.to_string()])
+        node.send_to(&name, partition, &[&partition.to_string()])
             .await
             .unwrap();
     }
@@ -209,7 +206,7 @@ async fn two_members_share(engine: Engine) {
 async fn a_member_takes_over_from_one_that_left(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 2).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     share(&node, &name).await;
     node.broker.group_unsubscribe("g", "one").await.unwrap();
     let two = poll_until(&node.broker, group_poll(&name, "two"), 2).await;
@@ -221,25 +218,25 @@ async fn a_member_takes_over_from_one_that_left(engine: Engine) {
 async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 2).await;
-    node.say(&name, &["a"]).await;
-    node.say_in(&name, 1, &["b"]).await.unwrap();
+    node.send(&name, &["a"]).await;
+    node.send_to(&name, 1, &["b"]).await.unwrap();
     let session_timeout = Duration::from_secs(1);
-    let hasty = |consumer| GroupPoll {
+    let short_session = |consumer| GroupPoll {
         session_timeout,
         ..group_poll(&name, consumer)
     };
     let (one, _) = tokio::join!(
-        poll_until(&node.broker, hasty("one"), 1),
-        poll_until(&node.broker, hasty("two"), 1),
+        poll_until(&node.broker, short_session("one"), 1),
+        poll_until(&node.broker, short_session("two"), 1),
     );
     let zombie = one.polled.cursor.clone();
-    // One falls silent; two gets everything.
-    let two = poll_until(&node.broker, hasty("two"), 2).await;
+    // Consumer `one` stops polling, so `two` gets both partitions.
+    let two = poll_until(&node.broker, short_session("two"), 2).await;
     assert_eq!(two.polled.records.len(), 2);
     commit(&node, Some("two"), two.polled.cursor.clone())
         .await
         .unwrap();
-    // Its commit has been overtaken. Its poll joins again, and moves nothing back.
+    // The late commit of `one` is rejected. Its next poll rejoins without rewinding any offset.
     let late = commit(&node, Some("one"), zombie.clone())
         .await
         .unwrap_err();
@@ -249,7 +246,7 @@ async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
     );
     let late = GroupPoll {
         done: Some(zombie),
-        ..hasty("one")
+        ..short_session("one")
     };
     assert_eq!(poll(&node, late).await.polled.records, []);
     let commits = node.broker.group("g").await.unwrap().commits;
@@ -262,7 +259,7 @@ async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
 async fn commits_and_members_outlive_a_restart(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a", "b"]).await;
+    node.send(&name, &["a", "b"]).await;
     let polled = poll(
         &node,
         GroupPoll {
@@ -282,7 +279,7 @@ async fn commits_and_members_outlive_a_restart(engine: Engine) {
         node.broker.monitor().status().groups == 1
     })
     .await;
-    // It finished the second record before the restart and says so now.
+    // The consumer commits a cursor from before the restart.
     commit(&node, Some("one"), polled.polled.cursor)
         .await
         .unwrap();
@@ -290,24 +287,24 @@ async fn commits_and_members_outlive_a_restart(engine: Engine) {
     assert_eq!(next.polled.records, []);
     assert_eq!(
         next.assignment.generation, generation,
-        "nobody had to rebalance"
+        "the restart caused no rebalance"
     );
-    let stranger = commit(&node, Some("two"), next.polled.cursor)
+    let non_member = commit(&node, Some("two"), next.polled.cursor)
         .await
         .unwrap_err();
-    assert_eq!(stranger, GroupError::NotMember("two".to_owned()));
+    assert_eq!(non_member, GroupError::NotMember("two".to_owned()));
 }
 
 async fn latest_means_the_latest_of_the_first_poll(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["before"]).await;
+    node.send(&name, &["before"]).await;
     let latest = GroupPoll {
         start: Start::Latest,
         ..group_poll(&name, "one")
     };
     assert_eq!(poll(&node, latest.clone()).await.polled.records, []);
-    node.say(&name, &["between"]).await;
+    node.send(&name, &["between"]).await;
     assert_eq!(
         texts(&poll(&node, latest).await.polled.records),
         ["between"]
@@ -328,8 +325,8 @@ async fn a_new_topic_reaches_members_that_wait() {
     node.broker.group_subscribe(subscribe).await.unwrap();
     let waiting = one_waits(&node, &name).await;
     node.topic("later", 2).await;
-    let told = waiting.await.unwrap();
-    let names: Vec<_> = told
+    let woken = waiting.await.unwrap();
+    let names: Vec<_> = woken
         .assignment
         .partitions
         .iter()
@@ -338,16 +335,16 @@ async fn a_new_topic_reaches_members_that_wait() {
     assert_eq!(names, [&later, &name]);
 }
 
-/// A consumer commits while it waits for a poll, and the two take different ways.
+/// A poll with an older `done` cursor arrives while a newer commit is still in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_poll_that_is_overtaken_does_not_move_a_commit_back() {
     for is_overtaken_by_a_poll in [false, true] {
         let store = MemoryStore::new();
         let node = Node::on_memory(&store).await;
         let name = node.topic("t", 1).await;
-        node.say(&name, &["a"]).await;
+        node.send(&name, &["a"]).await;
         let first = poll(&node, group_poll(&name, "c")).await;
-        node.say(&name, &["b"]).await;
+        node.send(&name, &["b"]).await;
         let both = poll(&node, group_poll(&name, "c")).await;
         let poll_after = |done: &GroupPolled| {
             let done = Some(done.polled.cursor.clone());
@@ -370,7 +367,7 @@ async fn a_poll_that_is_overtaken_does_not_move_a_commit_back() {
             }
         };
         let overtaken = async {
-            eventually("the commit is on its way", || store.queued() == 1).await;
+            eventually("the commit is in flight", || store.queued() == 1).await;
             let mut overtaken = Box::pin(poll_after(&first));
             assert!((&mut overtaken).now_or_never().is_none());
             store.release();

@@ -1,4 +1,4 @@
-//! The log of groups: it does not grow with what has been overwritten.
+//! The groups log is rewritten, so that overwritten commits do not accumulate.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,13 +14,12 @@ use crate::groups::commit;
 use crate::memory::MemoryStore;
 use crate::node::{Engine, Node, eventually, offset, topic};
 
-/// Enough for a commit of all of them to take most of a megabyte.
+/// Enough partitions for one commit to take almost a megabyte.
 const PARTITIONS: u32 = 10_000;
-/// This many of those are more than the log may hold.
+/// Enough commits to exceed the log's size limit.
 const ROUNDS: usize = 40;
 
-/// Commits everywhere, again and again, for a group without members; nothing needs to be published
-/// for that.
+/// Commits all partitions repeatedly for a group without members, which needs no published records.
 async fn commit_much(node: &Node, name: &TopicName) {
     for round in 0..ROUNDS {
         commit_all(node, name, round as u64).await;
@@ -38,7 +37,7 @@ async fn commit_all(node: &Node, name: &TopicName, at: u64) {
     node.broker.commit(commit).await.unwrap();
 }
 
-/// The partition of the group "g" in the internal topic.
+/// Returns the partition of `__groups` that stores the group "g".
 fn log_of_groups() -> PartitionId {
     PartitionId {
         topic: TopicId::from_bytes(*b"hark-__groups-at"),
@@ -55,7 +54,7 @@ async fn assert_last_round(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_overwritten_is_deleted() {
+async fn overwritten_commits_are_deleted() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let name = node.topic("t", PARTITIONS).await;
@@ -63,7 +62,7 @@ async fn what_was_overwritten_is_deleted() {
     let log = log_of_groups();
     let bounds = || store.bounds(log).unwrap();
     eventually("the log is rewritten", || bounds().start.get() > 0).await;
-    // It holds what lives, and what was committed since.
+    // The log holds only the live state and the commits since the rewrite.
     assert!(bounds().end.since(bounds().start) < u64::from(PARTITIONS) * ROUNDS as u64 / 4 * 3);
     assert_last_round(&node).await;
 }
@@ -77,9 +76,9 @@ async fn a_log_that_was_rewritten_is_read_back() {
     assert_last_round(&node).await;
 }
 
-/// A caller that commits and goes away without waiting must not fill the memory of a node whose disk hangs.
+/// Cancelled commits must not exhaust the memory of a node whose disk hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commits_on_their_way_are_bounded() {
+async fn commits_in_flight_are_bounded() {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
     let name = node.topic("t", PARTITIONS).await;
@@ -90,8 +89,11 @@ async fn commits_on_their_way_are_bounded() {
     });
     let commits: Vec<_> = commits.collect();
     let most = COMMIT_POSITIONS_IN_FLIGHT_MAX / PARTITIONS as usize;
-    eventually("as many as may are queued", || store.queued() == most).await;
-    // They go away, and what they asked for is still on its way.
+    eventually("commits are queued up to the limit", || {
+        store.queued() == most
+    })
+    .await;
+    // Cancel the callers; their writes stay in flight.
     for commit in commits {
         commit.abort();
         let _ = commit.await;
@@ -105,7 +107,7 @@ async fn commits_on_their_way_are_bounded() {
     assert!(commits.iter().all(|commit| commit.offset == offset(3)));
 }
 
-/// Many commits of many partitions: the log of groups is rewritten, and a restart knows the last.
+/// Concurrent large commits trigger a rewrite, and a restart restores the last commit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_of_groups_does_not_grow_without_limit() {
     let store = MemoryStore::new();
@@ -123,7 +125,7 @@ async fn the_log_of_groups_does_not_grow_without_limit() {
             let positions = (0..partitions).map(|index| (PartitionIndex(index), offset(at)));
             Cursor::new(id, positions)
         };
-        // The second is under way while the first may cause the log to be rewritten.
+        // The second commit is in flight while the first may trigger the rewrite.
         let (one, two) = tokio::join!(
             commit(&node, None, cursor(2 * round)),
             commit(&node, None, cursor(2 * round + 1)),

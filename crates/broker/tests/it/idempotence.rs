@@ -11,9 +11,11 @@ use wire::{Batch, BatchBuilder};
 use broker::ProducerGrant;
 
 use crate::memory::MemoryStore;
-use crate::node::{AppendAcked, Engine, Node, eventually, on_both, record, texts, time};
+use crate::node::{
+    AppendAcked, Engine, Node, error_code, eventually, on_both_engines, record, texts, time,
+};
 
-on_both!(
+on_both_engines!(
     a_retry_has_the_offset_of_the_original,
     a_retry_is_recognised_after_a_restart,
     grants_are_never_repeated,
@@ -76,7 +78,7 @@ async fn a_retry_has_the_offset_of_the_original(engine: Engine) {
         .unwrap_err();
     assert_eq!(old, PublishError::Fenced);
     assert_eq!(texts(&node.read_all(&name).await), ["a", "b", "c", "d"]);
-    // Each partition counts for itself.
+    // Sequence numbers are per partition.
     let other = node.topic("u", 1).await;
     append(&node, &other, batch(grant, 0, 0, &["a"]))
         .await
@@ -87,7 +89,7 @@ async fn a_retry_is_recognised_after_a_restart(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
     let plain = node.topic("plain", 1).await;
-    node.say(&plain, &["x"]).await;
+    node.send(&plain, &["x"]).await;
     let grant = node.broker.new_producer().await.unwrap();
     for base in 0..3 {
         append(&node, &name, batch(grant, 0, base, &["a"]))
@@ -104,22 +106,18 @@ async fn a_retry_is_recognised_after_a_restart(engine: Engine) {
         .unwrap();
     assert_eq!((next.offset.get(), next.duplicate), (3, false));
     assert_eq!(
-        append(&node, &name, batch(grant, 0, 9, &["a"]))
-            .await
-            .unwrap_err()
-            .code()
-            .as_str(),
+        error_code!(append(&node, &name, batch(grant, 0, 9, &["a"]))),
         "out_of_order_sequence"
     );
 }
 
-/// Without a clean end there is only what was written before the first batch, and the log.
+/// After a crash, the producer state is rebuilt from the snapshot taken before its first batch, and from the log.
 #[tokio::test]
 async fn a_retry_is_recognised_after_a_crash() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["plain"]).await;
+    node.send(&name, &["plain"]).await;
     let grant = node.broker.new_producer().await.unwrap();
     for base in 0..8 {
         append(&node, &name, batch(grant, 0, base, &["a"]))
@@ -192,7 +190,7 @@ async fn a_retry_of_a_batch_in_flight_shares_its_outcome() {
         let original = spawn();
         eventually("the original is queued", || store.queued() == 1).await;
         let retry = spawn();
-        // The retry must be waiting, not queued: let its task run.
+        // Let the retry's task run. It must wait for the original, and not be queued itself.
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }
@@ -212,7 +210,7 @@ async fn a_retry_of_a_batch_in_flight_shares_its_outcome() {
             let later = append(&node, &name, batch(grant, 0, 0, &["a"]))
                 .await
                 .unwrap();
-            assert!(!later.duplicate, "what was lost is appended");
+            assert!(!later.duplicate, "a failed batch can be retried");
         } else {
             assert!(!original.unwrap().duplicate);
             assert!(retry.unwrap().duplicate);

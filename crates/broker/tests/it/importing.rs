@@ -1,4 +1,4 @@
-//! What a node made alone comes along into its cluster.
+//! A standalone node's topics and producer ids are imported into the cluster that it joins.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use crate::cluster::Hub;
 use crate::node::{Engine, Node, open_store, options, texts, topic};
 use crate::reconcile::{new_topic, read_all};
 
-/// Topics of a node that stood alone, with one record each, and a producer that wrote them.
-async fn stood_alone(names: &[&str]) -> TempDir {
+/// Returns the directory of a standalone node that has these topics, one record each, and has allocated a producer id.
+async fn standalone_dir(names: &[&str]) -> TempDir {
     let node = Node::new(Engine::Log).await;
     for name in names {
         let name = node.topic(name, 2).await;
-        node.say(&name, &[name.as_str()]).await;
+        node.send(&name, &[name.as_str()]).await;
     }
     assert_eq!(node.broker.new_producer().await.unwrap().id.0, 0);
     node.close().await
 }
 
-/// Before there were clusters, `hark.db` named none.
+/// Makes the directory look like one from a release without clusters.
 fn forget_cluster(dir: &TempDir) {
     std::fs::remove_file(dir.path().join("alone.catalog")).unwrap();
     let database = rusqlite::Connection::open(dir.path().join("hark.db")).unwrap();
@@ -31,18 +31,18 @@ fn forget_cluster(dir: &TempDir) {
 }
 
 #[tokio::test]
-async fn topics_made_alone_are_brought_into_the_cluster() {
-    bring_along(&stood_alone(&["a", "b"]).await).await;
+async fn standalone_topics_are_imported() {
+    assert_imported(&standalone_dir(&["a", "b"]).await).await;
 }
 
 #[tokio::test]
-async fn topics_made_before_there_were_clusters_are_brought_into_one() {
-    let dir = stood_alone(&["a", "b"]).await;
+async fn topics_of_a_release_without_clusters_are_imported() {
+    let dir = standalone_dir(&["a", "b"]).await;
     forget_cluster(&dir);
-    bring_along(&dir).await;
+    assert_imported(&dir).await;
 }
 
-async fn bring_along(dir: &TempDir) {
+async fn assert_imported(dir: &TempDir) {
     let hub = Hub::new(1);
     hub.register(NodeId(0));
     hub.register(NodeId(1));
@@ -72,7 +72,7 @@ async fn bring_along(dir: &TempDir) {
 
 #[tokio::test]
 async fn a_topic_whose_name_is_taken_in_the_cluster_is_kept() {
-    let dir = stood_alone(&["a", "b"]).await;
+    let dir = standalone_dir(&["a", "b"]).await;
     let hub = Hub::new(1);
     hub.register(NodeId(0));
     hub.register(NodeId(1));
@@ -97,7 +97,7 @@ async fn a_topic_whose_name_is_taken_in_the_cluster_is_kept() {
 }
 
 #[tokio::test]
-async fn topics_of_another_cluster_are_kept_and_not_brought_along() {
+async fn topics_of_another_cluster_are_not_imported() {
     let dir = tempfile::tempdir().unwrap();
     for (cluster, expected) in [(1, 1), (2, 0), (1, 0)] {
         let hub = Hub::new(cluster);
@@ -113,18 +113,18 @@ async fn topics_of_another_cluster_are_kept_and_not_brought_along() {
     }
 }
 
-/// The catalog of a node that stands alone is gone, and its records are not.
+/// A standalone node rebuilds a lost catalog file from `hark.db`.
 #[tokio::test]
-async fn a_lost_catalog_of_one_is_made_again() {
-    let dir = stood_alone(&["a"]).await;
+async fn a_lost_standalone_catalog_is_rebuilt() {
+    let dir = standalone_dir(&["a"]).await;
     std::fs::remove_file(dir.path().join("alone.catalog")).unwrap();
     let broker = Node::open(Engine::Log, &dir).await.unwrap();
     assert_eq!(texts(&read_all(&broker, "a").await), ["a"]);
 }
 
 #[tokio::test]
-async fn a_damaged_catalog_of_one_is_refused() {
-    let dir = stood_alone(&["a"]).await;
+async fn a_damaged_standalone_catalog_is_refused() {
+    let dir = standalone_dir(&["a"]).await;
     std::fs::write(dir.path().join("alone.catalog"), b"no catalog").unwrap();
     let clock = Arc::new(SystemClock::new());
     let opened = Alone::open(dir.path(), clock, Arc::new(OsEntropy)).await;

@@ -1,4 +1,4 @@
-//! Gossiped topics are kept by their homes and by the nodes that are subscribed.
+//! A gossip topic is stored by its assigned replicas and by subscribed nodes.
 
 use std::slice::from_ref;
 use std::time::{Duration, Instant};
@@ -7,19 +7,19 @@ use broker::{Acks, Broker, Publish, Start, TopicSubscribers, quietly};
 use model::{NodeId, TopicName};
 
 use crate::fetch::from_copy;
-use crate::gossip::{Reader, cluster_with, said, say};
+use crate::gossip::{Reader, cluster_with, numbered_texts, send};
 use crate::node::{poll, record, topic};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Waits until something is as it should be.
+/// Polls `find` until it returns a value.
 async fn until<T>(what: &str, mut find: impl AsyncFnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(found) = find().await {
             return found;
         }
-        assert!(started.elapsed() < PATIENCE, "{what}");
+        assert!(started.elapsed() < TIMEOUT, "{what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -30,7 +30,7 @@ fn of(broker: &Broker, name: &TopicName) -> TopicSubscribers {
     all.remove(0)
 }
 
-/// How many logs of the topic a node has on its disk.
+/// Returns the number of the topic's origin logs that a node stores.
 fn logs(broker: &Broker, name: &TopicName) -> usize {
     broker.topic(name).unwrap().partitions.len()
 }
@@ -45,11 +45,11 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
         &nodes[usize::from(other)].broker,
         &nodes[usize::from(homes[0].0)].broker,
     );
-    let texts = said(0, 0..20);
-    say(there, &name, &texts).await;
-    // Nobody wants it there.
+    let texts = numbered_texts(0, 0..20);
+    send(there, &name, &texts).await;
+    // The node is neither an assigned replica nor subscribed.
     assert_eq!(logs(local, &name), 0);
-    // A reader that must leave no trace does not change that, also through another node.
+    // A quiet read does not subscribe a node, whether it is served locally or remotely.
     assert!(!local.can_read_quietly(&name).unwrap() && there.can_read_quietly(&name).unwrap());
     for node in [NodeId(other), homes[0]] {
         let mut peek = poll(&name, Start::Earliest);
@@ -61,7 +61,7 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
         assert_eq!(broker.monitor().status().subscriptions, []);
     }
 
-    // Any node takes the command, and all learn of it.
+    // Any node accepts the subscription request, and all nodes learn of it.
     let subscribed = there
         .subscribe_node(from_ref(&name), Some(NodeId(other)), true)
         .await;
@@ -73,15 +73,21 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
         .await;
     }
     assert_eq!(local.monitor().status().subscriptions, from_ref(&name));
-    until("it comes", async || (logs(local, &name) == 1).then_some(())).await;
+    until("the log is replicated", async || {
+        (logs(local, &name) == 1).then_some(())
+    })
+    .await;
 
     let ended = there
         .subscribe_node(from_ref(&name), Some(NodeId(other)), false)
         .await;
     assert_eq!(ended, Ok(NodeId(other)));
-    until("it goes", async || (logs(local, &name) == 0).then_some(())).await;
+    until("the log is dropped", async || {
+        (logs(local, &name) == 0).then_some(())
+    })
+    .await;
     assert_eq!(of(local, &name).nodes, []);
-    // Its homes still have it, and it can be read anywhere.
+    // The assigned replicas still store the topic, so any node can read it.
     let described = local.topic_detailed(&name).await.unwrap();
     assert_eq!(described.partitions[0].records(), Some(20));
     let mut reader = Reader::default();
@@ -95,7 +101,10 @@ async fn the_first_read_on_a_node_finds_everything() {
     for (id, node) in nodes.iter().enumerate() {
         let publish = Publish::new(
             &name,
-            said(id, 0..10).iter().map(|text| record(text)).collect(),
+            numbered_texts(id, 0..10)
+                .iter()
+                .map(|text| record(text))
+                .collect(),
         );
         node.broker.publish(publish, Acks::All).await.unwrap();
     }
@@ -106,7 +115,7 @@ async fn the_first_read_on_a_node_finds_everything() {
         let polled = node.broker.poll(poll).await.unwrap();
         assert_eq!(polled.records.len(), 60);
     }
-    // Those who read are subscribed by that, and nobody is told what they have read before.
+    // Reading has subscribed these nodes, and "latest" returns none of the records that they pulled.
     for id in (0..6).map(NodeId).filter(|id| !homes.contains(id)) {
         let broker = &nodes[usize::from(id.0)].broker;
         assert!(of(broker, &name).nodes.contains(&id));
@@ -121,10 +130,10 @@ async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
     let homes = of(&nodes[0].broker, &name).homes;
     let other = (0..6).find(|id| !homes.contains(&NodeId(*id))).unwrap();
     let local = &nodes[usize::from(other)].broker;
-    say(
+    send(
         &nodes[usize::from(homes[0].0)].broker,
         &name,
-        &said(0, 0..5),
+        &numbered_texts(0, 0..5),
     )
     .await;
     hub.part([NodeId(other)]);
@@ -132,7 +141,7 @@ async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
         .subscribe_node(from_ref(&name), None, true)
         .await
         .unwrap();
-    say(local, &name, &said(1, 0..5)).await;
+    send(local, &name, &numbered_texts(1, 0..5)).await;
     hub.part([]);
     until("it has both logs", async || {
         (logs(local, &name) == 2).then_some(())
@@ -140,11 +149,11 @@ async fn a_node_that_is_cut_off_subscribes_and_gets_everything_later() {
     .await;
     let mut reader = Reader::default();
     reader.read_all(local, &name, 10).await;
-    reader.check(&[said(0, 0..5), said(1, 0..5)]);
+    reader.check(&[numbered_texts(0, 0..5), numbered_texts(1, 0..5)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_subscribed_to_is_refused() {
+async fn invalid_subscriptions_are_refused() {
     let (_hub, nodes, name) = cluster_with(2, 2).await;
     let broker = &nodes[0].broker;
     let cases = [

@@ -1,4 +1,4 @@
-//! The broker over real stores, and over one that fails on demand.
+//! Integration tests of the broker, on the real stores and on an in-memory store with injectable faults.
 
 #![expect(
     clippy::unwrap_used,
@@ -8,17 +8,15 @@
 
 mod access;
 mod ages;
-mod anywhere;
-mod as_one;
-mod bond;
+mod any_node;
 mod by_time;
 mod chaos;
 mod clocks;
 mod cluster;
 mod compaction;
-mod copies;
 mod drained;
 mod duplicates;
+mod equivalence;
 mod fetch;
 mod gossip;
 mod groups;
@@ -34,9 +32,11 @@ mod provisional;
 mod publish;
 mod publish_remote;
 mod reconcile;
-mod returning;
+mod replication;
+mod restarts;
 mod signing;
 mod slow_disk;
+mod storage_identity;
 mod subscriptions;
 mod switching;
 mod topics;

@@ -1,4 +1,4 @@
-//! A store in memory that waits, refuses and damages on demand.
+//! An in-memory store that can delay, fail and damage operations on demand.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -14,11 +14,11 @@ use wire::Batch;
 
 #[derive(Debug)]
 pub(crate) struct MemoryStore {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct SharedState {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -29,24 +29,24 @@ struct State {
     queue: VecDeque<(PartitionId, Batch, Done)>,
     /// Appends stay in the queue while this is set.
     held: bool,
-    /// This many of them do not.
+    /// The number of appends that may complete although `held` is set.
     passes: usize,
-    /// What appends are answered with, those in the queue too.
+    /// The error with which queued and new appends fail.
     failure: Option<AppendError>,
-    /// Reads do not return while this is set.
+    /// Reads block while this is set.
     reads_held: bool,
-    /// This many are waiting for that.
+    /// The number of blocked reads.
     reads_waiting: usize,
-    /// How many there were.
+    /// The total number of reads.
     reads: usize,
-    /// A failure is being told: nothing is taken meanwhile.
+    /// True while queued appends are being failed. New appends are rejected during that time.
     refusing: bool,
     closed: bool,
-    /// Partitions are not made while this is set.
+    /// Creating partitions fails while this is set.
     is_full: bool,
-    /// To make partitions takes as long as this is set.
-    making_held: bool,
-    /// How often it was told to drop what is old.
+    /// Creating partitions blocks while this is set.
+    creation_held: bool,
+    /// The number of retention passes.
     retained: usize,
     space: Option<DiskSpace>,
 }
@@ -60,7 +60,7 @@ impl std::fmt::Debug for State {
 #[derive(Debug, Default)]
 struct Partition {
     start: u64,
-    /// One past the last that is queued.
+    /// The offset after the last queued record.
     queued_end: u64,
     batches: Vec<Batch>,
     damaged: BTreeSet<u64>,
@@ -86,30 +86,30 @@ fn offset(value: u64) -> Offset {
 
 impl MemoryStore {
     pub(crate) fn new() -> Arc<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(SharedState::default());
         let worker = Arc::clone(&shared);
         std::thread::spawn(move || work(&worker));
         Arc::new(Self { shared })
     }
 
-    /// How often it was told to drop what is old.
+    /// Returns the number of retention passes.
     pub(crate) fn retained(&self) -> usize {
         self.shared.state.lock().retained
     }
 
-    /// Has no room for new partitions, or has it again.
+    /// Makes the store report a full disk and reject new partitions, or undoes that.
     pub(crate) fn fill(&self, is_full: bool) {
         self.shared.state.lock().is_full = is_full;
     }
 
-    /// From now on it is on a disk.
-    pub(crate) fn lie_on(&self, disk: DiskSpace) {
+    /// Sets the disk space that the store reports.
+    pub(crate) fn set_space(&self, disk: DiskSpace) {
         self.shared.state.lock().space = Some(disk);
     }
 
-    /// Lets the making of partitions wait as on a very slow disk, or lets it go on.
-    pub(crate) fn hold_making(&self, held: bool) {
-        self.shared.state.lock().making_held = held;
+    /// Blocks or unblocks the creation of partitions.
+    pub(crate) fn hold_creation(&self, held: bool) {
+        self.shared.state.lock().creation_held = held;
         self.shared.changed.notify_all();
     }
 
@@ -123,7 +123,7 @@ impl MemoryStore {
         self.shared.changed.notify_all();
     }
 
-    /// Lets reads wait as for a very slow disk, or lets them go on.
+    /// Blocks or unblocks reads.
     pub(crate) fn hold_reads(&self, held: bool) {
         self.shared.state.lock().reads_held = held;
         self.shared.changed.notify_all();
@@ -137,7 +137,7 @@ impl MemoryStore {
         self.shared.state.lock().reads_waiting
     }
 
-    /// Refuses what is queued and what comes, or takes appends again, from now on for sure.
+    /// Fails queued and future appends with `failure`. With `None`, returns once appends are accepted again.
     pub(crate) fn fail_with(&self, failure: Option<AppendError>) {
         let mut state = self.shared.state.lock();
         state.failure = failure;
@@ -147,7 +147,7 @@ impl MemoryStore {
         }
     }
 
-    /// Makes the next few durable although appends are held, and waits for that.
+    /// Completes the next `count` held appends, and waits for them.
     pub(crate) fn let_through(&self, count: usize) {
         let mut state = self.shared.state.lock();
         state.passes = count;
@@ -173,8 +173,8 @@ impl MemoryStore {
     }
 }
 
-/// The store's own thread: calls every `done`, with no lock held.
-fn work(shared: &Shared) {
+/// Runs the store's thread, which calls each `done` callback without holding the lock.
+fn work(shared: &SharedState) {
     let mut state = shared.state.lock();
     loop {
         if state.failure.is_some() && !state.queue.is_empty() {
@@ -286,7 +286,7 @@ impl Store for MemoryStore {
         _: PartitionSettings,
     ) -> Result<(), StoreError> {
         let mut state = self.shared.state.lock();
-        while state.making_held {
+        while state.creation_held {
             self.shared.changed.wait(&mut state);
         }
         if state.is_full {

@@ -17,7 +17,7 @@ fn named(name: &str) -> BrokerOptions {
     }
 }
 
-/// Starts a node for each name, and waits until all know all names. An empty name stands for none.
+/// Starts a node for each name, and waits until all nodes know all names. An empty name means an unnamed node.
 async fn cluster(names: &[&str]) -> (Arc<Hub>, Vec<ClusterNode>) {
     let (hub, mut nodes) = (Hub::new(1), Vec::new());
     for (id, name) in (0..).map(NodeId).zip(names) {

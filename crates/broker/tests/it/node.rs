@@ -1,4 +1,4 @@
-//! A broker on a temporary directory, and short words for what tests do with it.
+//! A standalone test broker in a temporary directory, and helpers shared by all tests.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use wire::cursor::Cursor;
 
 use crate::memory::MemoryStore;
 
-/// Which store a test runs on.
+/// The storage engine that a test runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
     Log,
     Sqlite,
 }
 
-/// Runs each of these on both engines.
-macro_rules! on_both {
+/// Generates one test per storage engine for each function.
+macro_rules! on_both_engines {
     ($($name:ident),* $(,)?) => {
         mod log {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -42,7 +42,15 @@ macro_rules! on_both {
         }
     };
 }
-pub(crate) use on_both;
+pub(crate) use on_both_engines;
+
+/// Awaits a call that must fail, and returns its error code.
+macro_rules! error_code {
+    ($call:expr) => {
+        $call.await.unwrap_err().code().as_str()
+    };
+}
+pub(crate) use error_code;
 
 pub(crate) fn options() -> BrokerOptions {
     BrokerOptions {
@@ -60,12 +68,12 @@ pub(crate) fn options() -> BrokerOptions {
     }
 }
 
-/// A clock whose civil time is set by the test.
+/// A clock that the test can set and advance.
 #[derive(Debug)]
 pub(crate) struct TestClock {
     real: SystemClock,
     wall: AtomicU64,
-    /// How much time the test has let pass, in milliseconds.
+    /// The total time that the test has advanced the clock, in milliseconds.
     passed: AtomicU64,
 }
 
@@ -78,12 +86,12 @@ impl TestClock {
         })
     }
 
-    /// Sets the civil time; that lets none pass.
+    /// Sets the wall clock without advancing the monotonic clock.
     pub(crate) fn set(&self, millis: u64) {
         self.wall.store(millis, Ordering::SeqCst);
     }
 
-    /// Lets time pass.
+    /// Advances both clocks.
     pub(crate) fn pass(&self, time: Duration) {
         let millis = time.as_millis() as u64;
         self.passed.fetch_add(millis, Ordering::SeqCst);
@@ -139,7 +147,7 @@ impl Node {
         Self::start(self.dir, store, options).await
     }
 
-    /// Opens it again when its clock says something else.
+    /// Restarts the node with its wall clock at `wall` milliseconds.
     pub(crate) async fn reopen_at(self, engine: Engine, options: BrokerOptions, wall: u64) -> Self {
         let dir = self.close().await;
         let (store, clock) = (open_store(engine, &dir), TestClock::new());
@@ -148,21 +156,21 @@ impl Node {
         Self { broker, clock, dir }
     }
 
-    /// Stops it, and leaves its directory.
+    /// Stops the node, and returns its directory.
     pub(crate) async fn close(self) -> TempDir {
         self.broker.close().await;
         self.dir
     }
 
-    /// Opens what is in a directory, if that can be.
+    /// Opens a broker in an existing directory.
     pub(crate) async fn open(engine: Engine, dir: &TempDir) -> Result<Broker, broker::OpenError> {
         let store = open_store(engine, dir);
         open(dir, store, options(), &TestClock::new()).await
     }
 
-    /// What a crash leaves in the directory, and another store, which may not know what was there.
+    /// Simulates a crash, and restarts the node on `store`, which may lack the old partitions.
     pub(crate) async fn reopen_on(self, store: Arc<dyn Store>) -> Result<Self, broker::OpenError> {
-        let dir = after_a_crash(&self.dir);
+        let dir = copy_as_crashed(&self.dir);
         let broker = open(&dir, store, options(), &self.clock).await?;
         Ok(Self {
             broker,
@@ -199,11 +207,11 @@ impl Node {
     }
 
     /// Publishes texts without a key to partition 0.
-    pub(crate) async fn say(&self, topic: &TopicName, texts: &[&str]) -> Vec<Receipt> {
-        self.say_in(topic, 0, texts).await.unwrap()
+    pub(crate) async fn send(&self, topic: &TopicName, texts: &[&str]) -> Vec<Receipt> {
+        self.send_to(topic, 0, texts).await.unwrap()
     }
 
-    pub(crate) async fn say_in(
+    pub(crate) async fn send_to(
         &self,
         topic: &TopicName,
         partition: u32,
@@ -226,7 +234,7 @@ impl Node {
         self.broker.poll(poll).await
     }
 
-    /// Everything from the beginning to the end that is there now.
+    /// Reads all records currently in the topic.
     pub(crate) async fn read_all(&self, topic: &TopicName) -> Vec<Delivered> {
         let mut all = Vec::new();
         let mut start = Start::Earliest;
@@ -265,9 +273,9 @@ impl AppendAcked for Broker {
     }
 }
 
-/// The files of a directory whose process has ended. In a test that process is this one, and the broker that
-/// was never closed still holds `hark.db`.
-pub(crate) fn after_a_crash(dir: &TempDir) -> TempDir {
+/// Copies a directory's files as a crash would leave them. A copy is needed because the unclosed broker, which runs in
+/// this process, still holds `hark.db` open.
+pub(crate) fn copy_as_crashed(dir: &TempDir) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     for entry in std::fs::read_dir(dir.path()).unwrap() {
         let entry = entry.unwrap();
@@ -335,7 +343,6 @@ pub(crate) fn offset(value: u64) -> Offset {
     Offset::new(value).unwrap()
 }
 
-/// Offsets that a reader cannot have.
 pub(crate) fn gap(partition: PartitionIndex, missing: Range<u64>, reason: GapReason) -> Gap {
     Gap {
         partition,
@@ -362,11 +369,17 @@ pub(crate) fn at(cursor: &Cursor, partition: u32) -> Option<u64> {
     cursor.position(PartitionIndex(partition)).map(Offset::get)
 }
 
-/// Waits for something that another task brings about.
+/// Polls `condition` until it holds, and fails the test after ten seconds.
 pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let started = std::time::Instant::now();
     while !condition() {
         assert!(started.elapsed() < Duration::from_secs(10), "{what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
+}
+
+/// Waits until exactly `count` reads are waiting for records on a node.
+pub(crate) async fn until_waiting(broker: &Broker, count: u64) {
+    let are_waiting = || broker.monitor().counters().polls_waiting == count;
+    eventually(&format!("{count} reads wait"), are_waiting).await;
 }

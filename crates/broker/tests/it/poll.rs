@@ -1,4 +1,4 @@
-//! Polling: where it begins, how it goes on, how it waits, and what it says of lost records.
+//! Polling: start positions, cursors, waits and gaps.
 
 mod gaps;
 mod large_batches;
@@ -14,24 +14,25 @@ use wire::{BatchBuilder, Compression};
 
 use crate::memory::MemoryStore;
 use crate::node::{
-    AppendAcked, Engine, Node, after, at, eventually, offset, on_both, poll, record, texts, time,
+    AppendAcked, Engine, Node, after, at, error_code, offset, on_both_engines, poll, record, texts,
+    time, until_waiting,
 };
 
-on_both!(
-    a_cursor_goes_on_where_the_last_answer_ended,
+on_both_engines!(
+    a_cursor_continues_after_the_last_response,
     starts,
-    a_reader_goes_on_in_a_topic_that_was_made_again,
-    an_unknown_topic_is_refused_where_none_is_made,
+    a_reader_continues_in_a_recreated_topic,
+    an_unknown_topic_is_refused_without_auto_creation,
     every_partition_has_its_turn,
     the_last_record,
     the_last_record_of_a_key,
 );
 
-async fn a_cursor_goes_on_where_the_last_answer_ended(engine: Engine) {
+async fn a_cursor_continues_after_the_last_response(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
-    node.say(&name, &["a", "b", "c", "d"]).await;
-    node.say_in(&name, 1, &["A"]).await.unwrap();
+    node.send(&name, &["a", "b", "c", "d"]).await;
+    node.send_to(&name, 1, &["A"]).await.unwrap();
     let mut poll = Poll {
         max_records: 2,
         ..poll(&name, Start::Earliest)
@@ -51,8 +52,8 @@ async fn a_cursor_goes_on_where_the_last_answer_ended(engine: Engine) {
     };
     assert!(node.broker.poll(idle).await.unwrap().records.is_empty());
 
-    // One partition alone: the cursor keeps the position in the other.
-    node.say_in(&name, 1, &["B"]).await.unwrap();
+    // Poll one partition: the cursor keeps its position in the other.
+    node.send_to(&name, 1, &["B"]).await.unwrap();
     let both = node.poll(&name, Start::Earliest).await.unwrap();
     let one = Poll {
         partitions: Some(vec![PartitionIndex(1), PartitionIndex(1)]),
@@ -74,7 +75,7 @@ async fn a_cursor_goes_on_where_the_last_answer_ended(engine: Engine) {
         (at(&kept.cursor, 0), at(&kept.cursor, 1)),
         (Some(4), Some(2))
     );
-    // What a cursor does not name begins at the earliest.
+    // A partition that the cursor omits starts at the earliest offset.
     let rest = node.peek(&name, after(&alone)).await.unwrap();
     assert_eq!(texts(&rest.records), ["a", "b", "c", "d"]);
 }
@@ -128,11 +129,7 @@ async fn starts(engine: Engine) {
     assert!(polled.records.is_empty() && polled.cursor.awaits_topic());
     let internal = crate::node::topic("__groups");
     assert_eq!(
-        node.peek(&internal, Start::Latest)
-            .await
-            .unwrap_err()
-            .code()
-            .as_str(),
+        error_code!(node.peek(&internal, Start::Latest)),
         "unknown_topic"
     );
     let partition = Poll {
@@ -140,34 +137,26 @@ async fn starts(engine: Engine) {
         ..poll(&name, Start::Latest)
     };
     assert_eq!(
-        node.broker
-            .poll(partition)
-            .await
-            .unwrap_err()
-            .code()
-            .as_str(),
+        error_code!(node.broker.poll(partition)),
         "unknown_partition"
     );
 }
 
-async fn a_reader_goes_on_in_a_topic_that_was_made_again(engine: Engine) {
+async fn a_reader_continues_in_a_recreated_topic(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     let polled = node.poll(&name, Start::Earliest).await.unwrap();
     let waiting = {
         let (node, name, start) = (Arc::clone(&node), name.clone(), after(&polled));
         tokio::spawn(async move { node.poll(&name, start).await })
     };
-    eventually("it waits", || {
-        node.broker.monitor().counters().polls_waiting == 1
-    })
-    .await;
+    until_waiting(&node.broker, 1).await;
     node.broker.delete_topic(&name).await.unwrap();
     let gone = node.peek(&name, after(&polled)).await.unwrap();
     assert!(gone.cursor.awaits_topic());
     node.topic("t", 1).await;
-    node.say(&name, &["b"]).await;
+    node.send(&name, &["b"]).await;
     assert_eq!(texts(&waiting.await.unwrap().unwrap().records), ["b"]);
     for cursor in [&polled, &gone] {
         let next = node.poll(&name, after(cursor)).await.unwrap();
@@ -179,15 +168,15 @@ async fn a_reader_goes_on_in_a_topic_that_was_made_again(engine: Engine) {
     assert_eq!(foreign, FetchError::ForeignCursor);
 }
 
-/// Where publishing makes no topics, nothing is waited for.
-async fn an_unknown_topic_is_refused_where_none_is_made(engine: Engine) {
+/// Without automatic topic creation, a poll does not wait for a missing topic.
+async fn an_unknown_topic_is_refused_without_auto_creation(engine: Engine) {
     let options = broker::BrokerOptions {
         auto_create_topics: false,
         ..crate::node::options()
     };
     let node = Arc::new(Node::with(engine, options).await);
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     let unknown = FetchError::UnknownTopic("u".to_owned());
     let refused = node.poll(&crate::node::topic("u"), Start::Latest).await;
     assert_eq!(refused.unwrap_err(), unknown);
@@ -195,20 +184,17 @@ async fn an_unknown_topic_is_refused_where_none_is_made(engine: Engine) {
         let (node, name) = (Arc::clone(&node), name.clone());
         tokio::spawn(async move { node.poll(&name, Start::Latest).await })
     };
-    eventually("it waits", || {
-        node.broker.monitor().counters().polls_waiting == 1
-    })
-    .await;
+    until_waiting(&node.broker, 1).await;
     node.broker.delete_topic(&name).await.unwrap();
-    let told = waiting.await.unwrap().unwrap_err();
-    assert_eq!(told, FetchError::UnknownTopic("t".to_owned()));
+    let error = waiting.await.unwrap().unwrap_err();
+    assert_eq!(error, FetchError::UnknownTopic("t".to_owned()));
 }
 
 async fn every_partition_has_its_turn(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 4).await;
     for partition in 0..4 {
-        node.say_in(&name, partition, &["x"; 100]).await.unwrap();
+        node.send_to(&name, partition, &["x"; 100]).await.unwrap();
     }
     let few = Poll {
         max_records: 40,
@@ -218,7 +204,7 @@ async fn every_partition_has_its_turn(engine: Engine) {
     for partition in 0..4 {
         assert_eq!(at(&polled.cursor, partition), Some(10));
     }
-    // With fewer records than partitions they take turns.
+    // With a limit below the partition count, the partitions take turns.
     let mut seen = std::collections::BTreeSet::new();
     for _ in 0..40 {
         let one = Poll {
@@ -263,7 +249,7 @@ async fn the_last_record(engine: Engine) {
 async fn the_last_record_of_a_key(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 3).await;
-    let say = async |partition: Option<u32>, keys: Vec<String>| {
+    let send = async |partition: Option<u32>, keys: Vec<String>| {
         let records = keys.into_iter().enumerate().map(|(number, key)| Record {
             key: Some(key.into()),
             ..record(&number.to_string())
@@ -287,21 +273,21 @@ async fn the_last_record_of_a_key(engine: Engine) {
     };
     assert_eq!(last("a").await, None);
     let home = wire::partition_for_key(b"a", 3).0;
-    say(None, vec!["a".to_owned(); 3]).await;
-    // Far behind others, in batches of many sizes.
+    send(None, vec!["a".to_owned(); 3]).await;
+    // Bury the key under other records, in batches of many sizes.
     for count in [1, 70, 1_000, 3, 300] {
         let others = (0..count).map(|number| format!("b{number}"));
-        say(Some(home), others.collect()).await;
+        send(Some(home), others.collect()).await;
     }
     assert_eq!(last("a").await, Some((home, "2".to_owned())));
     assert_eq!(last("b299").await, Some((home, "299".to_owned())));
     assert_eq!(last("b999").await, Some((home, "999".to_owned())));
     assert_eq!(last("").await, None);
-    // Where no client of ours would look for it.
+    // Publish the key to a partition that it does not hash to.
     let elsewhere = (wire::partition_for_key(b"c", 3).0 + 1) % 3;
-    say(Some(elsewhere), vec!["c".to_owned()]).await;
+    send(Some(elsewhere), vec!["c".to_owned()]).await;
     assert_eq!(last("c").await, Some((elsewhere, "0".to_owned())));
-    // What is deleted is not found, though its batch is still there.
+    // A deleted record is not found, although its batch is still stored.
     let before = offset(2);
     let partition = PartitionIndex(home);
     node.broker
@@ -326,10 +312,7 @@ async fn compressed_batches_are_read_like_others() {
             tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
         })
         .collect();
-    eventually("all wait", || {
-        node.broker.monitor().counters().polls_waiting == 10
-    })
-    .await;
+    until_waiting(&node.broker, 10).await;
     let mut builder = BatchBuilder::new(time(1));
     let long = "y".repeat(1_000);
     for text in ["x", &long] {
@@ -348,10 +331,10 @@ async fn compressed_batches_are_read_like_others() {
     assert_eq!(texts(&late.records), [long]);
 }
 
-/// An answer must not keep in memory what it does not hold.
+/// A small response must not pin the memory of a large batch.
 #[tokio::test]
-async fn a_few_records_of_much_come_without_the_rest() {
-    // It shares its own batches with their readers.
+async fn a_small_response_does_not_pin_a_large_batch() {
+    // This store shares its buffers with readers, which makes pinning observable.
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let large = "x".repeat(1_000);

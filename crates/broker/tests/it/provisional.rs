@@ -1,4 +1,4 @@
-//! Topics that get their first message while no majority answers.
+//! Provisional topics, which a first publish creates on a node without a majority.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use crate::node::{eventually, options, poll, record, texts, time, topic};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Five nodes, of which 3 and 4 are cut off together.
+/// Five nodes, with nodes 3 and 4 on the minority side of a network partition.
 struct Split {
     hub: Arc<Hub>,
     nodes: Vec<ClusterNode>,
@@ -54,7 +54,7 @@ impl Split {
             nodes.push(hub.start(NodeId(id), gossiping()).await);
         }
         hub.part([NodeId(3), NodeId(4)]);
-        (3..5).for_each(|id| hub.leave_to_minority(NodeId(id)));
+        (3..5).for_each(|id| hub.move_to_minority(NodeId(id)));
         fence_minority(&hub, true);
         let name = topic("news");
         Self { hub, nodes, name }
@@ -69,12 +69,12 @@ impl Split {
         fence_minority(&self.hub, false);
         for id in (3..5).map(NodeId) {
             self.hub.return_to_majority(id);
-            self.hub.wait_for_majority(id, false);
+            self.hub.set_unregistered(id, false);
             self.hub.cut(id, false);
         }
     }
 
-    async fn say(&self, node: usize, text: &str) {
+    async fn send(&self, node: usize, text: &str) {
         let publish = Publish::new(&self.name, vec![record(text)]);
         let published = self.broker(node).publish(publish, Acks::Usual);
         published.await.unwrap();
@@ -89,7 +89,7 @@ impl Split {
         self.broker(0).create_topic(new).await.unwrap();
     }
 
-    /// Reads until `count` messages have come.
+    /// Reads until `count` messages have arrived.
     async fn read(&self, node: usize, mut start: Start, count: usize) -> (Vec<String>, Cursor) {
         let (began, mut read) = (Instant::now(), Vec::new());
         loop {
@@ -123,9 +123,9 @@ impl Split {
 async fn both_sides_create_one_topic_and_cursors_stay_valid() {
     let split = Split::new().await;
     let early = split.read(4, Start::Latest, 1);
-    let ((read, cursor), ()) = tokio::join!(biased; early, split.say(3, "a"));
+    let ((read, cursor), ()) = tokio::join!(biased; early, split.send(3, "a"));
     assert_eq!(read, ["a"]);
-    split.say(0, "b").await;
+    split.send(0, "b").await;
     split.heal();
     assert_eq!(split.read(4, Start::Cursor(cursor), 1).await.0, ["b"]);
     split.assert_everywhere(&["a", "b"]).await;
@@ -135,13 +135,13 @@ async fn both_sides_create_one_topic_and_cursors_stay_valid() {
 async fn a_provisional_topic_survives_a_crash_and_is_adopted() {
     let mut split = Split::new().await;
     split.hub.cut(NodeId(4), true);
-    split.say(4, "a").await;
+    split.send(4, "a").await;
     split.hub.forget(NodeId(4));
     let (dir, store) = split.nodes.remove(4).crash();
-    split.hub.wait_for_majority(NodeId(4), true);
+    split.hub.set_unregistered(NodeId(4), true);
     let restarted = split.hub.start_on(NodeId(4), dir, store, gossiping());
     split.nodes.push(restarted.await.unwrap());
-    split.say(4, "b").await;
+    split.send(4, "b").await;
     assert_eq!(split.read(4, Start::Earliest, 2).await.0, ["a", "b"]);
     split.heal();
     split.assert_everywhere(&["a", "b"]).await;
@@ -151,14 +151,14 @@ async fn a_provisional_topic_survives_a_crash_and_is_adopted() {
 async fn messages_are_merged_into_the_topic_that_took_the_name() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let split = Split::new().await;
-        split.say(3, "a").await;
-        split.say(4, "b").await;
+        split.send(3, "a").await;
+        split.send(4, "b").await;
         let names = std::slice::from_ref(&split.name);
         let subscribed = split.broker(3).subscribe_node(names, None, true);
         subscribed.await.unwrap();
         let (_, cursor) = split.read(3, Start::Earliest, 2).await;
         split.create(mode, TopicSettings::default()).await;
-        split.say(0, "c").await;
+        split.send(0, "c").await;
         split.heal();
         split.until_dropped(cursor.topic()).await;
         split.assert_everywhere(&["a", "b", "c"]).await;
@@ -219,9 +219,9 @@ async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
 #[tokio::test]
 async fn a_deletion_on_the_other_side_loses_no_message() {
     let split = Split::new().await;
-    split.say(3, "a").await;
+    split.send(3, "a").await;
     let (_, cursor) = split.read(4, Start::Earliest, 1).await;
-    split.say(0, "deleted").await;
+    split.send(0, "deleted").await;
     split.broker(0).delete_topic(&split.name).await.unwrap();
     split.heal();
     split.until_dropped(cursor.topic()).await;
@@ -231,7 +231,7 @@ async fn a_deletion_on_the_other_side_loses_no_message() {
 #[tokio::test]
 async fn a_replica_is_merged_when_its_origin_was_removed() {
     let mut split = Split::new().await;
-    split.say(4, "a").await;
+    split.send(4, "a").await;
     let (_, cursor) = split.read(3, Start::Earliest, 1).await;
     split.hub.forget(NodeId(4));
     drop(split.nodes.remove(4).crash());
@@ -251,7 +251,7 @@ async fn merged_batches_fit_the_size_limit_of_the_target() {
     let split = Split::new().await;
     let expected: Vec<_> = (0..100).map(|number| format!("{number:0100}")).collect();
     for text in &expected {
-        split.say(3, text).await;
+        split.send(3, text).await;
     }
     let settings = TopicSettings {
         max_message_bytes: Some(1024),

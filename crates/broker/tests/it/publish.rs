@@ -1,4 +1,4 @@
-//! Publishing: where records go, what receipts say, and what is refused.
+//! Publishing: partitioning, receipts and rejections.
 
 mod in_flight;
 
@@ -12,16 +12,18 @@ use model::{PartitionIndex, Record};
 use wire::{Batch, BatchBuilder};
 
 use crate::fetch::{ReadOne as _, fetch};
-use crate::node::{AppendAcked, Engine, Node, on_both, options, record, texts, time, topic};
+use crate::node::{
+    AppendAcked, Engine, Node, error_code, on_both_engines, options, record, texts, time, topic,
+};
 
-on_both!(
+on_both_engines!(
     receipts_come_in_the_order_of_records,
     keys_choose_partitions,
     records_without_a_key_are_spread,
-    a_large_publish_is_cut_into_batches,
-    what_is_refused,
+    a_large_publish_is_split_into_batches,
+    invalid_publishes_are_refused,
     concurrent_publishers_keep_their_order,
-    one_topic_is_made_by_many,
+    concurrent_publishes_create_one_topic,
 );
 
 async fn receipts_come_in_the_order_of_records(engine: Engine) {
@@ -84,7 +86,7 @@ async fn records_without_a_key_are_spread(engine: Engine) {
     assert_eq!(partitions, [0, 1, 2, 0, 1, 2, 0, 1, 2]);
 }
 
-async fn a_large_publish_is_cut_into_batches(engine: Engine) {
+async fn a_large_publish_is_split_into_batches(engine: Engine) {
     let node = Node::new(engine).await;
     let settings = TopicSettings {
         max_message_bytes: Some(1_000),
@@ -93,7 +95,7 @@ async fn a_large_publish_is_cut_into_batches(engine: Engine) {
     let name = node.topic_with("t", 1, settings).await;
     let text = "x".repeat(100);
     let all: Vec<&str> = vec![&text; 100];
-    let receipts = node.say(&name, &all).await;
+    let receipts = node.send(&name, &all).await;
     let offsets: Vec<u64> = receipts.iter().map(|r| r.offset.get()).collect();
     assert_eq!(offsets, (0..100).collect::<Vec<_>>());
     let fetch = fetch(&name, &[(0, 0)]);
@@ -102,10 +104,10 @@ async fn a_large_publish_is_cut_into_batches(engine: Engine) {
     assert!(batches.len() > 10);
     assert!(batches.iter().all(|batch| batch.bytes().len() <= 1_000));
 
-    // The last of these is too large, so nothing of them is written.
+    // The last record is too large, so none is written.
     let large = "x".repeat(2_000);
     let refused = node
-        .say_in(&name, 0, &[&text, &text, &large])
+        .send_to(&name, 0, &[&text, &text, &large])
         .await
         .unwrap_err();
     assert!(
@@ -122,7 +124,7 @@ async fn a_large_publish_is_cut_into_batches(engine: Engine) {
     );
 }
 
-async fn what_is_refused(engine: Engine) {
+async fn invalid_publishes_are_refused(engine: Engine) {
     let off = BrokerOptions {
         auto_create_topics: false,
         ..options()
@@ -132,14 +134,7 @@ async fn what_is_refused(engine: Engine) {
     let code = |topic: &str, partition: u32, records: Vec<Record>| {
         let publish = Publish::new(&topic.parse().unwrap(), records).to(PartitionIndex(partition));
         let broker = node.broker.clone();
-        async move {
-            broker
-                .publish(publish, Acks::Usual)
-                .await
-                .unwrap_err()
-                .code()
-                .as_str()
-        }
+        async move { error_code!(broker.publish(publish, Acks::Usual)) }
     };
     assert_eq!(code("t", 0, vec![]).await, "empty_publish");
     assert_eq!(code("t", 2, vec![record("x")]).await, "unknown_partition");
@@ -148,12 +143,12 @@ async fn what_is_refused(engine: Engine) {
         code("__groups", 0, vec![record("x")]).await,
         "reserved_name"
     );
-    // More than any topic may allow.
+    // Larger than any topic's limit can be.
     let huge = record(&"x".repeat(BATCH_BYTES_MAX + 1));
     assert_eq!(code("t", 0, vec![huge]).await, "message_too_large");
     assert_eq!(node.read_all(&name).await, []);
 
-    // Bits that only a broker may write: transactional, control.
+    // Only a broker may set the transactional and control bits.
     for bit in [4, 5] {
         let mut bytes = batch(&["x"]).bytes().to_vec();
         bytes[22] |= 1 << bit;
@@ -168,7 +163,7 @@ async fn what_is_refused(engine: Engine) {
     }
 }
 
-/// What is acknowledged is what is read, in the order of each publisher.
+/// Exactly the acknowledged records are read, in each publisher's order.
 async fn concurrent_publishers_keep_their_order(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 3).await;
@@ -179,7 +174,7 @@ async fn concurrent_publishers_keep_their_order(engine: Engine) {
             for number in 0..40 {
                 let text = format!("{who}:{number}");
                 let partition = who % 3;
-                let got = node.say_in(&name, partition, &[&text]).await.unwrap();
+                let got = node.send_to(&name, partition, &[&text]).await.unwrap();
                 receipts.push((got[0].partition, got[0].offset, text));
             }
             receipts
@@ -206,12 +201,12 @@ async fn concurrent_publishers_keep_their_order(engine: Engine) {
     }
 }
 
-async fn one_topic_is_made_by_many(engine: Engine) {
+async fn concurrent_publishes_create_one_topic(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = topic("auto");
     let publishers = (0..30).map(|number| {
         let (node, name) = (Arc::clone(&node), name.clone());
-        tokio::spawn(async move { node.say_in(&name, 0, &[&number.to_string()]).await })
+        tokio::spawn(async move { node.send_to(&name, 0, &[&number.to_string()]).await })
     });
     for publisher in publishers.collect::<Vec<_>>() {
         publisher.await.unwrap().unwrap();

@@ -16,7 +16,7 @@ use crate::cluster::{ClusterNode, Hub};
 use crate::idempotence::batch;
 use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
 
-/// Two nodes and a topic, with a partition that the second leads.
+/// Two nodes and a topic, with a partition that node 1 leads.
 struct Pair {
     hub: std::sync::Arc<Hub>,
     nodes: Vec<ClusterNode>,
@@ -32,8 +32,8 @@ impl Pair {
             partitions: Some(4),
             ..NewTopic::named(name.clone())
         };
-        let made = nodes[0].broker.create_topic(new).await.unwrap();
-        let mut partitions = made.partitions.iter();
+        let created = nodes[0].broker.create_topic(new).await.unwrap();
+        let mut partitions = created.partitions.iter();
         let theirs = partitions.find(|p| p.leader == Some(NodeId(1))).unwrap();
         let theirs = theirs.index;
         Self {
@@ -44,23 +44,23 @@ impl Pair {
         }
     }
 
-    /// The node that publishes.
+    /// Returns the node that forwards the publishes.
     fn local(&self) -> &Broker {
         &self.nodes[0].broker
     }
 
-    /// The node that leads.
+    /// Returns the partition's leader.
     fn there(&self) -> &ClusterNode {
         &self.nodes[1]
     }
 
-    async fn say(&self, texts: &[&str]) -> Result<Vec<Receipt>, PublishError> {
+    async fn send(&self, texts: &[&str]) -> Result<Vec<Receipt>, PublishError> {
         let publish = Publish::new(&self.name, texts.iter().map(|text| record(text)).collect())
             .to(self.theirs);
         self.local().publish(publish, Acks::Usual).await
     }
 
-    /// What stands in the partition, as its leader says.
+    /// Reads the partition's records from its leader.
     async fn written(&self) -> Vec<String> {
         let poll = broker::Poll {
             partitions: Some(vec![self.theirs]),
@@ -74,8 +74,8 @@ impl Pair {
 #[tokio::test]
 async fn receipts_say_where_the_records_are() {
     let pair = Pair::new().await;
-    pair.say(&["a"]).await.unwrap();
-    let receipts = pair.say(&["b", "c"]).await.unwrap();
+    pair.send(&["a"]).await.unwrap();
+    let receipts = pair.send(&["b", "c"]).await.unwrap();
     let expected = |offset| Receipt {
         mode: Mode::Leader,
         partition: pair.theirs,
@@ -88,7 +88,7 @@ async fn receipts_say_where_the_records_are() {
     assert_eq!(receipts, [expected(1), expected(2)]);
     assert_eq!(pair.written().await, ["a", "b", "c"]);
     let too_large = "x".repeat(2 << 20);
-    let refused = pair.say(&[&too_large]).await.unwrap_err();
+    let refused = pair.send(&[&too_large]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "message_too_large");
 }
 
@@ -109,7 +109,10 @@ async fn batches_keep_the_order_in_which_they_were_given() {
         appends.push(append);
     }
     let counters = pair.local().monitor().counters();
-    assert!(counters.bytes_in_flight > 0, "they count here");
+    assert!(
+        counters.bytes_in_flight > 0,
+        "forwarded batches use local memory"
+    );
     pair.there().store.release();
     for (number, append) in appends.into_iter().enumerate() {
         assert_eq!(append.await.unwrap().offset.get(), number as u64);
@@ -121,45 +124,47 @@ async fn batches_keep_the_order_in_which_they_were_given() {
         pair.local().monitor().counters().bytes_in_flight
             + pair.there().broker.monitor().counters().bytes_in_flight
     };
-    eventually("room is given back", || in_flight() == 0).await;
+    eventually("all memory is released", || in_flight() == 0).await;
 }
 
 #[tokio::test]
-async fn a_leader_that_is_gone_is_an_error_that_can_be_tried_again() {
+async fn an_unreachable_leader_is_a_retriable_error() {
     let pair = Pair::new().await;
     pair.hub.cut(NodeId(1), true);
-    let refused = pair.say(&["a"]).await.unwrap_err();
+    let refused = pair.send(&["a"]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "leader_unavailable");
     assert_eq!(refused.fault(), broker::Fault::Busy);
     assert_eq!(pair.local().monitor().counters().publishes_failed, 1);
     pair.hub.cut(NodeId(1), false);
-    pair.say(&["b"]).await.unwrap();
+    pair.send(&["b"]).await.unwrap();
     assert_eq!(pair.written().await, ["b"]);
 }
 
-/// A caller that waits behind others for a leader that takes everything and says nothing waits no longer than
-/// alone, and hears whether its batch ever left.
+/// Publishes queued for a hung leader time out as fast as a single one, and report whether they were sent.
 #[tokio::test]
-async fn a_mute_leader_is_told_in_time() {
+async fn publishes_to_a_hung_leader_time_out() {
     let pair = Pair::new().await;
     tokio::time::pause();
     pair.hub.mute(NodeId(1));
-    let say = async |after_ms, text| {
+    let send = async |after_ms, text| {
         sleep(Duration::from_millis(after_ms)).await;
         let begun = Instant::now();
-        let told = timeout(Duration::from_secs(60), pair.say(&[text])).await;
-        (told.unwrap().unwrap_err().code().as_str(), begun.elapsed())
+        let result = timeout(Duration::from_secs(60), pair.send(&[text])).await;
+        (
+            result.unwrap().unwrap_err().code().as_str(),
+            begun.elapsed(),
+        )
     };
     let large = "x".repeat(900_000);
-    let told = tokio::join!(
-        say(0, "first"),
-        // Ten seconds are nearly over when the first is given up.
-        say(500, "second"),
-        say(6_000, "third"),
-        // Too much for the room, all together.
-        join_all((0..30).map(|_| say(7_000, &large))),
+    let result = tokio::join!(
+        send(0, "first"),
+        // This one's ten seconds are almost over when the first call times out, so it is never sent.
+        send(500, "second"),
+        send(6_000, "third"),
+        // Together these exceed the memory budget.
+        join_all((0..30).map(|_| send(7_000, &large))),
     );
-    let (first, second, third, many) = told;
+    let (first, second, third, many) = result;
     assert_eq!(first.0, "outcome_unknown");
     assert_eq!(second.0, "leader_unavailable", "it was not sent");
     assert_eq!(third.0, "outcome_unknown");
@@ -168,11 +173,11 @@ async fn a_mute_leader_is_told_in_time() {
         assert!(time < Duration::from_millis(10_100), "{time:?}");
     }
     let in_flight = || pair.local().monitor().counters().bytes_in_flight;
-    eventually("room is given back", || in_flight() == 0).await;
+    eventually("all memory is released", || in_flight() == 0).await;
 }
 
 #[tokio::test]
-async fn a_leader_that_is_known_to_be_down_is_not_asked() {
+async fn a_fenced_leader_is_not_called() {
     let pair = Pair::new().await;
     let incarnation = pair.hub.catalog().node(NodeId(1)).unwrap().incarnation;
     let fence = |fenced| Command::Fence {
@@ -182,36 +187,36 @@ async fn a_leader_that_is_known_to_be_down_is_not_asked() {
     };
     pair.hub.agree(&fence(true)).unwrap();
     let calls = pair.hub.calls();
-    let refused = pair.say(&["a"]).await.unwrap_err();
+    let refused = pair.send(&["a"]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "leader_unavailable");
     assert!(refused.to_string().contains("node 1 is down"), "{refused}");
     assert_eq!(pair.hub.calls(), calls);
     pair.hub.agree(&fence(false)).unwrap();
-    pair.say(&["b"]).await.unwrap();
+    pair.send(&["b"]).await.unwrap();
     assert_eq!(pair.written().await, ["b"]);
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_not_taken_for_a_refusal() {
+async fn a_lost_response_means_an_unknown_outcome() {
     let pair = Pair::new().await;
     pair.hub.lose_answers(NodeId(1), 1);
-    let unknown = pair.say(&["a"]).await.unwrap_err();
+    let unknown = pair.send(&["a"]).await.unwrap_err();
     assert_eq!(unknown.code().as_str(), "outcome_unknown");
     assert_eq!(pair.written().await, ["a"], "it was not tried again");
 }
 
-/// Once this node has identities to send under, it asks again, and the leader knows the records.
+/// Once the forwarding node has producer ids, it retries, and the leader deduplicates the retry.
 #[tokio::test]
-async fn a_lost_answer_is_asked_for_again() {
+async fn a_lost_response_is_retried_with_a_producer_id() {
     let pair = Pair::new().await;
     pair.local().new_producer().await.unwrap();
     pair.hub.lose_answers(NodeId(1), 1);
-    let receipt = pair.say(&["a"]).await.unwrap()[0];
+    let receipt = pair.send(&["a"]).await.unwrap()[0];
     assert!(receipt.offset.get() == 0 && !receipt.duplicate);
     pair.hub.lose_answers(NodeId(1), 2);
-    let unknown = pair.say(&["b"]).await.unwrap_err();
+    let unknown = pair.send(&["b"]).await.unwrap_err();
     assert_eq!(unknown.code().as_str(), "outcome_unknown");
-    pair.say(&["c"]).await.unwrap();
+    pair.send(&["c"]).await.unwrap();
     assert_eq!(pair.written().await, ["a", "b", "c"]);
 }
 
@@ -239,13 +244,13 @@ async fn an_idempotent_batch_is_sent_again_and_written_once() {
     assert_eq!(gap.code().as_str(), "out_of_order_sequence");
 }
 
-/// More than the leader remembers of a producer may be on its way at once.
+/// More batches may be in flight than the leader remembers per producer.
 #[tokio::test]
-async fn many_batches_whose_answer_is_lost_are_never_said_to_be_refused() {
+async fn batches_with_a_lost_response_are_never_reported_as_refused() {
     let pair = Pair::new().await;
     let grant = pair.local().new_producer().await.unwrap();
     let numbered = |number: i32| batch(grant, 0, number, &[&number.to_string()]);
-    // From now on a batch of this producer is in the queue as soon as its future was polled.
+    // After this first append, the producer's batches are queued as soon as their futures are polled.
     let first = pair
         .local()
         .append_acked(&pair.name, pair.theirs, numbered(0));
@@ -278,20 +283,20 @@ async fn many_batches_whose_answer_is_lost_are_never_said_to_be_refused() {
         }
     }
     assert_eq!(pair.hub.calls() - calls, 2, "all of them, twice");
-    // The last five are known again; those before them only if the leader has not forgotten them yet.
+    // The last five batches are always recognized as duplicates; earlier ones may have been forgotten.
     assert!(unknown <= 4, "{unknown}");
     let expected: Vec<String> = (0..10).map(|number| number.to_string()).collect();
     assert_eq!(pair.written().await, expected);
 }
 
-/// Batches that wait for a node which does not answer must not keep others from the disk of this one.
+/// Batches queued for a hung leader must not use up the memory budget of local partitions.
 #[tokio::test]
-async fn a_mute_leader_leaves_room_for_what_this_node_leads() {
+async fn a_hung_leader_leaves_memory_for_local_partitions() {
     let pair = Pair::new().await;
     pair.hub.mute(NodeId(1));
     let large = record(&"x".repeat(1_000_000));
     let mut waiting = Vec::new();
-    // More than there is room for.
+    // Exceed the whole memory budget.
     for _ in 0..(APPEND_BYTES_IN_FLIGHT_MAX / 1_000_000 + 2) {
         let publish = Publish::new(&pair.name, vec![large.clone()]).to(pair.theirs);
         let broker = pair.local().clone();
@@ -346,10 +351,10 @@ async fn a_publish_that_is_partly_written_says_how_much() {
 }
 
 #[tokio::test]
-async fn a_topic_that_was_deleted_elsewhere_takes_nothing() {
+async fn a_topic_deleted_through_another_node_rejects_publishes() {
     let pair = Pair::new().await;
-    pair.hub.make_late(NodeId(0), true);
+    pair.hub.set_stale(NodeId(0), true);
     pair.there().broker.delete_topic(&pair.name).await.unwrap();
-    let refused = pair.say(&["a"]).await.unwrap_err();
+    let refused = pair.send(&["a"]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "unknown_topic");
 }

@@ -1,4 +1,4 @@
-//! Nodes become what the catalog says.
+//! Nodes apply the catalog: they create, change and drop their replicas of topics.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ pub(crate) fn new_topic(name: &str, partitions: u32) -> NewTopic {
     }
 }
 
-/// What a node's store has of a topic.
+/// Returns the partitions of a topic that are in a node's store.
 pub(crate) fn held(node: &ClusterNode, id: TopicId) -> Vec<u32> {
     let held = node.store.partitions().into_iter();
     let held = held.filter(|partition| partition.topic == id);
@@ -31,11 +31,11 @@ pub(crate) async fn knows(node: &ClusterNode, name: &TopicName) {
 }
 
 #[tokio::test]
-async fn each_node_makes_its_part_of_a_topic() {
+async fn each_node_creates_its_partitions() {
     let (_hub, nodes) = Hub::of(3).await;
     let name = topic("t");
-    let made = nodes[0].broker.create_topic(new_topic("t", 6)).await;
-    let id = made.unwrap().id;
+    let created = nodes[0].broker.create_topic(new_topic("t", 6)).await;
+    let id = created.unwrap().id;
     let mut all = Vec::new();
     for node in &nodes {
         knows(node, &name).await;
@@ -71,8 +71,8 @@ async fn each_node_makes_its_part_of_a_topic() {
 async fn changes_reach_every_node() {
     let (_hub, nodes) = Hub::of(2).await;
     let name = topic("t");
-    let made = nodes[0].broker.create_topic(new_topic("t", 4)).await;
-    let id = made.unwrap().id;
+    let created = nodes[0].broker.create_topic(new_topic("t", 4)).await;
+    let id = created.unwrap().id;
     knows(&nodes[1], &name).await;
     let changes = TopicChanges {
         max_message_bytes: Some(Some(200)),
@@ -100,10 +100,10 @@ async fn changes_reach_every_node() {
 }
 
 #[tokio::test]
-async fn a_topic_made_elsewhere_is_found_at_once() {
+async fn a_topic_created_through_another_node_is_found_at_once() {
     let (hub, nodes) = Hub::of(2).await;
     let name = topic("t");
-    hub.make_late(NodeId(1), true);
+    hub.set_stale(NodeId(1), true);
     nodes[0]
         .broker
         .create_topic(new_topic("t", 2))
@@ -149,13 +149,13 @@ async fn a_node_that_is_cut_off_does_not_say_that_a_topic_does_not_exist() {
         assert_eq!(
             partition.held.is_some(),
             is_mine,
-            "what is unknown is not made up"
+            "only local extents are reported"
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn publishers_that_meet_make_one_topic() {
+async fn publishers_on_several_nodes_create_one_topic() {
     let (hub, nodes) = Hub::of(3).await;
     for round in 0..10 {
         let name = topic(&format!("t{round}"));
@@ -192,14 +192,14 @@ async fn producer_ids_are_given_out_once_in_the_cluster() {
 #[tokio::test]
 async fn a_node_without_a_majority_still_has_producer_ids_to_give() {
     let (hub, nodes) = Hub::of(2).await;
-    hub.until_ids_are_taken(&nodes).await;
-    hub.leave_to_minority(nodes[0].id);
+    hub.until_ids_allocated(&nodes).await;
+    hub.move_to_minority(nodes[0].id);
     let granted = timeout(Duration::from_secs(10), nodes[0].broker.new_producer()).await;
     granted.unwrap().unwrap();
 }
 
 #[tokio::test]
-async fn a_topic_that_has_no_room_here_is_not_made() {
+async fn a_full_disk_prevents_topic_creation() {
     let (hub, nodes) = Hub::of(1).await;
     nodes[0].store.fill(true);
     let refused = nodes[0].broker.create_topic(new_topic("t", 1)).await;
@@ -214,52 +214,61 @@ async fn a_topic_that_has_no_room_here_is_not_made() {
 }
 
 #[tokio::test]
-async fn a_node_without_room_makes_its_part_once_it_has_some() {
+async fn a_full_node_creates_its_partitions_once_it_has_room() {
     let (_hub, nodes) = Hub::of(2).await;
     nodes[1].store.fill(true);
-    let made = nodes[0]
+    let created = nodes[0]
         .broker
         .create_topic(new_topic("t", 4))
         .await
         .unwrap();
     knows(&nodes[1], &topic("t")).await;
-    let theirs = made.partitions.iter().find(|p| p.leader == Some(NodeId(1)));
+    let theirs = created
+        .partitions
+        .iter()
+        .find(|p| p.leader == Some(NodeId(1)));
     let theirs = theirs.unwrap().index;
-    let publish = || say(&nodes[1].broker, "t", theirs, "x");
+    let publish = || send(&nodes[1].broker, "t", theirs, "x");
     assert_eq!(publish().await.unwrap_err().code().as_str(), "disk_full");
-    // A caller that asks it through another node hears at once what is wrong with it.
+    // A publish through another node fails at once, with the leader's reason.
     let begun = Instant::now();
-    let refused = say(&nodes[0].broker, "t", theirs, "x").await.unwrap_err();
+    let refused = send(&nodes[0].broker, "t", theirs, "x").await.unwrap_err();
     assert_eq!(refused.code().as_str(), "leader_unavailable");
     assert!(refused.to_string().contains("disk is full"), "{refused}");
     assert!(begun.elapsed() < Duration::from_secs(1));
     nodes[1].store.fill(false);
-    eventually("it is made", || !held(&nodes[1], made.id).is_empty()).await;
+    eventually("the partition is created", || {
+        !held(&nodes[1], created.id).is_empty()
+    })
+    .await;
     while publish().await.is_err() {
         tokio::task::yield_now().await;
     }
 }
 
-/// What a node leads already it answers for, however long it takes to make what it is to lead next.
+/// A node keeps serving its partitions while creating new ones is slow.
 #[tokio::test]
-async fn a_topic_that_takes_long_to_make_holds_up_no_other() {
+async fn a_slow_topic_creation_delays_no_other_topic() {
     let (_hub, nodes) = Hub::of(2).await;
     let [old, new] = ["old", "new"].map(|name| new_topic(name, 4));
-    let made = nodes[0].broker.create_topic(old).await.unwrap();
+    let created = nodes[0].broker.create_topic(old).await.unwrap();
     knows(&nodes[1], &topic("old")).await;
-    let theirs = made.partitions.iter().find(|p| p.leader == Some(NodeId(1)));
+    let theirs = created
+        .partitions
+        .iter()
+        .find(|p| p.leader == Some(NodeId(1)));
     let theirs = theirs.unwrap().index;
-    nodes[1].store.hold_making(true);
+    nodes[1].store.hold_creation(true);
     nodes[0].broker.create_topic(new).await.unwrap();
     let begun = Instant::now();
-    say(&nodes[0].broker, "old", theirs, "x").await.unwrap();
+    send(&nodes[0].broker, "old", theirs, "x").await.unwrap();
     assert_eq!(texts(&read_all(&nodes[0].broker, "old").await), ["x"]);
     assert!(begun.elapsed() < Duration::from_secs(1));
-    nodes[1].store.hold_making(false);
+    nodes[1].store.hold_creation(false);
     knows(&nodes[1], &topic("new")).await;
 }
 
-pub(crate) async fn say(
+pub(crate) async fn send(
     broker: &Broker,
     name: &str,
     partition: PartitionIndex,
@@ -269,22 +278,21 @@ pub(crate) async fn say(
     broker.publish(publish, Acks::Usual).await
 }
 
-/// Whatever is made, changed and deleted at once, through whatever node: in the end every node is what the
-/// catalog says, and holds what is its own and nothing else.
+/// After concurrent creations and deletions through all nodes, each node stores exactly its partitions in the catalog.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_change_at_once_end_alike() {
+async fn nodes_converge_after_concurrent_changes() {
     let (hub, nodes) = Hub::of(3).await;
     let working = (0..6_usize).map(|worker| {
         let broker = nodes[worker % 3].broker.clone();
         tokio::spawn(async move {
             for step in 0..30 {
                 let name = format!("t{}", (worker * 7 + step * 5) % 4);
-                // Most of these are refused, for others were faster.
+                // Most of these requests lose a race and fail.
                 match (worker + step) % 4 {
                     0 => drop(broker.delete_topic(&topic(&name)).await),
                     1 => drop(broker.new_producer_for(&topic(&name)).await),
                     2 => drop(broker.create_topic(new_topic(&name, 5)).await),
-                    _ => drop(say(&broker, &name, PartitionIndex(0), "x").await),
+                    _ => drop(send(&broker, &name, PartitionIndex(0), "x").await),
                 }
             }
         })
@@ -319,7 +327,7 @@ async fn nodes_that_change_at_once_end_alike() {
     }
 }
 
-/// Not the node's own log of groups.
+/// Returns false for the legacy groups log.
 fn held_by_topics(id: PartitionId) -> bool {
     id.topic != TopicId::from_bytes(*b"hark-__groups-v1")
 }

@@ -1,4 +1,4 @@
-//! Signed topics: every batch is checked by every node that takes it.
+//! Signed topics: every node verifies each batch that it receives.
 
 use broker::{Acks, NewTopic, Publish, TopicKind};
 use model::limits::BATCH_BYTES_MAX;
@@ -6,7 +6,7 @@ use model::{Mode, NodeId, PartitionId, PartitionIndex, Record};
 use seglog::{Reader as _, Store as _};
 
 use crate::cluster::Hub;
-use crate::gossip::{Reader, said, say};
+use crate::gossip::{Reader, numbered_texts, send};
 use crate::node::{eventually, options, topic};
 
 fn new(mode: Mode) -> NewTopic {
@@ -21,25 +21,25 @@ fn new(mode: Mode) -> NewTopic {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
     let (hub, mut nodes) = Hub::of(3).await;
-    let made = nodes[0].broker.create_topic(new(Mode::Gossip)).await;
-    let made = made.unwrap();
-    assert!(made.is_signed);
-    let refused = nodes[0].broker.set_compaction(&made.name, true).await;
+    let created = nodes[0].broker.create_topic(new(Mode::Gossip)).await;
+    let created = created.unwrap();
+    assert!(created.is_signed);
+    let refused = nodes[0].broker.set_compaction(&created.name, true).await;
     assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
     let mut expected = vec![Vec::new(); nodes.len()];
     for (id, node) in nodes.iter().enumerate() {
-        expected[id] = said(id, 0..5);
-        say(&node.broker, &made.name, &expected[id]).await;
+        expected[id] = numbered_texts(id, 0..5);
+        send(&node.broker, &created.name, &expected[id]).await;
     }
     for node in &nodes {
         let mut reader = Reader::default();
-        reader.read_all(&node.broker, &made.name, 15).await;
+        reader.read_all(&node.broker, &created.name, 15).await;
         reader.check(&expected);
     }
     let catalog = hub.catalog();
     for node in &nodes {
         let log = PartitionId {
-            topic: made.id,
+            topic: created.id,
             index: PartitionIndex(catalog.node(NodeId(1)).unwrap().slot.0),
         };
         let start = node.store.bounds(log).unwrap().start;
@@ -47,15 +47,15 @@ async fn signed_batches_reach_every_node_and_readers_see_no_signature() {
         assert!(batches.len() >= 2 && batches.iter().all(|it| it.header().is_signed));
     }
 
-    // A node that starts again signs with the same key.
+    // A restarted node signs with the same key.
     let (dir, store) = nodes.remove(2).crash();
     hub.forget(NodeId(2));
     let again = hub.start_on(NodeId(2), dir, store, options()).await;
     nodes.push(again.unwrap());
-    expected[2].extend(said(2, 5..8));
-    say(&nodes[2].broker, &made.name, &expected[2][5..]).await;
+    expected[2].extend(numbered_texts(2, 5..8));
+    send(&nodes[2].broker, &created.name, &expected[2][5..]).await;
     let mut reader = Reader::default();
-    reader.read_all(&nodes[0].broker, &made.name, 18).await;
+    reader.read_all(&nodes[0].broker, &created.name, 18).await;
     reader.check(&expected);
     eventually("one key each", || {
         let catalog = hub.catalog();
@@ -73,7 +73,7 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
     let mut new = new(Mode::Gossip);
     new.replication_factor = None;
     new.settings.max_message_bytes = Some(BATCH_BYTES_MAX);
-    let made = nodes[0].broker.create_topic(new).await.unwrap();
+    let created = nodes[0].broker.create_topic(new).await.unwrap();
     let publish = |bytes: usize| {
         let record = Record {
             value: Some(vec![b'x'; bytes].into()),
@@ -81,15 +81,15 @@ async fn the_largest_batches_can_be_read_with_their_signatures() {
         };
         nodes[0]
             .broker
-            .publish(Publish::new(&made.name, vec![record]), Acks::Usual)
+            .publish(Publish::new(&created.name, vec![record]), Acks::Usual)
     };
-    // The batch fits and its signature does not.
+    // The batch fits the limit, but not with its signature.
     let refused = publish(BATCH_BYTES_MAX - 100).await;
     assert_eq!(refused.unwrap_err().code().as_str(), "message_too_large");
     publish(BATCH_BYTES_MAX - 200).await.unwrap();
-    let index = nodes[0].broker.topic(&made.name).unwrap().partitions[0].index;
+    let index = nodes[0].broker.topic(&created.name).unwrap().partitions[0].index;
     let log = PartitionId {
-        topic: made.id,
+        topic: created.id,
         index,
     };
     let bounds = nodes[0].store.bounds(log).unwrap();

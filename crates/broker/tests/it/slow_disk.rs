@@ -1,4 +1,4 @@
-//! Reads from a disk that hardly answers: they wait, and nothing else does.
+//! Reads from a hanging disk block nothing but other reads.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::idempotence::batch;
 use crate::memory::MemoryStore;
 use crate::node::{AppendAcked, Node, eventually, poll, texts};
 
-/// More than may read at once.
+/// More readers than the limit on concurrent disk reads.
 const READERS: usize = 3 * DISK_READS_MAX;
 
-/// With few more threads for what blocks than reads may take.
+/// Returns a runtime with only a few more blocking threads than disk reads may use.
 fn runtime() -> Runtime {
     Builder::new_multi_thread()
         .worker_threads(2)
@@ -30,7 +30,7 @@ fn readers_of_a_slow_disk_do_not_hold_up_publishers() {
         let store = MemoryStore::new();
         let node = Node::on_memory(&store).await;
         let name = node.topic("t", 1).await;
-        node.say(&name, &["a"]).await;
+        node.send(&name, &["a"]).await;
         store.hold_reads(true);
         let read = || {
             let (broker, poll) = (node.broker.clone(), poll(&name, Start::Earliest));
@@ -38,11 +38,11 @@ fn readers_of_a_slow_disk_do_not_hold_up_publishers() {
         };
         let readers: Vec<_> = (0..READERS).map(|_| read()).collect();
         let all_busy = || store.reads_waiting() == DISK_READS_MAX;
-        eventually("as many read as may", all_busy).await;
+        eventually("all read slots are busy", all_busy).await;
 
         let publish = async {
-            node.say(&name, &["b"]).await;
-            // These need the control database.
+            node.send(&name, &["b"]).await;
+            // These operations need a blocking thread for `hark.db`.
             let other = node.topic("other", 1).await;
             let grant = node.broker.new_producer().await.unwrap();
             let first = batch(grant, 0, 0, &["c"]);
@@ -67,11 +67,11 @@ fn readers_of_a_slow_disk_do_not_hold_up_publishers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_close_nothing_is_read() {
+async fn reads_fail_after_shutdown() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     node.broker.close().await;
     let refused = node.peek(&name, Start::Earliest).await.unwrap_err();
     assert_eq!(refused.fault(), Fault::Node);

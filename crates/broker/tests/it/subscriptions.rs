@@ -7,7 +7,7 @@ use model::limits::TOPICS_AWAITED_MAX;
 use model::{Mode, NodeId, TopicName};
 
 use crate::cluster::{ClusterNode, Hub};
-use crate::gossip::{cluster_with, said, say};
+use crate::gossip::{cluster_with, numbered_texts, send};
 use crate::node::{eventually, options, topic};
 
 /// Returns the subscribed nodes of a topic, or `None` if the topic is not listed.
@@ -94,7 +94,7 @@ async fn a_subscribed_node_gets_the_messages_once_the_topic_is_gossiped() {
     }
     let switched = admin.switch_mode(&name, Mode::Gossip, None).await.unwrap();
     assert_eq!(switched.homes, 1);
-    say(admin, &name, &said(0, 0..5)).await;
+    send(admin, &name, &numbered_texts(0, 0..5)).await;
     for node in &nodes {
         let stored = || node.broker.topic(&name).unwrap().totals().records;
         eventually("the messages are stored without a reader", || stored() == 5).await;
@@ -137,7 +137,7 @@ async fn a_subscription_waits_for_an_unreachable_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_a_majority_subscribes_to_a_new_topic() {
     let (hub, nodes) = Hub::of(2).await;
-    hub.leave_to_minority(NodeId(1));
+    hub.move_to_minority(NodeId(1));
     set(&nodes[1], &topic("news"), 1, true).await;
     until_listed(&nodes, &topic("news"), Some(&[1])).await;
 }
@@ -172,7 +172,7 @@ async fn subscriptions_stored_by_an_earlier_release_are_kept() {
     set(&nodes[0], &awaited, 0, true).await;
     hub.forget(NodeId(0));
     let (dir, store) = nodes.remove(0).crash();
-    // What remains is what earlier releases wrote: the log of `__subscriptions` and the table `awaited`.
+    // Keep only what earlier releases wrote: the log of `__subscriptions` and the table `awaited`.
     let database = rusqlite::Connection::open(dir.path().join("hark.db")).unwrap();
     database.execute("DROP TABLE profiles", []).unwrap();
     drop(database);

@@ -17,7 +17,7 @@ use crate::fetch::ReadOne as _;
 use crate::groups::group_poll;
 use crate::node::{AppendAcked, eventually, poll, record, texts, time, topic};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: usize = 6;
 
 async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
@@ -33,7 +33,7 @@ async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
     (hub, nodes, name)
 }
 
-/// Publishes numbered records of one key, always through one node, until it is over. Gives how many.
+/// Publishes numbered records of one key through one node until `is_over`. Returns their count.
 async fn publish(broker: Broker, name: TopicName, key: usize, is_over: Arc<AtomicBool>) -> usize {
     let mut count = 0;
     while !is_over.load(Ordering::SeqCst) {
@@ -49,7 +49,7 @@ async fn publish(broker: Broker, name: TopicName, key: usize, is_over: Arc<Atomi
     count
 }
 
-/// What somebody has read of each key.
+/// The record numbers that a consumer has read for each key, and their total count.
 #[derive(Default)]
 struct Read(BTreeMap<usize, Vec<usize>>, usize);
 
@@ -63,7 +63,7 @@ impl Read {
         }
     }
 
-    /// Each record once, and those of a key in their order.
+    /// Asserts that each key's records were read exactly once and in order.
     fn check(&self, counts: &[usize]) {
         for (key, count) in counts.iter().enumerate() {
             let read = self.0.get(&key).cloned().unwrap_or_default();
@@ -74,7 +74,7 @@ impl Read {
     }
 }
 
-/// Reads from the beginning until it is over and everything has come.
+/// Reads from the beginning until `count` is set and that many records have arrived.
 async fn follow(broker: Broker, name: TopicName, count: Arc<tokio::sync::OnceCell<usize>>) -> Read {
     let (mut read, mut start) = (Read::default(), Start::Earliest);
     let mut late = None;
@@ -87,7 +87,7 @@ async fn follow(broker: Broker, name: TopicName, count: Arc<tokio::sync::OnceCel
         start = Start::Cursor(polled.cursor);
         if let Some(count) = count.get() {
             let since = late.get_or_insert_with(Instant::now);
-            assert!(since.elapsed() < PATIENCE, "{} of {count}", read.1);
+            assert!(since.elapsed() < TIMEOUT, "{} of {count}", read.1);
         }
     }
     read
@@ -138,40 +138,40 @@ async fn changed_under_load(first: Mode, changes: &[(Mode, Option<u32>)]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_led_topic_is_gossiped_and_led_again() {
+async fn a_topic_switches_to_gossip_mode_and_back() {
     both_ways_under_load(Mode::Leader, Mode::Gossip).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_led_topic_gets_more_partitions_and_fewer() {
+async fn a_topic_is_repartitioned_up_and_down() {
     let sizes = [9, 2].map(|partitions| (Mode::Leader, Some(partitions)));
     changed_under_load(Mode::Leader, &sizes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gossiped_topic_is_led_and_gossiped_again() {
+async fn a_topic_switches_to_leader_mode_and_back() {
     both_ways_under_load(Mode::Gossip, Mode::Leader).await;
 }
 
-/// Who reads one partition reads it on, and one that is new from where it begins.
+/// A consumer of one partition continues in it after a repartitioning, and a new partition is read from its start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn chosen_partitions_are_read_on_when_there_are_more() {
+async fn selected_partitions_are_read_across_a_repartitioning() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let broker = &nodes[0].broker;
-    let say = async |partition: u32, text: &str| {
+    let send = async |partition: u32, text: &str| {
         let publish = Publish::new(&name, vec![record(text)]).to(PartitionIndex(partition));
         broker.publish(publish, Acks::Usual).await.unwrap();
     };
-    say(1, "one").await;
-    say(2, "other").await;
+    send(1, "one").await;
+    send(2, "other").await;
     broker.repartition(&name, 6).await.unwrap();
-    say(1, "one more").await;
-    say(5, "new").await;
+    send(1, "one more").await;
+    send(5, "new").await;
     for (partition, expected) in [(1, vec!["one", "one more"]), (5, vec!["new"])] {
         let (mut start, mut read) = (Start::Earliest, Vec::new());
         let began = Instant::now();
         while read.len() < expected.len() {
-            assert!(began.elapsed() < PATIENCE, "{read:?}");
+            assert!(began.elapsed() < TIMEOUT, "{read:?}");
             let mut poll = poll(&name, start);
             poll.partitions = Some(vec![PartitionIndex(partition)]);
             poll.wait = Duration::from_secs(1);
@@ -190,24 +190,24 @@ async fn chosen_partitions_are_read_on_when_there_are_more() {
     }
 }
 
-async fn say(broker: &Broker, name: &TopicName, texts: &[&str]) {
+async fn send(broker: &Broker, name: &TopicName, texts: &[&str]) {
     let publish = Publish::new(name, texts.iter().map(|text| record(text)).collect());
     broker.publish(publish, Acks::Usual).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_reads_what_came_before_and_goes_on() {
+async fn a_group_finishes_the_predecessor_before_the_successor() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
-    say(&nodes[0].broker, &name, &["0:0", "0:1", "0:2"]).await;
+    send(&nodes[0].broker, &name, &["0:0", "0:1", "0:2"]).await;
     nodes[0]
         .broker
         .switch_mode(&name, Mode::Gossip, None)
         .await
         .unwrap();
-    say(&nodes[1].broker, &name, &["0:3", "0:4"]).await;
+    send(&nodes[1].broker, &name, &["0:3", "0:4"]).await;
     let (mut read, mut done, started) = (Read::default(), None::<Cursor>, Instant::now());
     while read.1 < 5 {
-        assert!(started.elapsed() < PATIENCE, "{:?}", read.0);
+        assert!(started.elapsed() < TIMEOUT, "{:?}", read.0);
         let mut poll = group_poll(&name, "one");
         poll.done = done;
         let polled = nodes[2].broker.group_poll(poll, None).await.unwrap().polled;
@@ -215,17 +215,17 @@ async fn a_group_reads_what_came_before_and_goes_on() {
         done = Some(polled.cursor);
     }
     let mut numbers = read.0.remove(&0).unwrap();
-    // Without keys they lie in several partitions; but all from before come first.
+    // Records without keys are spread over partitions, but all records from before the change come first.
     numbers[..3].sort_unstable();
     assert_eq!(numbers, [0, 1, 2, 3, 4]);
 }
 
-/// The newest of a key is found in what the topic was before, and then among all who write it now.
+/// A key's newest record is found in the predecessor at first, and later across all origin logs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_newest_of_a_key_is_found_on_every_node() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let key = Bytes::from_static(b"key");
-    let say = async |node: usize, text: &str, at: u64| {
+    let send = async |node: usize, text: &str, at: u64| {
         let publish = Publish::new(
             &name,
             vec![Record {
@@ -244,32 +244,32 @@ async fn the_newest_of_a_key_is_found_on_every_node() {
         for node in &nodes {
             let begun = Instant::now();
             while texts(&[node.broker.last_of_key(&name, &key).await.unwrap().unwrap()]) != [text] {
-                assert!(begun.elapsed() < PATIENCE, "{text} on node {}", node.id);
+                assert!(begun.elapsed() < TIMEOUT, "{text} on node {}", node.id);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         }
     };
-    say(0, "led", 9).await;
+    send(0, "led", 9).await;
     let broker = &nodes[0].broker;
     broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
     is_last("led").await;
-    say(2, "second", 2).await;
-    say(1, "third", 3).await;
-    say(0, "first", 1).await;
+    send(2, "second", 2).await;
+    send(1, "third", 3).await;
+    send(0, "first", 1).await;
     is_last("third").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reading_begins_where_it_is_asked_to() {
+async fn start_positions_span_a_mode_change() {
     let (_hub, nodes, name) = cluster(Mode::Leader).await;
     let broker = &nodes[0].broker;
-    say(broker, &name, &["0:0"]).await;
+    send(broker, &name, &["0:0"]).await;
     broker.switch_mode(&name, Mode::Gossip, None).await.unwrap();
-    // The newest is still the one from before.
+    // The newest record is still in the predecessor.
     let last = broker.last(&name).await.unwrap().unwrap();
     assert_eq!(texts(&[last]), ["0:0"]);
     let latest = broker.resolve(&name, &Start::Latest).await.unwrap();
-    say(broker, &name, &["0:1"]).await;
+    send(broker, &name, &["0:1"]).await;
     for (start, expected) in [
         (Start::Earliest, vec!["0:0", "0:1"]),
         (Start::Offset(Offset::ZERO), vec!["0:0", "0:1"]),
@@ -284,21 +284,21 @@ async fn reading_begins_where_it_is_asked_to() {
         assert_eq!(found, expected);
     }
     assert_eq!(broker.topics().len(), 1);
-    // It has that mode already, and the number of partitions is not passed over.
+    // The topic is already in gossip mode, and the invalid partition count is not ignored.
     let refused = broker.switch_mode(&name, Mode::Gossip, Some(4)).await;
     assert_eq!(refused.unwrap_err().code().as_str(), "invalid_setting");
-    // Deleted with everything.
+    // Deleting the topic also deletes its predecessors.
     broker.delete_topic(&name).await.unwrap();
     assert_eq!(broker.topics().len(), 0);
     let gone = broker.resolve(&name, &Start::Earliest).await.unwrap();
     assert!(gone.awaits_topic());
 }
 
-/// Every record of the topic, read through one node from here on.
+/// Reads `count` records from `start` through one node.
 async fn all_from(broker: &Broker, name: &TopicName, start: Start, count: usize) -> Vec<Delivered> {
     let (mut all, mut start, begun) = (Vec::new(), start, Instant::now());
     while all.len() < count {
-        assert!(begun.elapsed() < PATIENCE, "{:?}", texts(&all));
+        assert!(begun.elapsed() < TIMEOUT, "{:?}", texts(&all));
         let polled = broker.poll(poll(name, start)).await.unwrap();
         all.extend(polled.records);
         start = Start::Cursor(polled.cursor);
@@ -313,7 +313,7 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
     let mut count = 0;
     for mode in [Mode::Gossip, Mode::Leader, Mode::Gossip, Mode::Leader] {
         for _ in 0..5 {
-            say(broker, &name, &[&format!("0:{count}")]).await;
+            send(broker, &name, &[&format!("0:{count}")]).await;
             count += 1;
         }
         broker
@@ -321,18 +321,18 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
             .await
             .unwrap();
     }
-    say(broker, &name, &["0:20"]).await;
+    send(broker, &name, &["0:20"]).await;
     let all = all_from(broker, &name, Start::Earliest, 21).await;
     let offsets = all.iter().map(|record| (record.partition, record.offset));
     let offsets: std::collections::BTreeSet<_> = offsets.collect();
-    assert_eq!(offsets.len(), 21, "a place means one record");
-    // From the third change on there is one log: its offsets say what comes later, on every node.
+    assert_eq!(offsets.len(), 21, "no offset is reused");
+    // From record 12 on there is only one log, so its offsets order the records on every node.
     for node in &nodes {
         let from = Start::Offset(all[12].offset);
         let rest = all_from(&node.broker, &name, from, 9).await;
         assert_eq!(texts(&rest), texts(&all[12..]));
     }
-    // What is deleted up to there is gone from all that the topic was.
+    // Deleting records before an offset also covers the predecessors.
     let (partition, before) = (all[12].partition, all[12].offset);
     broker
         .delete_records(&name, partition, before)
@@ -346,7 +346,7 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
     );
 }
 
-/// A node that does not know of the change takes messages for the gossiped topic, in an epoch that began after it.
+/// A node that missed the mode change accepts messages for the gossip topic, in an epoch that started after the change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     let (hub, nodes) = Hub::of(3).await;
@@ -357,7 +357,7 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     };
     let (first, away) = (&nodes[0].broker, NodeId(2));
     first.create_topic(new).await.unwrap();
-    say(first, &name, &["0:0", "0:1"]).await;
+    send(first, &name, &["0:0", "0:1"]).await;
     let fence = |fenced| Command::Fence {
         id: away,
         incarnation: Incarnation(1),
@@ -371,12 +371,12 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
     eventually("the change is in the past", || now() > changed).await;
     let late = ["2:0", "2:1", "2:2", "2:3"];
     for text in late {
-        say(&nodes[2].broker, &name, &[text]).await;
+        send(&nodes[2].broker, &name, &[text]).await;
     }
-    say(first, &name, &["1:0", "1:1", "1:2"]).await;
+    send(first, &name, &["1:0", "1:1", "1:2"]).await;
     hub.agree(&fence(false)).unwrap();
     hub.cut(away, false);
-    say(first, &name, &["1:3", "1:4"]).await;
+    send(first, &name, &["1:3", "1:4"]).await;
     for node in &nodes {
         let all = all_from(&node.broker, &name, Start::Earliest, 11).await;
         let mut ends = BTreeMap::new();
@@ -391,7 +391,7 @@ async fn offsets_grow_also_where_a_node_did_not_know_of_the_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_that_others_have_overtaken_is_taken() {
+async fn a_successor_accepts_overtaken_batches() {
     let (_hub, nodes, name) = cluster(Mode::Gossip).await;
     let broker = &nodes[0].broker;
     let grant = broker.new_producer().await.unwrap();
@@ -404,7 +404,7 @@ async fn a_batch_that_others_have_overtaken_is_taken() {
         .switch_mode(&name, Mode::Leader, Some(1))
         .await
         .unwrap();
-    // The ones between were on their way to a node that has died.
+    // The skipped sequence numbers were in flight to a node that died.
     append(5).await.unwrap();
     for number in [2, 3, 6, 4, 7] {
         let receipt = append(number).await.unwrap();

@@ -1,4 +1,4 @@
-//! Topics: made, changed, deleted, and there after a restart.
+//! Creating, changing and deleting topics, and their persistence across restarts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,21 +12,23 @@ use seglog::{LogOptions, LogStore, Store};
 use simdisk::SimDisk;
 
 use crate::memory::MemoryStore;
-use crate::node::{Engine, Node, eventually, on_both, options, texts, time, topic};
+use crate::node::{
+    Engine, Node, error_code, eventually, on_both_engines, options, texts, time, topic,
+};
 
-on_both!(
+on_both_engines!(
     topics_outlive_a_restart,
     settings_can_be_changed,
     a_deleted_topic_is_gone,
     retention_moves_the_start,
-    topics_that_set_nothing_follow_the_node,
+    unset_settings_inherit_the_node_defaults,
 );
 
 async fn topics_outlive_a_restart(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("b", 3).await;
     node.topic("a", 1).await;
-    node.say_in(&name, 2, &["x", "y"]).await.unwrap();
+    node.send_to(&name, 2, &["x", "y"]).await.unwrap();
     let before = node.broker.topic(&name).unwrap();
     assert_eq!(before.partitions[2].held.unwrap().end.get(), 2);
     assert_eq!(before.created, time(1_000_000));
@@ -60,7 +62,9 @@ async fn topics_outlive_a_restart(engine: Engine) {
     assert_eq!(node.broker.monitor().status().store.id, status.store.id);
     assert_eq!(texts(&node.read_all(&name).await), ["x", "y"]);
     assert_eq!(
-        node.say_in(&name, 2, &["z"]).await.unwrap()[0].offset.get(),
+        node.send_to(&name, 2, &["z"]).await.unwrap()[0]
+            .offset
+            .get(),
         2
     );
 
@@ -81,11 +85,7 @@ async fn settings_can_be_changed(engine: Engine) {
     assert_eq!(changed.settings.retention, Some(Duration::from_secs(60)));
     let large = "x".repeat(200);
     assert_eq!(
-        node.say_in(&name, 0, &[&large])
-            .await
-            .unwrap_err()
-            .code()
-            .as_str(),
+        error_code!(node.send_to(&name, 0, &[&large])),
         "message_too_large"
     );
     let node = node.reopen(engine).await;
@@ -95,7 +95,7 @@ async fn settings_can_be_changed(engine: Engine) {
         ..TopicChanges::default()
     };
     node.broker.configure_topic(&name, back).await.unwrap();
-    node.say(&name, &[&large]).await;
+    node.send(&name, &[&large]).await;
     let wrong = TopicChanges {
         segment_bytes: Some(Some(1)),
         ..TopicChanges::default()
@@ -112,34 +112,29 @@ async fn settings_can_be_changed(engine: Engine) {
 async fn a_deleted_topic_is_gone(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
-    node.say(&name, &["old"]).await;
+    node.send(&name, &["old"]).await;
     node.broker.delete_topic(&name).await.unwrap();
     assert_eq!(
         node.broker.topic(&name).unwrap_err().code().as_str(),
         "unknown_topic"
     );
     assert_eq!(
-        node.broker
-            .delete_topic(&name)
-            .await
-            .unwrap_err()
-            .code()
-            .as_str(),
+        error_code!(node.broker.delete_topic(&name)),
         "unknown_topic"
     );
     let node = node.reopen(engine).await;
     assert_eq!(node.broker.topics(), []);
     node.topic("t", 1).await;
-    node.say(&name, &["new"]).await;
+    node.send(&name, &["new"]).await;
     assert_eq!(texts(&node.read_all(&name).await), ["new"]);
 }
 
 async fn retention_moves_the_start(engine: Engine) {
-    let often = BrokerOptions {
+    let frequent_retention = BrokerOptions {
         retention_interval: Duration::from_millis(20),
         ..options()
     };
-    let node = Node::with(engine, often).await;
+    let node = Node::with(engine, frequent_retention).await;
     let settings = TopicSettings {
         retention: Some(Duration::from_secs(10)),
         segment_bytes: Some(64 * 1024),
@@ -149,7 +144,7 @@ async fn retention_moves_the_start(engine: Engine) {
     let text = "x".repeat(10_000);
     let first = node.poll(&name, Start::Latest);
     for _ in 0..30 {
-        node.say(&name, &[&text]).await;
+        node.send(&name, &[&text]).await;
     }
     drop(first);
     let start = || {
@@ -160,12 +155,12 @@ async fn retention_moves_the_start(engine: Engine) {
             .start
             .get()
     };
-    eventually("old segments go", || start() > 0).await;
+    eventually("old segments are deleted", || start() > 0).await;
     let polled = node.peek(&name, Start::Earliest).await.unwrap();
     assert!(polled.gaps.is_empty());
 }
 
-async fn topics_that_set_nothing_follow_the_node(engine: Engine) {
+async fn unset_settings_inherit_the_node_defaults(engine: Engine) {
     let node = Node::new(engine).await;
     let follower = node.topic("follower", 1).await;
     let own = TopicSettings {
@@ -205,14 +200,14 @@ async fn topics_that_set_nothing_follow_the_node(engine: Engine) {
     assert_eq!(described.effective, expected);
     let text = "x".repeat(10_000);
     for _ in 0..30 {
-        node.say(&follower, &[&text]).await;
-        node.say(&independent, &[&text]).await;
+        node.send(&follower, &[&text]).await;
+        node.send(&independent, &[&text]).await;
     }
     let large = "x".repeat(11_000);
-    let refused = node.say_in(&follower, 0, &[&large]).await.unwrap_err();
+    let refused = node.send_to(&follower, 0, &[&large]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "message_too_large");
 
-    // The store was told of them, and once more is told nothing.
+    // The defaults were applied to the store, and persist without being applied again.
     let node = node.reopen_with(engine, with_defaults).await;
     node.clock.pass(Duration::from_secs(60));
     let start = |name| {
@@ -222,14 +217,14 @@ async fn topics_that_set_nothing_follow_the_node(engine: Engine) {
             .start
             .get()
     };
-    eventually("old segments go", || start(&follower) > 0).await;
+    eventually("old segments are deleted", || start(&follower) > 0).await;
     assert_eq!(start(&independent), 0);
     let fresh = node.topic("fresh", 1).await;
     assert_eq!(node.broker.topic(&fresh).unwrap().effective, expected);
 
     let node = node.reopen(engine).await;
     assert_eq!(node.broker.topic(&follower).unwrap().effective, built_in);
-    node.say(&follower, &[&large]).await;
+    node.send(&follower, &[&large]).await;
 }
 
 #[tokio::test]
@@ -255,15 +250,15 @@ async fn impossible_defaults_are_refused() {
     );
     let refused = opened.await.unwrap_err().to_string();
     assert!(refused.contains("segment_bytes must lie"), "{refused}");
-    assert_eq!(store.partitions(), [], "nothing was made");
+    assert_eq!(store.partitions(), [], "nothing was created");
 }
 
-/// A lost `hark.db` must not take the records with it, however often the start is tried.
+/// A lost `hark.db` must not cause the records to be deleted, however often the start is retried.
 #[tokio::test]
-async fn records_without_a_control_database_are_kept_and_refused() {
+async fn a_missing_hark_db_prevents_startup_and_keeps_records() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     let dir = node.close().await;
     let (path, aside) = (dir.path().join("hark.db"), dir.path().join("aside"));
     let catalog = dir.path().join("alone.catalog");
@@ -275,7 +270,7 @@ async fn records_without_a_control_database_are_kept_and_refused() {
         };
         assert!(why.contains("hark.db is missing"), "{why}");
     }
-    // As if the node had never been one.
+    // Remove the catalog too, so that the node looks new.
     std::fs::rename(&catalog, &catalog_aside).unwrap();
     for _ in 0..2 {
         let Err(OpenError::Corrupt(why)) = Node::open(Engine::Log, &dir).await else {
@@ -290,7 +285,7 @@ async fn records_without_a_control_database_are_kept_and_refused() {
     assert_eq!(end.get(), 1);
 }
 
-/// The records of a topic that exists must not look as if there had never been any.
+/// A topic whose partitions are missing from the store must not be served as empty.
 #[tokio::test]
 async fn a_store_without_the_topics_partitions_is_refused() {
     let node = Node::on_memory(&MemoryStore::new()).await;
@@ -303,7 +298,7 @@ async fn a_store_without_the_topics_partitions_is_refused() {
 }
 
 #[tokio::test]
-async fn a_caller_that_goes_away_leaves_no_topic_half_made() {
+async fn a_cancelled_creation_leaves_no_partial_topic() {
     let node = Node::new(Engine::Log).await;
     for number in 0..20 {
         let name = topic(&format!("t{number}"));
@@ -318,15 +313,15 @@ async fn a_caller_that_goes_away_leaves_no_topic_half_made() {
         }
         making.abort();
         let _ = making.await;
-        // Made or not: it can be used.
-        node.say(&name, &["x"]).await;
+        // The topic is usable whether or not the creation completed.
+        node.send(&name, &["x"]).await;
         assert_eq!(texts(&node.read_all(&name).await), ["x"]);
     }
 }
 
-/// The store is well; it only has no room for more partitions.
+/// The store stays healthy when it reaches its partition limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_full_of_partitions_says_so_and_goes_on() {
+async fn the_partition_limit_rejects_a_topic_without_harm() {
     let options_of_log = LogOptions {
         partitions_max: 100,
         reserve_bytes: 0,
@@ -342,7 +337,7 @@ async fn a_node_full_of_partitions_says_so_and_goes_on() {
     let refused = node.broker.create_topic(many).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "too_many_partitions", "{refused}");
     assert!(refused.to_string().contains("at most 100 partitions"));
-    node.say(&name, &["m"]).await;
+    node.send(&name, &["m"]).await;
     assert_eq!(
         node.broker.monitor().status().store.health,
         broker::Health::Ok

@@ -4,7 +4,7 @@ use broker::{Acks, NewTopic, Publish, Totals};
 use model::Mode;
 
 use crate::cluster::Hub;
-use crate::gossip::{said, say};
+use crate::gossip::{numbered_texts, send};
 use crate::node::{record, topic};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,7 +26,9 @@ async fn every_node_counts_all_records_after_each_change() {
     for (round, (mode, partitions)) in changes.into_iter().enumerate() {
         for node in &nodes {
             node.broker.topic_detailed(&name).await.unwrap();
-            let records = said(round, 0..10).into_iter().map(|text| record(&text));
+            let records = numbered_texts(round, 0..10)
+                .into_iter()
+                .map(|text| record(&text));
             let publish = Publish::new(&name, records.collect());
             node.broker.publish(publish, Acks::All).await.unwrap();
         }
@@ -59,7 +61,7 @@ async fn an_unreachable_predecessor_is_reported() {
         .create_topic(NewTopic::named(name.clone()))
         .await
         .unwrap();
-    say(&nodes[0].broker, &name, &said(0, 0..5)).await;
+    send(&nodes[0].broker, &name, &numbered_texts(0, 0..5)).await;
     nodes[0]
         .broker
         .switch_mode(&name, Mode::Gossip, None)

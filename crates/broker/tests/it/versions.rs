@@ -65,7 +65,7 @@ async fn try_feature(broker: &Broker, feature: Feature) -> Result<(), String> {
     outcome.map(drop).map_err(|error| error.to_string())
 }
 
-/// Starts nodes 0 and 1 and creates the topic `old`. Node [`DOWN`] has registered and never answers.
+/// Starts nodes 0 and 1, and creates the topic `old`. Node [`DOWN`] is registered but never responds.
 async fn with_a_node_down(register: fn(&Hub, NodeId)) -> (Arc<Hub>, Vec<ClusterNode>) {
     let hub = Hub::new(1);
     (0..2).for_each(|id| hub.register(NodeId(id)));
@@ -109,7 +109,7 @@ async fn a_node_of_an_older_release_that_is_down_blocks_every_feature() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stale_catalog_does_not_hide_an_older_node() {
     let (hub, nodes) = with_a_node_down(Hub::register).await;
-    hub.make_late(NodeId(0), true);
+    hub.set_stale(NodeId(0), true);
     hub.register_older(NodeId(3));
     let outcome = try_feature(&nodes[0].broker, Feature::Signing).await;
     assert!(outcome.unwrap_err().contains("an older release"));

@@ -1,4 +1,4 @@
-//! The cluster as one node sees it.
+//! The test cluster's implementation of [`Cluster`].
 
 use std::future::pending;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use tokio::time::{sleep, timeout};
 
 use super::Hub;
 
-/// What nodes ask each other all the time, to compare their clocks.
-const ABOUT_TIME: [u8; 2] = [14, 30];
-/// The kinds of requests that pass on what a client asks: appends, reads and groups.
-const FOR_CLIENTS: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
+/// The request kinds that nodes send periodically to compare clocks.
+const CLOCK_REQUESTS: [u8; 2] = [14, 30];
+/// The request kinds that forward client requests: appends, reads and group requests.
+const CLIENT_REQUESTS: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
 
-/// The cluster as one of its nodes sees it.
+/// One node's view of the cluster.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) me: NodeId,
@@ -31,7 +31,7 @@ impl Member {
         self.hub.state.lock().cut.contains(&self.me)
     }
 
-    /// Waits for a majority, indefinitely if there is none.
+    /// Never completes if this node is in the minority.
     async fn majority(&self) {
         if self.hub.state.lock().minority.contains(&self.me) {
             pending::<()>().await;
@@ -58,7 +58,7 @@ impl Cluster for Member {
             if self.is_cut() {
                 return Err(ClusterError::Unavailable("cut off".to_owned()));
             }
-            self.hub.state.lock().tell(self.me);
+            self.hub.state.lock().push_catalog(self.me);
             Ok(self.catalog())
         })
     }
@@ -70,7 +70,7 @@ impl Cluster for Member {
                 return Err(ProposeError::Unavailable("cut off".to_owned()));
             }
             let outcome = self.hub.agree(&command)?;
-            self.hub.state.lock().tell(self.me);
+            self.hub.state.lock().push_catalog(self.me);
             Ok(outcome)
         })
     }
@@ -82,11 +82,16 @@ impl Cluster for Member {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
         Box::pin(async move {
-            // Behind the version and the revision stands what is asked.
-            if !request.get(9).is_some_and(|ask| ABOUT_TIME.contains(ask)) {
+            // The request kind is byte 9, after the version and the revision.
+            if !request
+                .get(9)
+                .is_some_and(|kind| CLOCK_REQUESTS.contains(kind))
+            {
                 self.hub.state.lock().calls += 1;
             }
-            let is_for_client = request.get(9).is_some_and(|ask| FOR_CLIENTS.contains(ask));
+            let is_for_client = request
+                .get(9)
+                .is_some_and(|kind| CLIENT_REQUESTS.contains(kind));
             let broker = self.hub.state.lock().reached(self.me, to)?;
             if self.hub.state.lock().mute.contains(&to) {
                 sleep(deadline).await;
@@ -101,7 +106,7 @@ impl Cluster for Member {
             });
             let answer = answer.await;
             if self.hub.state.lock().reached(self.me, to).is_err() {
-                return Err(CallError::Broken("cut off meanwhile".to_owned()));
+                return Err(CallError::Broken("cut off during the call".to_owned()));
             }
             if self.hub.state.lock().loses_answer(to) {
                 return Err(CallError::Broken("the answer is lost".to_owned()));
@@ -114,7 +119,7 @@ impl Cluster for Member {
     }
 
     fn answers(&self, node: NodeId, _: Duration) -> BoxFuture<'_, bool> {
-        // A paused node is fenced when a test says so, not by the other nodes.
+        // A paused node counts as alive until the test fences it, so that other nodes do not.
         let is_paused = self.hub.state.lock().paused.contains(&node);
         let answers = !(is_paused && self.is_down(node));
         Box::pin(async move { answers })
@@ -123,7 +128,7 @@ impl Cluster for Member {
     fn is_down(&self, node: NodeId) -> bool {
         let catalog = self.catalog();
         let state = self.hub.state.lock();
-        // Without a majority nobody fences others: what this node sees counts.
+        // A node in the minority sees no fences, so it judges by reachability.
         let is_alone = state.minority.contains(&self.me);
         catalog.node(node).is_some_and(|node| node.fenced)
             || is_alone && state.reached(self.me, node).is_err()

@@ -1,4 +1,4 @@
-//! While nothing fails, each message is processed once and each key in order, whatever changes.
+//! Without failures, each message is processed once and each key in order, across rebalances and topic changes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,12 +19,12 @@ const ROUND: usize = 70;
 async fn a_partition_moves_once_its_holder_has_committed() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;
-    let say = async |text| {
+    let send = async |text| {
         for partition in 0..2 {
-            node.say_in(&name, partition, &[text]).await.unwrap();
+            node.send_to(&name, partition, &[text]).await.unwrap();
         }
     };
-    say("old").await;
+    send("old").await;
     let one = group_poll(&name, "one");
     let mut after = poll(&node, one.clone()).await.polled.cursor;
     let read_ahead = async {
@@ -44,7 +44,7 @@ async fn a_partition_moves_once_its_holder_has_committed() {
     assert_eq!(two.polled.records, []);
     assert_eq!(after.positions().len(), 2, "the cursor keeps what is held");
 
-    say("new").await;
+    send("new").await;
     let waiting = GroupPoll {
         wait: Duration::from_secs(30),
         ..group_poll(&name, "two")
@@ -56,7 +56,7 @@ async fn a_partition_moves_once_its_holder_has_committed() {
     };
     let (two, ()) = tokio::join!(poll(&node, waiting), finish);
     assert_eq!(texts(&two.polled.records), ["new"]);
-    // A stream may still have cursors from before the handover in its buffer.
+    // A stream may still commit buffered cursors from before the handover.
     commit(&node, Some("two"), two.polled.cursor).await.unwrap();
     commit(&node, Some("one"), after).await.unwrap();
     let commits = node.broker.group("g").await.unwrap().commits;
@@ -67,7 +67,7 @@ async fn a_partition_moves_once_its_holder_has_committed() {
 async fn a_member_waits_for_its_own_commits_at_its_limit() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a", "b", "c"]).await;
+    node.send(&name, &["a", "b", "c"]).await;
     let read = async |after, wait| {
         let options = MemberOptions {
             after,
@@ -90,19 +90,19 @@ async fn a_member_waits_for_its_own_commits_at_its_limit() {
     assert_eq!(texts(&next.records), ["c"]);
 }
 
-/// The numbers of each key's messages, in the order in which workers began and ended them.
+/// The message numbers of each key, appended once when a worker starts a message and once when it finishes.
 type Steps = RefCell<BTreeMap<usize, Vec<usize>>>;
 
 struct Worker<'a> {
     broker: &'a Broker,
     name: &'a TopicName,
     steps: &'a Steps,
-    /// How many answers it fetches before it processes the first; 0 for a plain polling loop.
+    /// The number of responses that the worker buffers before processing one; 0 for a plain polling loop.
     read_ahead: usize,
 }
 
 impl Worker<'_> {
-    /// Works from the moment that `from` messages are done until `to` are, and leaves.
+    /// Joins once `from` messages are processed in total, and leaves once `to` are.
     async fn run(&self, consumer: &str, from: usize, to: usize) {
         while done(self.steps) < from {
             sleep(Duration::from_millis(5)).await;
@@ -201,7 +201,7 @@ async fn keys_keep_their_order_while_the_group_and_the_topic_change() {
         publish(3).await;
     };
     let all = 4 * ROUND;
-    // Name, answers read ahead, and the numbers of finished messages at which it joins and leaves.
+    // Columns: name, responses read ahead, and the processed counts at which the worker joins and leaves.
     let workers = [
         ("a", 3, 0, 170),
         ("b", 0, 5, all),

@@ -1,4 +1,4 @@
-//! Members that time out: their commits count, and the next batches fit into a session.
+//! Members whose session times out: their late commits count, and later responses shrink to fit a session.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use model::TopicName;
 use super::{commit, group_poll, poll, poll_until};
 use crate::node::{Engine, Node, at};
 
-fn hasty(name: &TopicName, consumer: &str) -> GroupPoll {
+fn short_session(name: &TopicName, consumer: &str) -> GroupPoll {
     GroupPoll {
         session_timeout: Duration::from_secs(1),
         ..group_poll(name, consumer)
     }
 }
 
-/// Lets `one` time out with 100 of 200 records, and `two` take over. Returns their batches.
+/// Lets `one` time out holding 100 of 200 records, and `two` take over. Returns both responses.
 async fn take_over() -> (Node, TopicName, Polled, Polled) {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["m"; 200]).await;
-    let one = poll(&node, hasty(&name, "one")).await.polled;
+    node.send(&name, &["m"; 200]).await;
+    let one = poll(&node, short_session(&name, "one")).await.polled;
     let two = poll_until(&node.broker, group_poll(&name, "two"), 1)
         .await
         .polled;
@@ -68,7 +68,7 @@ async fn a_late_commit_needs_a_known_consumer_and_no_reset() {
             Err(GroupError::NotMember(_) | GroupError::Rebalanced)
         )
     };
-    assert!(is_refused("stranger").await);
+    assert!(is_refused("unknown").await);
     node.broker.group_unsubscribe("g", "two").await.unwrap();
     assert!(is_refused("two").await);
     let reset = node
@@ -80,19 +80,19 @@ async fn a_late_commit_needs_a_known_consumer_and_no_reset() {
     assert_eq!(committed(&node).await, 0);
 }
 
-/// Every message takes longer than the session, and no worker handles an error.
+/// Each message takes longer than the session timeout, yet no poll may fail.
 #[tokio::test]
 async fn workers_that_are_slower_than_their_session_finish() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 2).await;
     for partition in 0..2 {
-        node.say_in(&name, partition, &["a", "b"]).await.unwrap();
+        node.send_to(&name, partition, &["a", "b"]).await.unwrap();
     }
     let worker = async |consumer| {
         let mut polling = GroupPoll {
             max_records: 1,
             wait: Duration::from_millis(200),
-            ..hasty(&name, consumer)
+            ..short_session(&name, consumer)
         };
         loop {
             let batch = poll(&node, polling.clone()).await.polled;

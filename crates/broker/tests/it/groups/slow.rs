@@ -1,4 +1,4 @@
-//! Members that take their time: what they have finished counts unless the group was reset.
+//! Slow members: their commits count unless the group was reset in the meantime.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use model::PartitionIndex;
 use wire::cursor::Cursor;
 
 use super::{commit, group_poll, mine, poll, poll_until};
-use crate::node::{Engine, Node, on_both, texts};
+use crate::node::{Engine, Node, on_both_engines, texts};
 
-on_both!(
+on_both_engines!(
     a_lone_member_may_be_silent_for_longer_than_its_session,
-    a_position_that_people_set_meanwhile_stays,
-    a_member_reads_on_before_it_has_finished,
+    a_late_commit_does_not_undo_a_reset,
+    a_member_reads_ahead_of_its_commits,
 );
 
 const SESSION: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ async fn until_empty(node: &Node) {
 async fn a_lone_member_may_be_silent_for_longer_than_its_session(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
-    node.say(&name, &["a", "b", "c"]).await;
+    node.send(&name, &["a", "b", "c"]).await;
     let polling = GroupPoll {
         max_records: 1,
         session_timeout: SESSION,
@@ -57,10 +57,10 @@ async fn a_lone_member_may_be_silent_for_longer_than_its_session(engine: Engine)
     }
 }
 
-async fn a_position_that_people_set_meanwhile_stays(engine: Engine) {
+async fn a_late_commit_does_not_undo_a_reset(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a", "b"]).await;
+    node.send(&name, &["a", "b"]).await;
     let polling = GroupPoll {
         session_timeout: SESSION,
         ..group_poll(&name, "one")
@@ -79,21 +79,21 @@ async fn a_position_that_people_set_meanwhile_stays(engine: Engine) {
     assert_eq!(poll(&node, polling).await.polled.records, polled.records);
 }
 
-async fn a_member_reads_on_before_it_has_finished(engine: Engine) {
+async fn a_member_reads_ahead_of_its_commits(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 2).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     let polling = group_poll(&name, "one");
     let first = poll(&node, polling.clone()).await.polled;
-    node.say(&name, &["b"]).await;
-    node.say_in(&name, 1, &["c"]).await.unwrap();
+    node.send(&name, &["b"]).await;
+    node.send_to(&name, 1, &["c"]).await.unwrap();
     let after = first.cursor.clone();
     let next = node.broker.group_poll(polling.clone(), Some(after)).await;
     let next = next.unwrap().polled;
     let mut news = texts(&next.records);
     news.sort();
     assert_eq!(news, ["b", "c"]);
-    // Only what it says it has finished is committed.
+    // Only the `done` cursor is committed, not the read-ahead position.
     let finished = GroupPoll {
         done: Some(first.cursor),
         ..polling
@@ -106,13 +106,13 @@ async fn a_member_reads_on_before_it_has_finished(engine: Engine) {
     assert_eq!(again, ["b", "c"]);
 }
 
-/// It speaks of a generation that is over, and still holds a partition.
+/// The member commits with an outdated generation, but still owns a partition.
 #[tokio::test]
 async fn a_member_that_only_commits_keeps_what_it_holds() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 2).await;
-    node.say(&name, &["a", "b"]).await;
-    node.say_in(&name, 1, &["c", "d"]).await.unwrap();
+    node.send(&name, &["a", "b"]).await;
+    node.send_to(&name, 1, &["c", "d"]).await.unwrap();
     let polling = |consumer| GroupPoll {
         session_timeout: SESSION,
         ..group_poll(&name, consumer)
@@ -126,7 +126,7 @@ async fn a_member_that_only_commits_keeps_what_it_holds() {
     };
     while !two.is_finished() {
         for index in [0, 1] {
-            // A sign of life, whether it still has the partition or not.
+            // The commit acts as a heartbeat, whether or not the member still owns the partition.
             let _ = commit(&node, Some("one"), at(index, next(1))).await;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -135,7 +135,7 @@ async fn a_member_that_only_commits_keeps_what_it_holds() {
     commit(&node, Some("one"), at(1 - lost, next(2)))
         .await
         .unwrap();
-    // It has received those records too.
+    // A late commit in the lost partition is accepted, because the member received those records.
     commit(&node, Some("one"), at(lost, next(2))).await.unwrap();
     let commits = node.broker.group("g").await.unwrap().commits;
     assert!(commits.iter().all(|it| it.lag == Some(0)), "{commits:?}");

@@ -1,4 +1,4 @@
-//! Records that once were there: deleted, damaged, or never to be decoded.
+//! Gaps in a poll: deleted, damaged and undecodable records.
 
 use broker::{Gap, GapReason, Poll, Start};
 use model::{PartitionId, PartitionIndex};
@@ -7,15 +7,15 @@ use wire::{Batch, BatchBuilder, Compression};
 use super::strings;
 use crate::memory::MemoryStore;
 use crate::node::{
-    AppendAcked, Engine, Node, after, at, gap, offset, on_both, poll, record, texts, time,
+    AppendAcked, Engine, Node, after, at, gap, offset, on_both_engines, poll, record, texts, time,
 };
 
-on_both!(deleted_records_are_told_once);
+on_both_engines!(deleted_records_are_reported_once);
 
-async fn deleted_records_are_told_once(engine: Engine) {
+async fn deleted_records_are_reported_once(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a", "b", "c"]).await;
+    node.send(&name, &["a", "b", "c"]).await;
     let first = node
         .broker
         .poll(Poll {
@@ -24,7 +24,7 @@ async fn deleted_records_are_told_once(engine: Engine) {
         })
         .await;
     let first = first.unwrap();
-    node.say(&name, &["d"]).await;
+    node.send(&name, &["d"]).await;
     let index = PartitionIndex(0);
     let now = node
         .broker
@@ -40,7 +40,7 @@ async fn deleted_records_are_told_once(engine: Engine) {
     let gap = gap(index, 1..2, GapReason::Deleted);
     assert_eq!(second.gaps, [gap]);
     assert_eq!(texts(&second.records), ["c", "d"]);
-    node.say(&name, &["e"]).await;
+    node.send(&name, &["e"]).await;
     let third = node.poll(&name, after(&second)).await.unwrap();
     assert_eq!(
         (third.gaps.len(), texts(&third.records)),
@@ -61,7 +61,7 @@ async fn deleted_records_are_told_once(engine: Engine) {
         .unwrap_err();
     assert_eq!(past.code().as_str(), "offset_out_of_range");
 
-    // Everything deleted: the gap alone ends a wait.
+    // With all records deleted, the gap alone ends the wait.
     node.broker
         .delete_records(&name, index, offset(5))
         .await
@@ -72,12 +72,12 @@ async fn deleted_records_are_told_once(engine: Engine) {
 }
 
 #[tokio::test]
-async fn damaged_records_are_told_once_and_passed_over() {
+async fn damaged_records_are_reported_once_and_skipped() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let name = node.topic("t", 1).await;
     for texts in [["a", "b"], ["c", "d"], ["e", "f"]] {
-        node.say(&name, &texts).await;
+        node.send(&name, &texts).await;
     }
     let index = PartitionIndex(0);
     let topic = node.broker.topic(&name).unwrap().id;
@@ -99,12 +99,12 @@ async fn damaged_records_are_told_once_and_passed_over() {
     assert_eq!(texts(&inside.records), ["e", "f"]);
 }
 
-/// A publisher's rubbish must not stop every reader of the partition permanently.
+/// A malformed batch from a publisher must not block the partition's consumers permanently.
 #[tokio::test]
-async fn records_that_cannot_be_decoded_are_passed_over() {
+async fn undecodable_records_are_skipped() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     let index = PartitionIndex(0);
     node.broker
         .append_acked(&name, index, rubbish())
@@ -114,14 +114,14 @@ async fn records_that_cannot_be_decoded_are_passed_over() {
         node.broker.last(&name).await.unwrap_err().code().as_str(),
         "undecodable"
     );
-    node.say(&name, &["b"]).await;
+    node.send(&name, &["b"]).await;
     let polled = node.poll(&name, Start::Earliest).await.unwrap();
     assert_eq!(texts(&polled.records), ["a", "b"]);
     let gap = gap(index, 1..3, GapReason::Damaged);
     assert_eq!(polled.gaps, [gap]);
 }
 
-/// A batch of two records whose payload is no zstd at all.
+/// Returns a batch of two records whose payload is not valid zstd.
 fn rubbish() -> Batch {
     let mut builder = BatchBuilder::new(time(1));
     let long = "z".repeat(100);

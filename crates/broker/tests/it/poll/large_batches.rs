@@ -1,4 +1,4 @@
-//! A few records at a time of a batch with many: it is read and decompressed once.
+//! Small polls of a large batch read and decompress it only once.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::node::{AppendAcked, Node, after, offset, poll, record, texts, time};
 
 const RECORDS: usize = 1_000;
 
-/// A node with two batches of these records.
+/// Starts a node with two batches of [`RECORDS`] records each.
 async fn node_with(store: &std::sync::Arc<MemoryStore>, compression: Compression) -> Node {
     let node = Node::on_memory(store).await;
     let name = node.topic("t", 1).await;
@@ -53,7 +53,7 @@ async fn small_polls_read_a_large_batch_once() {
     }
 }
 
-/// Readers at different offsets of one batch do not take it from each other.
+/// Consumers at different offsets of one batch do not evict it from the cache for each other.
 #[tokio::test]
 async fn several_readers_share_a_large_batch() {
     let store = MemoryStore::new();

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use broker::{Poll, Start};
 use model::PartitionIndex;
 
-use crate::node::{Engine, Node, at, eventually, on_both, poll, texts};
+use crate::node::{Engine, Node, at, eventually, on_both_engines, poll, texts, until_waiting};
 
-on_both!(
+on_both_engines!(
     a_wait_ends_with_a_record,
-    a_wait_ends_with_its_time,
+    a_wait_times_out,
     a_wait_ends_at_the_callers_deadline,
     thousands_wait_for_one_record,
     nothing_is_skipped_between_two_waits,
@@ -25,11 +25,8 @@ async fn a_wait_ends_with_a_record(engine: Engine) {
         let (node, name) = (Arc::clone(&node), name.clone());
         tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
     };
-    eventually("it waits", || {
-        node.broker.monitor().counters().polls_waiting == 1
-    })
-    .await;
-    node.say_in(&name, 2, &["x"]).await.unwrap();
+    until_waiting(&node.broker, 1).await;
+    node.send_to(&name, 2, &["x"]).await.unwrap();
     assert_eq!(texts(&waiting.await.unwrap().records), ["x"]);
     assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
     assert_eq!(node.broker.monitor().counters().delivered.records, 1);
@@ -47,7 +44,7 @@ async fn a_wait_ends_at_the_callers_deadline(engine: Engine) {
     assert_eq!(polled.await.unwrap().unwrap().records, []);
 }
 
-async fn a_wait_ends_with_its_time(engine: Engine) {
+async fn a_wait_times_out(engine: Engine) {
     let node = Node::new(engine).await;
     let name = node.topic("t", 1).await;
     let started = Instant::now();
@@ -74,18 +71,15 @@ async fn thousands_wait_for_one_record(engine: Engine) {
             tokio::spawn(async move { broker.poll(poll).await.unwrap() })
         })
         .collect();
-    eventually("all wait", || {
-        node.broker.monitor().counters().polls_waiting == 2_000
-    })
-    .await;
-    node.say_in(&name, 1, &["x"]).await.unwrap();
+    until_waiting(&node.broker, 2_000).await;
+    node.send_to(&name, 1, &["x"]).await.unwrap();
     for reader in readers {
         assert_eq!(texts(&reader.await.unwrap().records), ["x"]);
     }
 }
 
-/// Batches are kept in memory only while somebody waits; what came in between must not be missed by
-/// a reader that finds the ones around it there.
+/// The tail cache stores batches only while a poll is waiting. A consumer must not skip the uncached batches between
+/// two cached ones.
 async fn nothing_is_skipped_between_two_waits(engine: Engine) {
     let node = Arc::new(Node::new(engine).await);
     let name = node.topic("t", 1).await;
@@ -94,36 +88,30 @@ async fn nothing_is_skipped_between_two_waits(engine: Engine) {
             let (node, name) = (Arc::clone(&node), name.clone());
             tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
         };
-        eventually("it waits", || {
-            node.broker.monitor().counters().polls_waiting == 1
-        })
-        .await;
-        node.say(&name, &texts[..1]).await;
+        until_waiting(&node.broker, 1).await;
+        node.send(&name, &texts[..1]).await;
         assert_eq!(waiting.await.unwrap().records.len(), 1);
-        node.say(&name, &texts[1..]).await;
+        node.send(&name, &texts[1..]).await;
     }
     assert_eq!(texts(&node.read_all(&name).await), ["a", "b", "c", "d"]);
 }
 
 #[tokio::test]
-async fn a_close_sends_readers_home() {
+async fn shutdown_ends_waiting_polls() {
     let node = Arc::new(Node::new(Engine::Log).await);
     let name = node.topic("t", 1).await;
     let waiting = {
         let (node, name) = (Arc::clone(&node), name.clone());
         tokio::spawn(async move { node.poll(&name, Start::Latest).await.unwrap() })
     };
-    eventually("it waits", || {
-        node.broker.monitor().counters().polls_waiting == 1
-    })
-    .await;
+    until_waiting(&node.broker, 1).await;
     let started = Instant::now();
     node.broker.close().await;
     assert!(waiting.await.unwrap().records.is_empty());
     assert!(started.elapsed() < Duration::from_secs(1));
 }
 
-/// Ten thousand of these wait at once; what they hold must be small.
+/// Ten thousand polls may wait at once, so their futures must be small.
 #[tokio::test]
 async fn a_waiting_poll_is_small() {
     let node = Node::new(Engine::Log).await;
@@ -150,10 +138,10 @@ async fn a_reader_is_woken_only_for_its_partitions() {
             .is_pending()
     );
     for _ in 0..3 {
-        node.say_in(&name, 0, &["other"]).await.unwrap();
+        node.send_to(&name, 0, &["other"]).await.unwrap();
     }
     assert!(!woken.0.load(Ordering::SeqCst));
-    node.say_in(&name, 1, &["mine"]).await.unwrap();
+    node.send_to(&name, 1, &["mine"]).await.unwrap();
     eventually("it is woken", || woken.0.load(Ordering::SeqCst)).await;
     assert_eq!(texts(&read.await.unwrap().records), ["mine"]);
 }

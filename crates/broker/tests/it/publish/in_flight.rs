@@ -1,4 +1,4 @@
-//! Batches on their way to a disk that is slow, full, or gone.
+//! Appends in flight to a store that is slow, full or closed.
 
 use std::sync::Arc;
 
@@ -16,18 +16,18 @@ async fn a_full_disk_refuses_and_recovers() {
     let store = MemoryStore::new();
     let node = Node::on_memory(&store).await;
     let name = node.topic("t", 1).await;
-    node.say(&name, &["a"]).await;
+    node.send(&name, &["a"]).await;
     store.fail_with(Some(AppendError::Full));
     for _ in 0..3 {
-        let refused = node.say_in(&name, 0, &["b"]).await.unwrap_err();
+        let refused = node.send_to(&name, 0, &["b"]).await.unwrap_err();
         assert_eq!(refused, PublishError::Full);
     }
     store.fail_with(None);
-    let receipts = node.say(&name, &["c"]).await;
+    let receipts = node.send(&name, &["c"]).await;
     assert_eq!(
         receipts[0].offset.get(),
         1,
-        "no offset was lost to what was refused"
+        "rejected publishes use no offsets"
     );
     assert_eq!(texts(&node.read_all(&name).await), ["a", "c"]);
     assert_eq!(node.broker.monitor().counters().publishes_failed, 3);
@@ -44,7 +44,7 @@ async fn many_in_flight_fail_and_their_offsets_are_used_again() {
         let publishes = (0..20).map(|number| {
             let (node, name) = (Arc::clone(&node), name.clone());
             tokio::spawn(async move {
-                node.say_in(&name, number % 2, &[&format!("{round}.{number}")])
+                node.send_to(&name, number % 2, &[&format!("{round}.{number}")])
                     .await
             })
         });
@@ -56,7 +56,7 @@ async fn many_in_flight_fail_and_their_offsets_are_used_again() {
         }
         store.fail_with(None);
         store.release();
-        let receipts = node.say(&name, &["kept"]).await;
+        let receipts = node.send(&name, &["kept"]).await;
         assert_eq!(receipts[0].offset.get(), round);
     }
     assert_eq!(texts(&node.read_all(&name).await), ["kept"; 10]);
@@ -75,7 +75,7 @@ async fn a_part_of_a_publish_may_be_on_disk() {
     let text = "x".repeat(100);
     let publish = {
         let (node, name, text) = (Arc::clone(&node), name.clone(), text.clone());
-        tokio::spawn(async move { node.say_in(&name, 0, &[&text, &text, &text]).await })
+        tokio::spawn(async move { node.send_to(&name, 0, &[&text, &text, &text]).await })
     };
     eventually("three batches are queued", || store.queued() == 3).await;
     store.let_through(1);
@@ -94,7 +94,7 @@ async fn a_part_of_a_publish_may_be_on_disk() {
 }
 
 #[tokio::test]
-async fn bytes_in_flight_are_bounded_and_given_back() {
+async fn bytes_in_flight_are_bounded_and_released() {
     let store = MemoryStore::new();
     let node = Arc::new(Node::on_memory(&store).await);
     let settings = TopicSettings {
@@ -106,12 +106,12 @@ async fn bytes_in_flight_are_bounded_and_given_back() {
     let publishes = (0..8).map(|number| {
         let (node, name) = (Arc::clone(&node), name.clone());
         let text = "x".repeat(12 << 20);
-        tokio::spawn(async move { node.say_in(&name, number, &[&text]).await })
+        tokio::spawn(async move { node.send_to(&name, number, &[&text]).await })
     });
     let publishes: Vec<_> = publishes.collect();
     eventually("as many as fit are queued", || store.queued() == 5).await;
     assert!(node.broker.monitor().counters().bytes_in_flight <= APPEND_BYTES_IN_FLIGHT_MAX as u64);
-    // A caller that goes away gives back its place in line, and what was accepted goes on.
+    // A cancelled caller leaves the queue for memory, but accepted batches are still written.
     publishes
         .iter()
         .take(7)
@@ -121,7 +121,7 @@ async fn bytes_in_flight_are_bounded_and_given_back() {
         let result = publish.await;
         assert!(number < 7 || result.unwrap().is_ok());
     }
-    eventually("all is given back", || {
+    eventually("all memory is released", || {
         node.broker.monitor().counters().bytes_in_flight == 0
     })
     .await;
@@ -151,7 +151,7 @@ async fn appends_of_one_caller_keep_their_order_behind_a_full_budget() {
     let mut appends = tokio::task::JoinSet::new();
     for (number, text) in texts.iter().enumerate() {
         let (broker, name, batch) = (node.broker.clone(), name.clone(), batch(&[text]));
-        // Polled once, in order, before the next is made.
+        // Poll each append once before creating the next, which fixes their order.
         let mut append =
             Box::pin(async move { broker.append_acked(&name, PartitionIndex(0), batch).await });
         let polled =
@@ -167,11 +167,11 @@ async fn appends_of_one_caller_keep_their_order_behind_a_full_budget() {
 }
 
 #[tokio::test]
-async fn after_the_close_nothing_is_taken() {
+async fn publishes_fail_after_shutdown() {
     let node = Node::new(Engine::Log).await;
     let name = node.topic("t", 1).await;
     node.broker.close().await;
-    let refused = node.say_in(&name, 0, &["x"]).await.unwrap_err();
+    let refused = node.send_to(&name, 0, &["x"]).await.unwrap_err();
     assert_eq!(refused.code().as_str(), "store_stopped");
     let polled = node.poll(&name, Start::Earliest).await.unwrap();
     assert!(polled.records.is_empty());

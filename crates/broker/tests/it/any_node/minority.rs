@@ -1,0 +1,93 @@
+//! Requests for unknown topics and groups, with and without a majority.
+
+use std::time::Duration;
+
+use broker::{Commit, Start};
+use model::limits::GROUP_NAME_BYTES_MAX;
+use model::{NodeId, TopicId};
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+use super::groups::group_poll;
+use super::{peek, send, spread};
+use crate::cluster::Hub;
+use crate::node::{texts, topic};
+
+/// Returns the code and message of an error.
+macro_rules! reported {
+    ($answer:expr) => {{
+        let error = $answer.unwrap_err();
+        (error.code().as_str(), error.to_string())
+    }};
+}
+
+/// Requests for an unknown group do not create `__groups`, and fail as they would if it existed.
+#[tokio::test]
+async fn looking_up_a_group_creates_nothing() {
+    let (hub, nodes) = Hub::of(2).await;
+    let name = spread(&nodes, "t", 2).await;
+    let id = nodes[0].broker.topic(&name).unwrap().id;
+    for node in &nodes {
+        let broker = &node.broker;
+        let member = Commit {
+            group: "g".to_owned(),
+            consumer: Some("one".to_owned()),
+            cursor: Cursor::new(id, []),
+        };
+        let refusals = [
+            broker.group("g").await.unwrap_err(),
+            broker.delete_group("g").await.unwrap_err(),
+            broker
+                .reset_group("g", &name, &Start::Latest)
+                .await
+                .unwrap_err(),
+            broker.group_unsubscribe("g", "one").await.unwrap_err(),
+            broker.commit(member).await.unwrap_err(),
+            broker
+                .group(&"x".repeat(GROUP_NAME_BYTES_MAX + 1))
+                .await
+                .unwrap_err(),
+        ];
+        let codes = refusals.map(|refusal| refusal.code().as_str());
+        let unknown = ["unknown_group"; 3];
+        assert_eq!(codes[..3], unknown);
+        assert_eq!(
+            codes[3..],
+            ["not_a_member", "not_a_member", "invalid_group_name"]
+        );
+        assert!(broker.groups().await.groups.is_empty());
+    }
+    assert!(hub.catalog().topic(&topic("__groups")).is_none());
+}
+
+#[tokio::test]
+async fn requests_that_need_a_majority_fail_fast() {
+    let (hub, nodes) = Hub::of(2).await;
+    let name = spread(&nodes, "t", 2).await;
+    send(&nodes[0].broker, &name, 0, "a").await;
+    tokio::time::pause();
+    hub.move_to_minority(NodeId(0));
+    let broker = &nodes[0].broker;
+    let unknown = topic("unknown");
+    let foreign = Cursor::new(TopicId::from_bytes([7; 16]), []);
+    let begun = Instant::now();
+    let refusals = [
+        reported!(broker.topic_detailed(&unknown).await),
+        reported!(broker.poll(peek(&unknown, Start::Earliest)).await),
+        reported!(broker.poll(peek(&name, Start::Cursor(foreign))).await),
+        reported!(broker.last(&unknown).await),
+        reported!(broker.group("g").await),
+        reported!(broker.group_poll(group_poll("g", &name, "one"), None).await),
+    ];
+    let each = begun.elapsed() / 6;
+    assert!(each < Duration::from_millis(1500), "{each:?}");
+    for (code, why) in refusals {
+        assert_eq!(code, "cluster_unavailable", "{why}");
+        assert!(why.contains("no majority"), "{why}");
+    }
+    // Known topics are served without delay.
+    let begun = Instant::now();
+    let read = broker.poll(peek(&name, Start::Earliest)).await.unwrap();
+    assert_eq!(texts(&read.records), ["a"]);
+    assert!(begun.elapsed() < Duration::from_secs(1));
+}

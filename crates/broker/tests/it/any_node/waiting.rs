@@ -1,0 +1,124 @@
+//! Long polls on partitions that other nodes lead.
+
+use std::time::{Duration, Instant};
+
+use broker::Start;
+use model::{NodeId, TopicName};
+use tokio::time::timeout;
+
+use super::{LONG, led_by, send, spread, wait};
+use crate::cluster::Hub;
+use crate::node::{after, eventually, texts, until_waiting};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_on_any_node_ends_a_wait() {
+    let (hub, nodes) = Hub::of(3).await;
+    let name = spread(&nodes, "t", 3).await;
+    let mut start = Start::Earliest;
+    for round in 0..12_usize {
+        let (reader, writer, owner) = (round % 3, (round / 3) % 3, (round + 1) % 3);
+        let waiting = {
+            let (broker, poll) = (nodes[reader].broker.clone(), wait(&name, start));
+            tokio::spawn(async move { broker.poll(poll).await })
+        };
+        let is_waiting = || {
+            nodes
+                .iter()
+                .all(|node| node.broker.monitor().counters().polls_waiting > 0)
+        };
+        eventually("the poll waits on all nodes", is_waiting).await;
+        let calls = hub.calls();
+        let partition = led_by(&nodes[0].broker, &name, NodeId(owner as u16))[0];
+        let begun = Instant::now();
+        send(&nodes[writer].broker, &name, partition, &round.to_string()).await;
+        let polled = waiting.await.unwrap().unwrap();
+        assert!(begun.elapsed() < Duration::from_secs(5));
+        assert_eq!(texts(&polled.records), [round.to_string()]);
+        // At most one call for the publish, and two for each other node: one read and one wait.
+        assert!(hub.calls() - calls <= 5, "no node busy-polls");
+        start = after(&polled);
+    }
+}
+
+/// Cancelling a poll also cancels its waits on other nodes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_poll_is_cancelled_on_all_nodes() {
+    let (_hub, nodes) = Hub::of(3).await;
+    let name = spread(&nodes, "t", 3).await;
+    let waiting = {
+        let (broker, poll) = (nodes[0].broker.clone(), wait(&name, Start::Latest));
+        tokio::spawn(async move { broker.poll(poll).await })
+    };
+    let waiters = || {
+        nodes
+            .iter()
+            .map(|node| node.broker.monitor().counters().polls_waiting)
+            .sum::<u64>()
+    };
+    eventually("the poll waits on all nodes", || waiters() == 3).await;
+    waiting.abort();
+    eventually("no poll waits", || waiters() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_thousand_idle_readers_are_woken_by_one_record() {
+    let (hub, nodes) = Hub::of(2).await;
+    let name = spread(&nodes, "t", 2).await;
+    let readers = (0..1_000).map(|_| {
+        let (broker, poll) = (nodes[0].broker.clone(), wait(&name, Start::Latest));
+        tokio::spawn(async move { broker.poll(poll).await })
+    });
+    let readers: Vec<_> = readers.collect();
+    let waiting = || nodes[1].broker.monitor().counters().polls_waiting == 1_000;
+    eventually("all wait at the other node", waiting).await;
+    let calls = hub.calls();
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert_eq!(hub.calls(), calls, "waiting polls send no calls");
+    let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
+    send(&nodes[0].broker, &name, partition, "news").await;
+    for reader in readers {
+        assert_eq!(texts(&reader.await.unwrap().unwrap().records), ["news"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_poll_survives_topic_deletion_and_node_shutdown() {
+    let (_hub, nodes) = Hub::of(3).await;
+    let name = spread(&nodes, "t", 3).await;
+    let begin = |name: &TopicName| {
+        let (broker, poll) = (nodes[0].broker.clone(), wait(name, Start::Latest));
+        tokio::spawn(async move { broker.poll(poll).await })
+    };
+    let waiting = begin(&name);
+    let waiters = || {
+        nodes
+            .iter()
+            .map(|node| node.broker.monitor().counters().polls_waiting)
+            .sum::<u64>()
+    };
+    eventually("the read waits", || waiters() == 3).await;
+    nodes[1].broker.delete_topic(&name).await.unwrap();
+    eventually("the poll waits for a new topic", || waiters() == 1).await;
+    // A publish through another node recreates the topic.
+    send(&nodes[2].broker, &name, 0, "first").await;
+    let first = timeout(LONG, waiting).await.unwrap().unwrap().unwrap();
+    assert_eq!(texts(&first.records), ["first"]);
+    let name = spread(&nodes, "u", 3).await;
+    let waiting = begin(&name);
+    eventually("the read waits", || waiters() == 3).await;
+    // The poll keeps waiting when another node stops.
+    nodes[2].broker.close().await;
+    send(
+        &nodes[1].broker,
+        &name,
+        led_by(&nodes[0].broker, &name, NodeId(1))[0],
+        "a",
+    )
+    .await;
+    assert_eq!(texts(&waiting.await.unwrap().unwrap().records), ["a"]);
+    let waiting = begin(&name);
+    until_waiting(&nodes[1].broker, 1).await;
+    nodes[0].broker.close().await;
+    let polled = timeout(LONG, waiting).await.unwrap().unwrap().unwrap();
+    assert!(polled.records.is_empty());
+}

@@ -1,0 +1,160 @@
+//! A group that reads a gossip topic, with members on both sides of a network partition.
+
+use std::collections::BTreeMap;
+
+use catalog::Command;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use seglog::{Reader as _, Store as _};
+
+use super::*;
+use crate::cluster::{ClusterNode, Hub};
+use crate::gossip::{cluster_with, numbered_texts, send};
+
+/// A consumer that commits each response with its next poll.
+struct Member<'a> {
+    node: &'a ClusterNode,
+    polling: GroupPoll,
+}
+
+impl<'a> Member<'a> {
+    fn new(node: &'a ClusterNode, name: &TopicName, consumer: &str) -> Self {
+        let polling = GroupPoll {
+            wait: Duration::from_millis(100),
+            session_timeout: Duration::from_secs(1),
+            ..group_poll(name, consumer)
+        };
+        Self { node, polling }
+    }
+
+    /// Polls once, tolerating rebalances and an unavailable coordinator.
+    async fn read(&mut self, seen: &mut BTreeMap<String, u32>) {
+        match self
+            .node
+            .broker
+            .group_poll(self.polling.clone(), None)
+            .await
+        {
+            Ok(polled) => {
+                for text in texts(&polled.polled.records) {
+                    *seen.entry(text).or_default() += 1;
+                }
+                self.polling.done = Some(polled.polled.cursor);
+            }
+            Err(GroupError::NotMember(_) | GroupError::Rebalanced) => self.polling.done = None,
+            Err(GroupError::CoordinatorUnavailable(_)) => {}
+            Err(error) => panic!("{error}"),
+        }
+    }
+}
+
+/// Polls with all members until they have seen `count` distinct messages.
+async fn read_until(members: &mut [Member<'_>], seen: &mut BTreeMap<String, u32>, count: usize) {
+    let started = Instant::now();
+    while seen.len() < count {
+        let waited = started.elapsed();
+        assert!(waited < Duration::from_secs(30), "{} {seen:?}", seen.len());
+        for member in &mut *members {
+            member.read(seen).await;
+        }
+    }
+    // One more poll commits the last response.
+    for member in members {
+        member.read(seen).await;
+    }
+}
+
+/// Returns the group's offsets from the newest `__progress` record on a node.
+fn known_progress(node: &ClusterNode) -> Option<BTreeMap<PartitionIndex, Offset>> {
+    let logs = (0..5).map(|index| PartitionId {
+        topic: TopicId::from_bytes(*b"hark-__progress-"),
+        index: PartitionIndex(index),
+    });
+    let batches = logs.flat_map(|log| {
+        let bounds = node.store.bounds(log).ok();
+        let read = bounds.and_then(|bounds| node.store.read(log, bounds.start, 1 << 20).ok());
+        read.unwrap_or_default()
+    });
+    let batches = batches.filter(|batch| !batch.header().is_control);
+    let last = batches.max_by_key(|batch| batch.header().max_timestamp)?;
+    let (_, record) = compress::records(&last).ok()?.next()?.ok()?;
+    let value = record.value?;
+    let (entries, _) = value.get(1..)?.as_chunks::<32>();
+    let entry = |entry: &[u8; 32]| {
+        let log = u32::from_be_bytes(*entry[16..].first_chunk()?);
+        let offset = u64::from_be_bytes(*entry.last_chunk()?);
+        Some((PartitionIndex(log), Offset::new(offset)?))
+    };
+    entries.iter().map(entry).collect()
+}
+
+/// Fences or unfences a node, as the controller would.
+fn fence(hub: &Hub, id: NodeId, fenced: bool) {
+    let incarnation = hub.catalog().node(id).unwrap().incarnation;
+    let fence = Command::Fence {
+        id,
+        incarnation,
+        fenced,
+    };
+    hub.agree(&fence).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_sides_of_a_partition_keep_consuming() {
+    let (hub, nodes, name) = cluster_with(5, 5).await;
+    let mut members = [(0, "one"), (4, "two")].map(|(at, consumer)| {
+        let node: &ClusterNode = &nodes[at];
+        Member::new(node, &name, consumer)
+    });
+    let mut seen = BTreeMap::new();
+    let send_everywhere = async |round: usize| {
+        for (id, node) in nodes.iter().enumerate() {
+            send(
+                &node.broker,
+                &name,
+                &numbered_texts(id, 10 * round..10 * round + 10),
+            )
+            .await;
+        }
+    };
+    send_everywhere(0).await;
+    read_until(&mut members, &mut seen, 50).await;
+    assert!(seen.values().all(|times| *times == 1), "{seen:?}");
+    let done = members.iter().flat_map(|member| &member.polling.done);
+    let done = done.flat_map(|cursor| cursor.positions().iter().copied());
+    let done: BTreeMap<_, _> = done.collect();
+    eventually("the other side has the group's offsets", || {
+        known_progress(&nodes[4]).is_some_and(|known| known == done)
+    })
+    .await;
+
+    let minority = [3, 4].map(NodeId);
+    hub.part(minority);
+    minority.iter().for_each(|id| hub.move_to_minority(*id));
+    minority.iter().for_each(|id| fence(&hub, *id, true));
+    send_everywhere(1).await;
+    let mut there = BTreeMap::new();
+    read_until(&mut members[1..], &mut there, 20).await;
+    assert!(there.values().all(|times| *times == 1), "{there:?}");
+    let mut local = BTreeMap::new();
+    read_until(&mut members[..1], &mut local, 30).await;
+    assert!(local.values().all(|times| *times == 1), "{local:?}");
+
+    hub.part([]);
+    minority.iter().for_each(|id| fence(&hub, *id, false));
+    minority.iter().for_each(|id| hub.return_to_majority(*id));
+    send_everywhere(2).await;
+    let mut after = BTreeMap::new();
+    read_until(&mut members, &mut after, 50).await;
+    let again: Vec<_> = after
+        .keys()
+        .filter(|text| there.contains_key(*text))
+        .collect();
+    assert_eq!(again, Vec::<&String>::new());
+    // Records that were uncommitted when a member switched coordinators may be delivered twice.
+    assert!(after.values().all(|times| *times <= 2), "{after:?}");
+
+    send_everywhere(3).await;
+    let mut last = BTreeMap::new();
+    read_until(&mut members, &mut last, 50).await;
+    assert!(last.values().all(|times| *times == 1), "{last:?}");
+}

@@ -1,0 +1,69 @@
+//! Members that read without committing.
+
+use std::time::{Duration, Instant};
+
+use broker::{GroupPoll, MemberOptions, Start};
+use wire::cursor::Cursor;
+
+use super::{commit, group_poll, poll};
+use crate::node::{Engine, Node, texts};
+
+/// Polls without committing, at least once and until `count` records have arrived.
+async fn look(
+    node: &Node,
+    poll: &GroupPoll,
+    after: &mut Option<Cursor>,
+    count: usize,
+) -> Vec<String> {
+    let (mut seen, started) = (Vec::new(), Instant::now());
+    loop {
+        let options = MemberOptions {
+            after: after.take(),
+            never_commits: true,
+            ..MemberOptions::default()
+        };
+        let answer = node.broker.group_poll(poll.clone(), options).await.unwrap();
+        seen.extend(texts(&answer.polled.records));
+        *after = Some(answer.polled.cursor);
+        if seen.len() >= count && answer.assignment.generation > 0 {
+            return seen;
+        }
+        assert!(started.elapsed() < Duration::from_secs(20), "{seen:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_never_commits_follows_a_repartitioning() {
+    let node = Node::new(Engine::Log).await;
+    let name = node.topic("t", 1).await;
+    node.send(&name, &["a", "b", "c"]).await;
+    let polling = GroupPoll {
+        max_records: 1,
+        wait: Duration::from_millis(50),
+        ..group_poll(&name, "one")
+    };
+    let first = poll(&node, polling.clone()).await.polled;
+    commit(&node, Some("one"), first.cursor).await.unwrap();
+    node.broker.repartition(&name, 2).await.unwrap();
+    node.send(&name, &["d"]).await;
+    for _ in 0..2 {
+        assert_eq!(look(&node, &polling, &mut None, 3).await, ["b", "c", "d"]);
+    }
+    assert_eq!(texts(&poll(&node, polling).await.polled.records), ["b"]);
+}
+
+#[tokio::test]
+async fn a_member_that_never_commits_stores_no_initial_offsets() {
+    let node = Node::new(Engine::Log).await;
+    let name = node.topic("t", 2).await;
+    node.send(&name, &["before"]).await;
+    let latest = GroupPoll {
+        start: Start::Latest,
+        ..group_poll(&name, "one")
+    };
+    let mut after = None;
+    assert_eq!(look(&node, &latest, &mut after, 0).await, [""; 0]);
+    node.send(&name, &["between"]).await;
+    assert_eq!(look(&node, &latest, &mut after, 1).await, ["between"]);
+    assert_eq!(node.broker.group("g").await.unwrap().commits, []);
+}

@@ -1,0 +1,324 @@
+//! Replicated partitions: an acknowledged record is on all in-sync replicas, and survives the leader's failure.
+
+mod balance;
+mod damaged;
+mod deposed;
+mod disks;
+mod factor;
+mod failover;
+mod follower_reads;
+mod forwarding;
+mod groups;
+mod leadership;
+mod minority;
+mod pending_write;
+mod producers;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{Acks, BrokerOptions, NewTopic, Publish, PublishError, Receipt, Start};
+use catalog::{Command, PartitionState};
+use futures_util::future::{join, join_all};
+use model::{Incarnation, Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
+use seglog::{Bounds, Reader as _, Store};
+use tokio::time::timeout;
+use wire::Batch;
+
+use crate::cluster::{ClusterNode, Hub};
+use crate::node::{eventually, options, poll, record, texts, topic};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A cluster with one topic of one partition.
+struct Replicas {
+    hub: Arc<Hub>,
+    nodes: Vec<ClusterNode>,
+    name: TopicName,
+    id: PartitionId,
+}
+
+impl Replicas {
+    async fn new(nodes: u16, copies: Option<u16>, options: BrokerOptions) -> Self {
+        let hub = Hub::new(1);
+        (0..nodes).for_each(|id| hub.register(NodeId(id)));
+        let mut started = Vec::new();
+        for id in 0..nodes {
+            started.push(hub.start(NodeId(id), options.clone()).await);
+        }
+        let name = topic("t");
+        let new = NewTopic {
+            partitions: Some(1),
+            replication_factor: copies,
+            ..NewTopic::named(name.clone())
+        };
+        let created = started[0].broker.create_topic(new).await.unwrap();
+        let id = PartitionId {
+            topic: created.id,
+            index: PartitionIndex(0),
+        };
+        Self {
+            hub,
+            nodes: started,
+            name,
+            id,
+        }
+    }
+
+    fn leader(&self) -> NodeId {
+        let catalog = self.hub.catalog();
+        catalog.partition(self.id).unwrap().leader.unwrap()
+    }
+
+    fn other_than(&self, node: NodeId) -> NodeId {
+        let mut others = self.nodes.iter().filter(|other| other.id != node);
+        others.next().unwrap().id
+    }
+
+    fn state(&self) -> Arc<PartitionState> {
+        Arc::clone(self.hub.catalog().partition(self.id).unwrap())
+    }
+
+    fn in_sync(&self) -> Vec<NodeId> {
+        self.state().isr.clone()
+    }
+
+    async fn send(&self, through: NodeId, text: &str) -> Result<Receipt, PublishError> {
+        let publish = Publish::new(&self.name, vec![record(text)]);
+        let node = &self.nodes[usize::from(through.0)];
+        Ok(node.broker.publish(publish, Acks::Usual).await?[0])
+    }
+
+    /// Publishes, retrying while the leader is unavailable.
+    async fn send_retrying(&self, through: NodeId, text: &str) -> Receipt {
+        let taken = timeout(TIMEOUT, async {
+            loop {
+                match self.send(through, text).await {
+                    Ok(receipt) => return receipt,
+                    Err(PublishError::LeaderUnavailable(_)) => {
+                        tokio::time::sleep(Duration::from_millis(5)).await;
+                    }
+                    Err(other) => panic!("{other}"),
+                }
+            }
+        });
+        taken.await.unwrap()
+    }
+
+    async fn read(&self, through: NodeId) -> Vec<String> {
+        let poll = poll(&self.name, Start::Earliest);
+        let node = &self.nodes[usize::from(through.0)];
+        texts(&node.broker.poll(poll).await.unwrap().records)
+    }
+
+    /// Returns the log start offset on a node.
+    fn start(&self, on: NodeId) -> Offset {
+        let store = &self.nodes[usize::from(on.0)].store;
+        store
+            .bounds(self.id)
+            .map_or(Offset::ZERO, |bounds| bounds.start)
+    }
+
+    fn stored(&self, on: NodeId) -> Vec<Batch> {
+        let store = &self.nodes[usize::from(on.0)].store;
+        let read = |bounds: Bounds| store.read(self.id, bounds.start, usize::MAX);
+        store.bounds(self.id).and_then(read).unwrap_or_default()
+    }
+
+    async fn until_converged(&self) {
+        let are_same = || {
+            let whole = |node: NodeId| (self.start(node), self.stored(node));
+            let leader = whole(self.leader());
+            let mut nodes = self.nodes.iter();
+            self.in_sync().len() == self.nodes.len() && nodes.all(|node| whole(node.id) == leader)
+        };
+        eventually("all replicas are equal and in sync", are_same).await;
+    }
+
+    /// Restarts the only node with a default of three replicas, and adds two nodes.
+    async fn add_two_nodes(self) -> Self {
+        let Self {
+            hub,
+            mut nodes,
+            name,
+            id,
+        } = self;
+        let node = nodes.pop().unwrap();
+        hub.forget(NodeId(0));
+        let (dir, store) = node.crash();
+        let three = BrokerOptions {
+            default_copies: 3,
+            default_mode: Mode::Leader,
+            ..options()
+        };
+        let again = hub.start_on(NodeId(0), dir, store, three.clone()).await;
+        nodes.push(again.unwrap());
+        for id in [1, 2].map(NodeId) {
+            hub.register(id);
+            nodes.push(hub.start(id, three.clone()).await);
+        }
+        Self {
+            hub,
+            nodes,
+            name,
+            id,
+        }
+    }
+
+    async fn delete_before(&self, through: NodeId, before: u64) {
+        let node = &self.nodes[usize::from(through.0)];
+        let before = Offset::new(before).unwrap();
+        let deleted = node
+            .broker
+            .delete_records(&self.name, self.id.index, before);
+        deleted.await.unwrap();
+    }
+
+    /// Isolates and fences a node, or reconnects and unfences it.
+    fn set_down(&self, id: NodeId, is_lost: bool) {
+        self.hub.cut(id, is_lost);
+        self.fence(id, is_lost);
+    }
+
+    fn fence(&self, id: NodeId, fenced: bool) {
+        let incarnation = Incarnation(1);
+        let fence = Command::Fence {
+            id,
+            incarnation,
+            fenced,
+        };
+        self.hub.agree(&fence).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_acknowledged_record_is_on_every_disk() {
+    let copies = Replicas::new(3, Some(3), options()).await;
+    for (node, text) in [(0, "a"), (1, "b"), (2, "c")] {
+        let receipt = copies.send(NodeId(node), text).await.unwrap();
+        assert_eq!(receipt.copies, 3);
+        for node in &copies.nodes {
+            let last = copies.stored(node.id).pop().unwrap().header().last_offset;
+            assert_eq!(last, receipt.offset);
+        }
+    }
+    assert_eq!(copies.read(NodeId(2)).await, ["a", "b", "c"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_node_leads_when_the_leader_is_down() {
+    let copies = Replicas::new(3, Some(3), options()).await;
+    let first = copies.leader();
+    let other = copies.other_than(first);
+    copies.send(other, "a").await.unwrap();
+    copies.set_down(first, true);
+    let receipt = copies.send_retrying(other, "b").await;
+    assert_eq!((receipt.offset.get(), receipt.copies), (1, 2));
+    assert!(receipt.leader_epoch.0 > 0);
+    assert_eq!(copies.read(other).await, ["a", "b"]);
+    copies.set_down(first, false);
+    copies.until_converged().await;
+    assert_eq!(copies.send_retrying(first, "c").await.copies, 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopping_leader_resolves_its_accepted_publishes() {
+    let copies = Replicas::new(3, Some(3), options()).await;
+    let first = copies.leader();
+    let others = [0, 1, 2].map(NodeId).into_iter().filter(|id| *id != first);
+    let others: Vec<NodeId> = others.collect();
+    copies.send(first, "a").await.unwrap();
+    let writing = async {
+        let all = (0..20).map(|_| copies.send(others[0], "b"));
+        join_all(all).await
+    };
+    let stopping = async {
+        copies.nodes[usize::from(first.0)].broker.close().await;
+        copies.fence(first, true);
+    };
+    let (written, ()) = timeout(TIMEOUT, join(writing, stopping)).await.unwrap();
+    // Either the old or the new leader accepts each publish.
+    assert!(written.iter().all(Result::is_ok), "{written:?}");
+
+    // Isolate the followers, so that the next record cannot be replicated.
+    let second = copies.leader();
+    others.iter().for_each(|id| copies.hub.cut(*id, true));
+    let before = copies.stored(second).len();
+    let alone = copies.send(second, "c");
+    let stopping = async {
+        eventually("it is on one disk", || copies.stored(second).len() > before).await;
+        copies.nodes[usize::from(second.0)].broker.close().await;
+    };
+    let (alone, ()) = timeout(TIMEOUT, join(alone, stopping)).await.unwrap();
+    assert!(
+        matches!(alone, Err(PublishError::OutcomeUnknown(_))),
+        "{alone:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_isolated_leaders_uncommitted_records_are_truncated() {
+    let copies = Replicas::new(3, Some(3), options()).await;
+    let first = copies.leader();
+    let other = copies.other_than(first);
+    copies.send(first, "a").await.unwrap();
+    copies.hub.cut(first, true);
+    // The leader does not know that it is isolated, so the record waits for the followers.
+    let alone = timeout(Duration::from_millis(300), copies.send(first, "lost"));
+    assert!(alone.await.is_err(), "it is not acknowledged");
+    assert_eq!(copies.stored(first).len(), 2);
+    copies.fence(first, true);
+    copies.send_retrying(other, "b").await;
+    copies.set_down(first, false);
+    copies.until_converged().await;
+    assert_eq!(copies.read(first).await, ["a", "b"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn missing_replicas_are_added() {
+    let copies = Replicas::new(1, None, options()).await;
+    for text in ["a", "b", "c"] {
+        copies.send(NodeId(0), text).await.unwrap();
+    }
+    let copies = copies.add_two_nodes().await;
+    copies.until_converged().await;
+    assert_eq!(copies.send_retrying(NodeId(1), "d").await.copies, 3);
+    assert_eq!(copies.read(NodeId(2)).await, ["a", "b", "c", "d"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_replica_starts_at_the_log_start() {
+    let copies = Replicas::new(1, None, options()).await;
+    let together = Publish::new(&copies.name, ["a", "b", "c"].map(record).to_vec());
+    copies.nodes[0]
+        .broker
+        .publish(together, Acks::Usual)
+        .await
+        .unwrap();
+    copies.send(NodeId(0), "d").await.unwrap();
+    // The new start offset is inside a batch.
+    copies.delete_before(NodeId(0), 1).await;
+    let copies = copies.add_two_nodes().await;
+    copies.until_converged().await;
+    assert_eq!(copies.read(NodeId(2)).await, ["b", "c", "d"]);
+
+    // Delete everything, so that the next leader has no record by which to compare logs.
+    copies.delete_before(NodeId(1), 4).await;
+    copies.until_converged().await;
+    copies.set_down(NodeId(0), true);
+    copies.set_down(NodeId(0), false);
+    copies.until_converged().await;
+    assert_eq!(copies.send_retrying(NodeId(0), "e").await.copies, 3);
+    assert_eq!(copies.read(NodeId(1)).await, ["e"]);
+}
+
+#[tokio::test]
+async fn more_replicas_than_nodes_are_refused() {
+    let copies = Replicas::new(2, None, options()).await;
+    let new = NewTopic {
+        replication_factor: Some(3),
+        ..NewTopic::named(topic("u"))
+    };
+    let refused = copies.nodes[0].broker.create_topic(new).await.unwrap_err();
+    assert_eq!(refused.code().as_str(), "invalid_replication_factor");
+}

@@ -1,0 +1,102 @@
+//! Leadership of a topic's partitions is balanced across its replicas.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use broker::{BrokerOptions, Commit, NewTopic};
+use model::{Mode, NodeId, PartitionIndex, TopicName};
+use tokio::time::sleep;
+use wire::cursor::Cursor;
+
+use super::Replicas;
+use crate::node::{eventually, offset, options, topic};
+
+fn eager_balancing() -> BrokerOptions {
+    BrokerOptions {
+        default_copies: 3,
+        default_mode: Mode::Leader,
+        home_patience: Duration::ZERO,
+        ..options()
+    }
+}
+
+impl Replicas {
+    /// Returns the number of the topic's partitions that each node leads.
+    fn leader_counts(&self, name: &TopicName) -> BTreeMap<NodeId, usize> {
+        let (mut leader_counts, catalog) = (BTreeMap::new(), self.hub.catalog());
+        for partition in &catalog.topic(name).unwrap().partitions {
+            *leader_counts.entry(partition.leader.unwrap()).or_default() += 1;
+        }
+        leader_counts
+    }
+
+    async fn until_balanced(&self, name: &TopicName, expected: &[(u16, usize)]) {
+        let expected: BTreeMap<_, _> = expected
+            .iter()
+            .map(|(id, led)| (NodeId(*id), *led))
+            .collect();
+        let until = Instant::now() + Duration::from_secs(20);
+        while self.leader_counts(name) != expected {
+            let catalog = self.hub.catalog();
+            let partitions = &catalog.topic(name).unwrap().partitions;
+            assert!(
+                Instant::now() < until,
+                "{expected:?}, and not {partitions:#?}"
+            );
+            sleep(Duration::from_millis(5)).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leadership_is_balanced_per_topic() {
+    let mut copies = Replicas::new(1, None, eager_balancing()).await;
+    let new = |name: &str, partitions| NewTopic {
+        partitions: Some(partitions),
+        ..NewTopic::named(topic(name))
+    };
+    let broker = &copies.nodes[0].broker;
+    let busy = broker.create_topic(new("busy", 12)).await.unwrap();
+    broker.create_topic(new("other", 6)).await.unwrap();
+    // Create the 32 partitions of `__groups`, which must not disturb the balance.
+    let committed = broker.commit(Commit {
+        group: "g".to_owned(),
+        consumer: None,
+        cursor: Cursor::new(busy.id, [(PartitionIndex(0), offset(0))]),
+    });
+    committed.await.unwrap();
+
+    for id in [1, 2].map(NodeId) {
+        copies.hub.register(id);
+        copies
+            .nodes
+            .push(copies.hub.start(id, eager_balancing()).await);
+    }
+    let (busy, other) = (topic("busy"), topic("other"));
+    copies
+        .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
+        .await;
+    copies
+        .until_balanced(&other, &[(0, 2), (1, 2), (2, 2)])
+        .await;
+
+    eventually("all replicas are in sync", || {
+        let catalog = copies.hub.catalog();
+        let topics = [&busy, &other].map(|name| catalog.topic(name).unwrap());
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.all(|partition| partition.isr.len() == 3)
+    })
+    .await;
+    copies
+        .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
+        .await;
+
+    // The partitions of a failed node are spread evenly over the other nodes.
+    copies.set_down(NodeId(1), true);
+    copies.until_balanced(&busy, &[(0, 6), (2, 6)]).await;
+    copies.until_balanced(&other, &[(0, 3), (2, 3)]).await;
+    copies.set_down(NodeId(1), false);
+    copies
+        .until_balanced(&busy, &[(0, 4), (1, 4), (2, 4)])
+        .await;
+}

@@ -1,0 +1,57 @@
+//! All nodes know which disk is full.
+
+use broker::{Condition, NodeHealth};
+use model::NodeId;
+use seglog::{AppendError, DiskSpace};
+
+use super::Replicas;
+use crate::node::{eventually, options};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_is_known_to_all_nodes() {
+    let copies = Replicas::new(3, Some(3), options()).await;
+    let disk = |node: NodeId| DiskSpace {
+        used_bytes: 1_000,
+        free_bytes: u64::from(node.0),
+    };
+    for node in &copies.nodes {
+        node.store.set_space(disk(node.id));
+    }
+    let all_say = async |about: NodeId, condition| {
+        let expected = Some(NodeHealth {
+            condition,
+            disk: Some(disk(about)),
+        });
+        let mut nodes = copies.nodes.iter();
+        eventually("all nodes know the health report", || {
+            nodes
+                .clone()
+                .all(|node| node.broker.monitor().health_of(about) == expected)
+        })
+        .await;
+        assert!(nodes.next().is_some());
+    };
+    let notes = async |through: NodeId| {
+        let broker = &copies.nodes[usize::from(through.0)].broker;
+        let topic = broker.topic_detailed(&copies.name).await.unwrap();
+        topic.partitions[0].note.clone().unwrap_or_default()
+    };
+    for node in [0, 1, 2].map(NodeId) {
+        all_say(node, Condition::Ok).await;
+    }
+    let leader = copies.leader();
+    let full = copies.other_than(leader);
+    let store = &copies.nodes[usize::from(full.0)].store;
+    store.fill(true);
+    store.fail_with(Some(AppendError::Full));
+    copies.send_retrying(leader, "a").await;
+    all_say(full, Condition::DiskFull).await;
+    eventually("it falls behind", || !copies.in_sync().contains(&full)).await;
+    assert_eq!(
+        notes(leader).await,
+        format!("the disk of node {full} is full")
+    );
+    store.fail_with(None);
+    store.fill(false);
+    all_say(full, Condition::Ok).await;
+}

@@ -1,0 +1,176 @@
+//! Group state survives a coordinator failover, and an upgrade from the legacy groups log.
+
+use std::time::{Duration, Instant};
+
+use broker::{BrokerOptions, Commit};
+use catalog::{Command, PartitionChange};
+use groups::StateRecord;
+use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId};
+use seglog::{Appender as _, PartitionSettings, Store};
+use wire::BatchBuilder;
+use wire::cursor::Cursor;
+
+use super::Replicas;
+use crate::groups::group_poll;
+use crate::memory::MemoryStore;
+use crate::node::{Node, eventually, offset, options, topic};
+
+fn commit(group: &str, topic: TopicId, at: u64) -> Commit {
+    Commit {
+        group: group.to_owned(),
+        consumer: None,
+        cursor: Cursor::new(topic, [(PartitionIndex(0), offset(at))]),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_outlives_its_coordinator() {
+    let three = BrokerOptions {
+        default_copies: 3,
+        default_mode: model::Mode::Leader,
+        ..options()
+    };
+    let copies = Replicas::new(3, Some(3), three).await;
+    for text in ["a", "b", "c"] {
+        copies.send(NodeId(0), text).await.unwrap();
+    }
+    let committed = copies.nodes[0]
+        .broker
+        .commit(commit("g", copies.id.topic, 1));
+    committed.await.unwrap();
+    let partition = PartitionId {
+        topic: copies.hub.catalog().topic(&topic("__groups")).unwrap().id,
+        index: wire::partition_for_key(b"g", 32),
+    };
+    let state = || {
+        let catalog = copies.hub.catalog();
+        catalog.partition(partition).unwrap().clone()
+    };
+    eventually("the group has three replicas", || state().isr.len() == 3).await;
+    let first = state().leader.unwrap();
+    copies.set_down(first, true);
+    let other = &copies.nodes[usize::from(copies.other_than(first).0)];
+    let known = other.broker.group("g").await.unwrap().commits;
+    assert_eq!(
+        known.iter().map(|it| it.offset.get()).collect::<Vec<_>>(),
+        [1]
+    );
+    let committed = other.broker.commit(commit("g", copies.id.topic, 2));
+    committed.await.unwrap();
+    copies.set_down(first, false);
+    let back = &copies.nodes[usize::from(first.0)].broker;
+    let known = back.group("g").await.unwrap().commits;
+    assert_eq!(
+        known.iter().map(|it| it.offset.get()).collect::<Vec<_>>(),
+        [2]
+    );
+}
+
+/// Polls neither fail nor stall when the coordinator moves back to the preferred leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn polls_continue_while_a_coordinator_moves() {
+    let three = BrokerOptions {
+        default_copies: 3,
+        home_patience: Duration::from_millis(300),
+        ..options()
+    };
+    let copies = Replicas::new(3, Some(3), three).await;
+    let other = copies.other_than(copies.leader());
+    let broker = copies.nodes[usize::from(other.0)].broker.clone();
+    let mut polling = group_poll(&copies.name, "one");
+    polling.wait = Duration::from_millis(50);
+    broker.group_poll(polling.clone(), None).await.unwrap();
+    let partition = PartitionId {
+        topic: copies.hub.catalog().topic(&topic("__groups")).unwrap().id,
+        index: wire::partition_for_key(b"g", 32),
+    };
+    let state = || {
+        let catalog = copies.hub.catalog();
+        catalog.partition(partition).unwrap().clone()
+    };
+    eventually("the group has three replicas", || state().isr.len() == 3).await;
+    let preferred = state().leader.unwrap();
+    let next = copies.other_than(preferred);
+    let moved = PartitionChange {
+        partition,
+        expected_epoch: state().epoch,
+        replicas: state().replicas.clone(),
+        isr: state().isr.clone(),
+        leader: Some(next),
+    };
+    let changes = vec![moved];
+    copies
+        .hub
+        .agree(&Command::ChangePartitions { changes })
+        .unwrap();
+    let (mut slowest, mut after) = (Duration::ZERO, 0);
+    while after < 5 {
+        let begun = Instant::now();
+        broker.group_poll(polling.clone(), None).await.unwrap();
+        slowest = slowest.max(begun.elapsed());
+        after += usize::from(state().leader == Some(preferred));
+    }
+    assert!(slowest < Duration::from_secs(3), "{slowest:?}");
+}
+
+/// Writes commits to the legacy log in which earlier releases kept all groups of a node.
+fn write_legacy_log(store: &MemoryStore, of: TopicId, groups: &[(&str, u64)]) {
+    let log = PartitionId {
+        topic: TopicId::from_bytes(*b"hark-__groups-v1"),
+        index: PartitionIndex(0),
+    };
+    let settings = PartitionSettings::default();
+    store.create_partitions(&[log], settings).unwrap();
+    let mut builder = BatchBuilder::new(Timestamp::default());
+    for (group, at) in groups {
+        let record = StateRecord::Commit {
+            group: group.parse().unwrap(),
+            partition: PartitionId {
+                topic: of,
+                index: PartitionIndex(0),
+            },
+            value: Some(groups::Commit {
+                offset: offset(*at),
+                leader_epoch: None,
+                metadata: "".into(),
+            }),
+        };
+        let record = Record {
+            key: Some(record.key()),
+            value: record.value(),
+            ..Record::default()
+        };
+        builder.push(&record).unwrap();
+    }
+    let batch = builder
+        .build()
+        .unwrap()
+        .placed_at(Offset::ZERO, Default::default());
+    store
+        .append(log, batch, Box::new(|done| done.unwrap()))
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn groups_of_an_earlier_release_are_migrated() {
+    let store = MemoryStore::new();
+    let node = Node::on_memory(&store).await;
+    let name = node.topic("t", 1).await;
+    let id = node.broker.topic(&name).unwrap().id;
+    let groups = [("a", 1), ("b", 2), ("c", 3), ("a", 4)];
+    write_legacy_log(&store, id, &groups);
+    eventually("the old log is there", || store.partitions().len() == 2).await;
+    // The first commit creates `__groups`, which migrates the legacy groups.
+    node.broker.commit(commit("new", id, 0)).await.unwrap();
+    let mut known = Vec::new();
+    for group in node.broker.groups().await.groups {
+        known.push((group.name, group.commits[0].offset.get()));
+    }
+    let expected = [("a", 4), ("b", 2), ("c", 3), ("new", 0)];
+    assert_eq!(known, expected.map(|(name, at)| (name.to_owned(), at)));
+    node.broker.commit(commit("a", id, 5)).await.unwrap();
+    let store: std::sync::Arc<dyn Store> = store;
+    let node = node.reopen_on(store).await.unwrap();
+    let commits = node.broker.group("a").await.unwrap().commits;
+    assert_eq!(commits[0].offset.get(), 5, "the migration runs only once");
+}

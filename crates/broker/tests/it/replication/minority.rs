@@ -1,0 +1,33 @@
+//! A leader that reaches neither a majority of the voters nor its in-sync follower.
+
+use std::time::Duration;
+
+use broker::PublishError;
+use tokio::time::Instant;
+
+use super::Replicas;
+use crate::node::{eventually, options};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_publish_that_cannot_commit_fails_fast() {
+    let copies = Replicas::new(2, Some(2), options()).await;
+    let leader = copies.leader();
+    let other = copies.other_than(leader);
+    copies.send_retrying(leader, "a").await;
+    eventually("both are in sync", || copies.in_sync().len() == 2).await;
+    copies.hub.move_to_minority(leader);
+    copies.hub.cut(other, true);
+    let begun = Instant::now();
+    let error = copies.send(leader, "b").await.unwrap_err();
+    assert!(
+        matches!(error, PublishError::LeaderUnavailable(_)),
+        "{error}"
+    );
+    assert!(error.to_string().contains("majority"), "{error}");
+    assert!(begun.elapsed() < Duration::from_secs(2));
+    assert_eq!(copies.read(leader).await, ["a"]);
+    copies.hub.cut(other, false);
+    copies.hub.return_to_majority(leader);
+    copies.send_retrying(leader, "c").await;
+    assert_eq!(copies.read(leader).await, ["a", "c"]);
+}

@@ -1,0 +1,59 @@
+//! Producer state reaches replicas that never stored the producer's records.
+
+use model::NodeId;
+
+use super::*;
+use crate::idempotence::batch;
+use crate::node::AppendAcked;
+
+/// Deletes a producer's two batches from the only replica, adds two replicas, and fails over to one of them.
+async fn lead_without_records(is_restarted: bool) {
+    let copies = Replicas::new(1, None, options()).await;
+    let first = &copies.nodes[0].broker;
+    let grant = first.new_producer().await.unwrap();
+    for base in 0..2 {
+        let batch = batch(grant, 0, base, &["a"]);
+        first
+            .append_acked(&copies.name, copies.id.index, batch)
+            .await
+            .unwrap();
+    }
+    copies.delete_before(NodeId(0), 2).await;
+    let mut copies = copies.add_two_nodes().await;
+    copies.until_converged().await;
+    if is_restarted {
+        for place in [1, 2] {
+            let node = copies.nodes.remove(place);
+            let id = node.id;
+            let (dir, store) = node.crash();
+            let node = copies.hub.start_on(id, dir, store, options());
+            copies.nodes.insert(place, node.await.unwrap());
+        }
+        eventually("all are in sync", || copies.in_sync().len() == 3).await;
+    }
+    copies.set_down(NodeId(0), true);
+
+    let again = batch(grant, 0, 1, &["a"]);
+    let next = batch(grant, 0, 2, &["b"]);
+    let broker = &copies.nodes[1].broker;
+    let again = broker
+        .append_acked(&copies.name, copies.id.index, again)
+        .await
+        .unwrap();
+    assert_eq!((again.offset.get(), again.duplicate), (1, true));
+    let next = broker
+        .append_acked(&copies.name, copies.id.index, next)
+        .await
+        .unwrap();
+    assert_eq!((next.offset.get(), next.duplicate), (2, false));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_is_recognised_by_a_leader_that_never_had_the_original() {
+    lead_without_records(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicated_producer_state_survives_a_crash() {
+    lead_without_records(true).await;
+}
