@@ -176,7 +176,7 @@ impl Groups {
             match found {
                 Ok(groups) => all.push(groups),
                 Err(error) => {
-                    tracing::warn!(%error, "a coordinator is unavailable; its groups are missing from the list")
+                    tracing::warn!(%error, "a coordinator is unavailable; its groups are missing from the list");
                 }
             }
         }

@@ -127,7 +127,7 @@ impl Groups {
         Ok(Some(true))
     }
 
-    /// Releases the records that a commit covers. In a gossiped topic even a refused commit counts, because the consumer
+    /// Releases the records that a commit covers. In a gossip topic even a refused commit counts, because the consumer
     /// may have been a member on the other side of a network partition.
     fn finish_commit(
         &self,

@@ -235,7 +235,7 @@ async fn a_denial_of_create_stops_publishes_from_creating_topics() {
         owner.publish(message("t"), Acks::All).await.unwrap();
         let client = ann(owner, owner, &["allow ann write topic *", denial]).await;
         client.publish(message("t"), Acks::All).await.unwrap();
-        // A gossiped topic can be created without a majority too.
+        // A gossip topic can be created without a majority too.
         for is_cut in [false, mode == Mode::Gossip] {
             hub.cut(STALE, is_cut);
             for number in [2, 3] {

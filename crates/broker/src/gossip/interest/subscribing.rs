@@ -59,7 +59,7 @@ impl Gossip {
         self.change_pending(node, topics, is_on).await
     }
 
-    /// Serves the request of an earlier release, which names a gossiped topic by its id.
+    /// Serves the request of an earlier release, which names a gossip topic by its id.
     pub(crate) async fn subscribe_by_id(&self, id: TopicId, is_on: bool) -> Result<(), TopicError> {
         let topic = self.topics.by_id(id);
         let topic = topic.ok_or_else(|| TopicError::Unknown(id.to_string()))?;
