@@ -1,15 +1,15 @@
-//! Gossiped topics: every node takes records at all times, also when it is cut off, and all nodes come to have all of
-//! them.
+//! Gossip topics: every node accepts records at any time, even during a network partition, and the records eventually
+//! reach all replicas.
 //!
 //! ```text
 //! publish ─► this node's own log ─► on disk ─► receipt
 //!                                      └─► Spread ─► one member of each part of the cube ─► on its disk ─► …
 //! ```
 //!
-//! What goes to whom is decided by [`Spread`]; this module carries it out. Which nodes keep a topic is found by `interest`.
-//! Readers find all logs on their own node.
+//! The [`Spread`] state machine decides which records go to which node, and this module performs its I/O. `interest`
+//! determines which nodes store a topic. Consumers read all origin logs from their local node.
 
-mod copies;
+mod acks;
 mod drained;
 mod extents;
 pub(crate) mod interest;
@@ -19,7 +19,7 @@ mod sending;
 mod serving;
 pub(crate) mod signing;
 
-pub(crate) use self::copies::Disks;
+pub(crate) use self::acks::RequiredDisks;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -45,10 +45,10 @@ use crate::topic::GossipedTopic;
 use crate::topics::Topics;
 use crate::topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 
-/// How often to check who is up.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval between checks for changes in the set of live nodes.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A broken connection tells at once that a node is gone; these are for one that stands still, and for slow disks.
+/// A broken connection reveals a failed node at once. These timeouts cover hung nodes and slow disks.
 const TIMINGS: Timings = Timings {
     patience: Duration::from_secs(2),
     suspicion: Duration::from_secs(1),
@@ -57,7 +57,7 @@ const TIMINGS: Timings = Timings {
     pull_after: Duration::from_millis(100),
 };
 
-/// This node's part in spreading origin logs.
+/// The service that replicates origin logs between nodes.
 #[derive(Debug)]
 pub(crate) struct Gossip {
     node: Arc<Node>,
@@ -67,20 +67,20 @@ pub(crate) struct Gossip {
     machine: Mutex<Spread>,
     grown: Arc<Grown>,
     /// The state from which the members of topics were last computed.
-    seen: Mutex<Option<Seen>>,
-    /// Until this time, in nanoseconds, this node takes messages although it is drained: all others run an older
-    /// release, which cannot take them for it.
-    alone_until: AtomicU64,
+    membership_inputs: Mutex<Option<MembershipInputs>>,
+    /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
+    /// an older release that cannot accept them on its behalf.
+    only_old_peers_until: AtomicU64,
     pub(crate) interests: Interests,
     signing: Signing,
     /// Notified when `__progress` has grown.
     pub(crate) progress_changed: Arc<Notify>,
 }
 
-/// What decides who takes part in topics.
+/// The inputs that determine the members of all gossip topics.
 #[derive(Debug, PartialEq, Eq)]
-struct Seen {
-    /// Of this node's topics.
+struct MembershipInputs {
+    /// The catalog revision that this node has applied.
     revision: u64,
     topics: usize,
     subscriptions: u64,
@@ -98,8 +98,8 @@ impl Gossip {
         Arc::new(Self {
             machine: Mutex::new(Spread::new(node.id().into(), TIMINGS)),
             grown: Arc::clone(&topics.shared.grown),
-            seen: Mutex::default(),
-            alone_until: AtomicU64::new(0),
+            membership_inputs: Mutex::default(),
+            only_old_peers_until: AtomicU64::new(0),
             interests: Interests::default(),
             signing: Signing::new(data),
             progress_changed: Arc::default(),
@@ -110,16 +110,16 @@ impl Gossip {
         })
     }
 
-    /// Spreads what is new until it is stopped.
+    /// Drives the state machine until shutdown.
     pub(crate) async fn spread_logs(self: Arc<Self>, mut stopped: News) {
         let mut tasks = JoinSet::new();
         loop {
-            self.look_who_takes_part();
-            self.hand_on_own();
-            self.tell_machine(Input::Tick);
+            self.update_members();
+            self.report_local_appends();
+            self.feed_machine(Input::Tick);
             while let Some(output) = self.next_output() {
                 let gossip = Arc::clone(&self);
-                tasks.spawn(async move { gossip.carry_out(output).await });
+                tasks.spawn(async move { gossip.execute(output).await });
             }
             while tasks.try_join_next().is_some() {}
             tokio::select! {
@@ -132,8 +132,8 @@ impl Gossip {
         tasks.shutdown().await;
     }
 
-    /// Tells the machine what has happened, and the task above if something follows from it.
-    pub(crate) fn tell_machine(&self, input: Input) {
+    /// Feeds an input to the state machine, and wakes [`spread_logs`](Self::spread_logs) if that produced output.
+    pub(crate) fn feed_machine(&self, input: Input) {
         match &input {
             Input::Stored { log, .. } if log.topic == SUBSCRIPTIONS_ID => {
                 self.interests.changed.notify_one();
@@ -153,7 +153,7 @@ impl Gossip {
         }
     }
 
-    /// Another node tells how far logs are there; gives those that are further here.
+    /// Handles another node's log end offsets. Returns the local end offsets of the logs that are ahead here.
     fn compare_heads(
         &self,
         from: Peer,
@@ -176,27 +176,27 @@ impl Gossip {
     fn until_deadline(&self) -> Duration {
         let deadline = self.machine.lock().deadline();
         let left = deadline.map(|deadline| deadline.since(self.node.now()));
-        left.unwrap_or(LOOK_INTERVAL).min(LOOK_INTERVAL)
+        left.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL)
     }
 
-    /// Records who takes part in which topics: the nodes that keep them and are up.
-    fn look_who_takes_part(&self) {
-        if self.is_leaving_cluster() != self.interests.is_handed_on() {
+    /// Recomputes the members of each topic if topics, subscriptions or live nodes have changed.
+    fn update_members(&self) {
+        if self.is_leaving_cluster() != self.interests.is_handed_off() {
             self.interests.changed.notify_one();
         }
         let gossiped = self.topics.gossiped();
         if gossiped.is_empty() {
             return;
         }
-        let seen = Seen {
+        let membership_inputs = MembershipInputs {
             revision: self.topics.applied.revision(),
             topics: gossiped.len(),
             subscriptions: self.interests.version(),
             up: self.nodes_up(),
         };
-        if self.seen.lock().as_ref() != Some(&seen) {
-            gossiped.iter().for_each(|topic| self.enter_topic(topic));
-            *self.seen.lock() = Some(seen);
+        if self.membership_inputs.lock().as_ref() != Some(&membership_inputs) {
+            gossiped.iter().for_each(|topic| self.register_topic(topic));
+            *self.membership_inputs.lock() = Some(membership_inputs);
         }
     }
 
@@ -208,15 +208,15 @@ impl Gossip {
         up.map(|node| node.id).collect()
     }
 
-    /// The nodes that keep a topic and are up.
+    /// Returns the live nodes that store a topic.
     pub(super) fn members(&self, topic: &GossipedTopic) -> Members {
         let keepers = self.keepers(topic).into_iter();
         let up = keepers.filter(|id| self.node.is_up(*id));
         up.map(Peer::from).collect()
     }
 
-    /// Tells the machine of a topic, and the first time of what is here of it.
-    pub(crate) fn enter_topic(&self, topic: &GossipedTopic) {
+    /// Reports a topic's members to the state machine, and on the first call also the end offsets of its local logs.
+    pub(crate) fn register_topic(&self, topic: &GossipedTopic) {
         let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);
@@ -237,13 +237,13 @@ impl Gossip {
         }
     }
 
-    /// Hands on what this node has written since the last time.
-    fn hand_on_own(&self) {
+    /// Reports local appends since the last call to the state machine, which then pushes them to other nodes.
+    fn report_local_appends(&self) {
         let grown = std::mem::take(&mut *self.grown.logs.lock());
         for id in grown {
             let log = self.topics.replica(id);
             if let Some(log) = log {
-                self.tell_machine(Input::Stored {
+                self.feed_machine(Input::Stored {
                     log: id,
                     end: log.synced_end(),
                     came: Came::Written,
@@ -252,12 +252,13 @@ impl Gossip {
         }
     }
 
-    /// Whether no other node can take messages for this one, as far as was found.
-    fn is_alone_among_old(&self, now: Instant) -> bool {
-        self.alone_until.load(Ordering::Relaxed) > now.as_nanos()
+    /// Returns whether a recent attempt found only nodes too old to accept publishes on this node's behalf.
+    fn has_only_old_peers(&self, now: Instant) -> bool {
+        self.only_old_peers_until.load(Ordering::Relaxed) > now.as_nanos()
     }
 
-    pub(crate) fn be_alone_among_old(&self, until: Instant) {
-        self.alone_until.store(until.as_nanos(), Ordering::Relaxed);
+    pub(crate) fn assume_only_old_peers(&self, until: Instant) {
+        self.only_old_peers_until
+            .store(until.as_nanos(), Ordering::Relaxed);
     }
 }

@@ -1,11 +1,11 @@
-//! Watches the cluster: full disks here, wrong [`clocks`], and [`failures`] of nodes.
+//! Monitors disk space, [`clocks`] and node [`failures`].
 //!
-//! Each node tells the others when its store fills up or has room again, and now and then how much room there is. A node
-//! that is told answers with its own, so one of two nodes has to ask.
+//! Each node reports its health to all other nodes periodically, and at once when its disk fills up or has room again.
+//! The response carries the receiver's health, so one request per pair of nodes is enough.
 
 pub(crate) mod clocks;
+mod disk_events;
 mod failures;
-mod told;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,54 +17,54 @@ use parking_lot::Mutex;
 use seglog::DiskSpace;
 
 use self::clocks::Clocks;
-use self::told::{News as Told, Teller};
+use self::disk_events::{DiskEvent, DiskEvents};
 use crate::api::{Condition, NodeHealth};
 use crate::blocking::unblock;
 use crate::node::Node;
 use crate::remote::Remote;
 use crate::revision::{News, every};
 
-/// How often a node looks at its own disk.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// How often two nodes tell each other, when nothing has happened.
-const TELL_INTERVAL: Duration = Duration::from_secs(10);
-/// That much later for each node of the cluster, so that all of them together are not busy with it.
-const TELL_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
-/// What was told that many intervals ago may no longer hold.
+/// Interval between checks of the local disk.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Base interval between health reports while nothing changes.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// Added to the report interval for each node, to limit the total traffic in a large cluster.
+const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
+/// A health report expires after this many intervals.
 const INTERVALS_VALID: u32 = 4;
-/// Most nodes that are told at the same time.
-const TOLD_AT_ONCE: usize = 16;
+/// Maximum number of concurrent health reports.
+const CONCURRENT_REPORTS_MAX: usize = 16;
 
-/// Watches the disks and clocks of the cluster, and notices nodes that fail.
+/// The service that monitors the cluster's disks and clocks, and detects failed nodes.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     node: Arc<Node>,
     remote: Remote,
-    disks: Disks,
+    disks: DiskStates,
     pub(crate) clocks: Clocks,
 }
 
-/// What is known of the disks of the cluster.
+/// The local disk space, and the health reported by other nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Disks {
+pub(crate) struct DiskStates {
     local: Mutex<Option<DiskSpace>>,
-    others: Mutex<BTreeMap<NodeId, Other>>,
+    others: Mutex<BTreeMap<NodeId, HealthExchange>>,
 }
 
-/// What this node and another one have told each other.
+/// The last exchange of health reports with another node.
 #[derive(Debug, Clone, Copy)]
-struct Other {
-    /// Of the other node, when it was last asked.
+struct HealthExchange {
+    /// The other node's incarnation at that time.
     incarnation: Incarnation,
-    /// What it said; nothing if its release does not know the question.
+    /// The other node's health; `None` if its release does not support health reports.
     health: Option<NodeHealth>,
-    /// What it was told.
-    told: NodeHealth,
+    /// The health that this node reported.
+    reported: NodeHealth,
     at: Instant,
 }
 
-/// For a person who reads the log.
-fn of(disk: Option<DiskSpace>) -> String {
+/// Formats disk usage for a log line.
+fn describe_space(disk: Option<DiskSpace>) -> String {
     const MIB: u64 = 1 << 20;
     disk.map_or_else(String::new, |disk| {
         let (free, used) = (disk.free_bytes / MIB, disk.used_bytes / MIB);
@@ -75,45 +75,44 @@ fn of(disk: Option<DiskSpace>) -> String {
 impl Watchdog {
     pub(crate) fn new(node: Arc<Node>, remote: Remote) -> Arc<Self> {
         Arc::new(Self {
-            disks: Disks::default(),
+            disks: DiskStates::default(),
             clocks: Clocks::default(),
             node,
             remote,
         })
     }
 
-    /// Looks at the disk, and tells of it, until it is stopped.
+    /// Checks the local disk and reports its state, until shutdown.
     pub(crate) async fn watch_disk(self: Arc<Self>, mut stopped: News) {
-        let mut ticks = every(LOOK_INTERVAL);
-        let mut teller = Teller::default();
+        let mut ticks = every(CHECK_INTERVAL);
+        let mut events = DiskEvents::default();
         while stopped.unless_changed(ticks.tick()).await.is_some() {
-            self.look_at_disk().await;
+            self.sample_disk().await;
             let mine = self.own_health();
-            match teller.next(mine.condition, self.node.now()) {
-                Some(Told::IsFull) => tracing::warn!(
-                    "the disk is full{}: this node refuses messages until there is room, and goes on serving readers",
-                    of(mine.disk)
+            match events.next(mine.condition, self.node.now()) {
+                Some(DiskEvent::IsFull) => tracing::warn!(
+                    "the disk is full{}: this node refuses messages until there is room, but still serves readers",
+                    describe_space(mine.disk)
                 ),
-                Some(Told::HasSpace) => {
+                Some(DiskEvent::HasSpace) => {
                     tracing::info!(
                         "the disk has room again{}: this node takes messages",
-                        of(mine.disk)
+                        describe_space(mine.disk)
                     );
                 }
                 None => {}
             }
-            // A store without a disk is one of a test.
+            // Only stores in tests have no disk.
             if mine.disk.is_some() {
                 tokio::select! {
                     biased;
                     () = stopped.changed() => return,
-                    () = self.tell_health(mine) => {}
+                    () = self.report_health(mine) => {}
                 }
             }
         }
     }
 
-    /// How this node is.
     pub(crate) fn own_health(&self) -> NodeHealth {
         NodeHealth {
             condition: Condition::from(&self.node.health()),
@@ -121,50 +120,53 @@ impl Watchdog {
         }
     }
 
-    /// How a node is, as far as it has told. Nobody is asked.
+    /// Returns a node's last reported health, unless the report has expired or the node is down. Sends no request.
     pub(crate) fn health_of(&self, node: NodeId) -> Option<NodeHealth> {
         if node == self.node.id() {
             return Some(self.own_health());
         }
         let other = self.disks.others.lock().get(&node).copied()?;
-        let is_new = self.node.now().since(other.at) < self.tell_interval() * INTERVALS_VALID;
+        let is_new = self.node.now().since(other.at) < self.report_interval() * INTERVALS_VALID;
         other
             .health
             .filter(|_| is_new && !self.node.cluster.is_down(node))
     }
 
-    /// Records what a node has said of itself, and answers with the same.
-    pub(crate) fn hear_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
+    /// Records another node's health report, and returns this node's health.
+    pub(crate) fn on_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
         let mine = self.own_health();
         self.note_health(from, Some(health), mine);
         mine
     }
 
-    /// A disk may take long to answer, so others wait for nobody but this.
-    async fn look_at_disk(&self) {
+    /// Caches the disk usage, so that no other caller has to wait for a slow disk.
+    async fn sample_disk(&self) {
         let store = Arc::clone(&self.node.store);
         if let Ok(space) = unblock(move || store.space()).await {
             *self.disks.local.lock() = space;
         }
     }
 
-    async fn tell_health(&self, mine: NodeHealth) {
-        let told = stream::iter(self.to_be_told(mine)).map(async |node| {
+    async fn report_health(&self, mine: NodeHealth) {
+        let reports = stream::iter(self.nodes_to_notify(mine)).map(async |node| {
             match self.remote.tell_health(node, mine).await {
                 Ok(health) => self.note_health(node, health, mine),
-                Err(why) => tracing::debug!(%node, why, "not told how full this disk is"),
+                Err(why) => tracing::debug!(%node, why, "could not send a health report"),
             }
         });
-        told.buffer_unordered(TOLD_AT_ONCE).collect::<()>().await;
+        reports
+            .buffer_unordered(CONCURRENT_REPORTS_MAX)
+            .collect::<()>()
+            .await;
     }
 
-    fn to_be_told(&self, mine: NodeHealth) -> Vec<NodeId> {
-        let (catalog, now, every) = (self.node.catalog(), self.node.now(), self.tell_interval());
+    fn nodes_to_notify(&self, mine: NodeHealth) -> Vec<NodeId> {
+        let (catalog, now, every) = (self.node.catalog(), self.node.now(), self.report_interval());
         let others = self.disks.others.lock();
         let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {
             Some(other) if other.incarnation == node.incarnation => {
                 other.health.is_some()
-                    && (mine.is_news_after(other.told) || now.since(other.at) >= every)
+                    && (mine.is_news_after(other.reported) || now.since(other.at) >= every)
             }
             _ => true,
         };
@@ -174,21 +176,21 @@ impl Watchdog {
         up.filter(is_due).map(|node| node.id).collect()
     }
 
-    fn note_health(&self, node: NodeId, health: Option<NodeHealth>, told: NodeHealth) {
+    fn note_health(&self, node: NodeId, health: Option<NodeHealth>, reported: NodeHealth) {
         let Some(incarnation) = self.node.catalog().node(node).map(|node| node.incarnation) else {
             return;
         };
-        let other = Other {
+        let other = HealthExchange {
             incarnation,
             health,
-            told,
+            reported,
             at: self.node.now(),
         };
         self.disks.others.lock().insert(node, other);
     }
 
-    fn tell_interval(&self) -> Duration {
+    fn report_interval(&self) -> Duration {
         let nodes = u32::try_from(self.node.catalog().nodes().count()).unwrap_or(u32::MAX);
-        TELL_INTERVAL + TELL_INTERVAL_PER_NODE.saturating_mul(nodes)
+        REPORT_INTERVAL + REPORT_INTERVAL_PER_NODE.saturating_mul(nodes)
     }
 }

@@ -1,4 +1,4 @@
-//! The identity of a client. Only a login makes one that has rights.
+//! The identity of a client. Only a successful login creates a principal with rights.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use model::Timestamp;
 
 use crate::error::Denied;
 
-/// Who a client has proved to be. The default is one that has not logged in.
+/// The authenticated identity of a client. The default is anonymous.
 #[derive(Debug, Clone, Default)]
-pub struct Principal(pub(super) Who);
+pub struct Principal(pub(super) Identity);
 
 #[derive(Debug, Clone, Default)]
-pub(super) enum Who {
+pub(super) enum Identity {
     #[default]
     Anonymous,
     /// The process itself, or a client that has the token in its data directory.
@@ -22,53 +22,53 @@ pub(super) enum Who {
     User(Arc<Session>),
 }
 
-/// A login. It holds for as long as the user has what it has logged in with.
+/// A user's login. It stays valid as long as the credential that was used for it.
 pub(super) struct Session {
-    /// As it was at the login.
+    /// The user's catalog entry at the time of the login.
     pub(super) user: Arc<User>,
     pub(super) is_admin: bool,
-    pub(super) means: Means,
+    pub(super) method: LoginMethod,
     pub(super) expires: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Means {
-    /// Known by its salt.
+pub(super) enum LoginMethod {
+    /// The salt, which identifies the password.
     Password([u8; 16]),
     Token(Hash),
     Certificate,
 }
 
 impl Principal {
-    pub(crate) const OWNER: Self = Self(Who::Owner);
+    pub(crate) const OWNER: Self = Self(Identity::Owner);
 
-    /// The name of its user, if it is one.
+    /// Returns the user name, or `None` for anonymous clients and the owner.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.session().map(|session| session.user.name.as_str())
     }
 
     pub(crate) const fn is_owner(&self) -> bool {
-        matches!(self.0, Who::Owner)
+        matches!(self.0, Identity::Owner)
     }
 
     /// Checks that this login may set its own user's password. A password never expires, and an administrator may have
     /// left it out on purpose, so only a password can replace one.
     pub(crate) fn check_own_password(&self) -> Result<(), Denied> {
-        let means = match self.session().map(|session| session.means) {
-            Some(Means::Token(_)) => "token",
-            Some(Means::Certificate) => "certificate",
-            Some(Means::Password(_)) | None => return Ok(()),
+        let method = match self.session().map(|session| session.method) {
+            Some(LoginMethod::Token(_)) => "token",
+            Some(LoginMethod::Certificate) => "certificate",
+            Some(LoginMethod::Password(_)) | None => return Ok(()),
         };
         Err(Denied::Right(format!(
-            "a {means} cannot set the password of its own user; log in with the password, or ask another administrator"
+            "a {method} cannot set the password of its own user; log in with the password, or ask another administrator"
         )))
     }
 
-    /// Checks that this login may create a token for its own user that expires at this time.
+    /// Checks that this login may create a token with this expiry for its own user.
     pub(crate) fn check_own_token(&self, expires: Option<Timestamp>) -> Result<(), Denied> {
-        let why = match self.session().map(|it| (it.means, it.expires)) {
-            Some((Means::Token(_), _)) => {
+        let why = match self.session().map(|it| (it.method, it.expires)) {
+            Some((LoginMethod::Token(_), _)) => {
                 "a token cannot create tokens for its own user; log in with the password, or ask another administrator"
             }
             Some((_, Some(end))) if expires.is_none_or(|expires| expires > end) => {
@@ -79,7 +79,7 @@ impl Principal {
         Err(Denied::Right(why.to_owned()))
     }
 
-    /// Until its login expires, if it does.
+    /// Returns the time until the login expires, or `None` if it never does.
     pub(super) fn time_left(&self, now: Timestamp) -> Option<Duration> {
         let left = self.session()?.expires?.as_millis() - now.as_millis();
         Some(Duration::from_millis(left.max(1).unsigned_abs()))
@@ -87,19 +87,19 @@ impl Principal {
 
     fn session(&self) -> Option<&Session> {
         match &self.0 {
-            Who::User(session) => Some(session),
-            Who::Anonymous | Who::Owner => None,
+            Identity::User(session) => Some(session),
+            Identity::Anonymous | Identity::Owner => None,
         }
     }
 }
 
 impl Session {
-    /// Whether its user is an administrator now; an error if the login has ended.
+    /// Returns whether the user is currently an administrator. Fails if the login is no longer valid.
     pub(super) fn is_admin(&self, catalog: &Catalog, now: Timestamp) -> Result<bool, Denied> {
         let ended = |why: &str| Denied::Login(format!("the login has ended: {why}"));
         if self.expires.is_some_and(|end| end <= now) {
-            return Err(ended(match self.means {
-                Means::Certificate => "the certificate has expired",
+            return Err(ended(match self.method {
+                LoginMethod::Certificate => "the certificate has expired",
                 _ => "the token has expired",
             }));
         }
@@ -109,11 +109,13 @@ impl Session {
             return Ok(self.is_admin);
         }
         let account = account_of(user);
-        match self.means {
-            Means::Password(salt) if account.password.as_ref().map(|it| it.salt) != Some(salt) => {
+        match self.method {
+            LoginMethod::Password(salt)
+                if account.password.as_ref().map(|it| it.salt) != Some(salt) =>
+            {
                 Err(ended("the password was changed"))
             }
-            Means::Token(hash) if account.token(&hash).is_none() => {
+            LoginMethod::Token(hash) if account.token(&hash).is_none() => {
                 Err(ended("the token was revoked"))
             }
             _ => Ok(account.is_admin),
@@ -121,14 +123,14 @@ impl Session {
     }
 }
 
-/// Never the credential.
+/// Prints only the user name, never the credential.
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Session").field(&self.user.name).finish()
     }
 }
 
-/// A credential that cannot be read gives no password, no token and no special right.
+/// Decodes a user's account. An unreadable one yields an account without password, tokens or admin rights.
 pub(super) fn account_of(user: &User) -> Account {
     Account::decode(&user.credential).unwrap_or_default()
 }

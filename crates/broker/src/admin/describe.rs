@@ -1,4 +1,4 @@
-//! Topics with what the leaders of their partitions hold, and how their copies are.
+//! Describes topics: the offset range of each partition, and the state of its replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::error::TopicError;
 use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
 
-/// This many topics are asked for at once.
-const ASKED_AT_ONCE: usize = 16;
-/// Most predecessors of one topic that are described concurrently.
-const PREDECESSORS_AT_ONCE: usize = 4;
+/// Maximum number of topics that are described concurrently.
+const CONCURRENT_TOPICS_MAX: usize = 16;
+/// Maximum number of predecessors of one topic that are described concurrently.
+const CONCURRENT_PREDECESSORS_MAX: usize = 4;
 
 impl Admin {
     pub(crate) async fn topic_detailed(
@@ -30,24 +30,24 @@ impl Admin {
             tokio::join!(detailed, self.publish.publishers_of(topic.id));
         described.publishers = publishers;
         if topic.needs_leaders() {
-            self.add_copies(&topic, &mut described).await;
+            self.add_replica_status(&topic, &mut described).await;
         }
         Ok(described)
     }
 
     pub(crate) async fn topics_detailed(&self) -> Vec<TopicDescription> {
         if let Err(error) = self.topics.refresh().await {
-            tracing::debug!(%error, "the list of topics may be behind");
+            tracing::debug!(%error, "could not refresh the catalog; the topic list may be stale");
         }
         let topics = stream::iter(self.topics.all());
         let described = topics.map(|topic| self.detailed(topic));
-        described.buffered(ASKED_AT_ONCE).collect().await
+        described.buffered(CONCURRENT_TOPICS_MAX).collect().await
     }
 
     async fn detailed(&self, topic: Arc<Topic>) -> TopicDescription {
         let predecessors = stream::iter(self.topics.topics_before(&topic).into_iter().rev());
         let predecessors = predecessors.map(|it| self.describe_predecessor(it));
-        let predecessors = predecessors.buffered(PREDECESSORS_AT_ONCE).collect();
+        let predecessors = predecessors.buffered(CONCURRENT_PREDECESSORS_MAX).collect();
         let (partitions, predecessors) =
             tokio::join!(self.describe_partitions(&topic), predecessors);
         TopicDescription {
@@ -71,7 +71,7 @@ impl Admin {
         }
     }
 
-    /// Returns the partitions with their extents. Asks each leader once.
+    /// Returns the partitions with their offset ranges, using one request per leader.
     async fn describe_partitions(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
         if let Some(topic) = topic.gossiped() {
             return self.describe_logs(&topic).await;
@@ -90,7 +90,7 @@ impl Admin {
         partitions
     }
 
-    /// Each log is led by the node that writes it; of the nodes that keep it, those that are up get what is new.
+    /// Describes origin logs as partitions: the origin node is the leader, and live replicas count as in sync.
     async fn describe_logs(&self, topic: &GossipedTopic) -> Vec<PartitionDescription> {
         let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
         let keepers = self.gossip.keepers(topic);
@@ -118,12 +118,12 @@ impl Admin {
         described.collect()
     }
 
-    /// Adds how far the copies are, and what is wrong with them.
-    async fn add_copies(&self, topic: &Topic, described: &mut TopicDescription) {
-        let copied = described.partitions.iter().filter(|p| p.replicas.len() > 1);
-        let copied = copied.map(|partition| partition.index);
+    /// Adds follower lags and a note on replication problems to each partition.
+    async fn add_replica_status(&self, topic: &Topic, described: &mut TopicDescription) {
+        let replicated = described.partitions.iter().filter(|p| p.replicas.len() > 1);
+        let replicated = replicated.map(|partition| partition.index);
         let (local, elsewhere): (Vec<_>, Vec<_>) =
-            copied.partition(|index| topic.led(*index).is_some());
+            replicated.partition(|index| topic.led(*index).is_some());
         let mut lags: BTreeMap<_, _> = self.local_lags(topic, local).into_iter().collect();
         if !elsewhere.is_empty() {
             lags.extend(self.remote.lags(topic.id, elsewhere).await);
@@ -147,7 +147,7 @@ impl Admin {
         health.is_some_and(|health| health.condition == Condition::DiskFull)
     }
 
-    /// How far the followers of partitions that this node leads are behind.
+    /// Returns the follower lags of those `partitions` that this node leads.
     pub(crate) fn local_lags(
         &self,
         topic: &Topic,
@@ -159,20 +159,20 @@ impl Admin {
         lags.collect()
     }
 
-    /// How many partitions of users nobody serves, for their leader is down.
-    pub(crate) fn partitions_away(&self) -> usize {
+    /// Counts the partitions of user topics that have no live leader.
+    pub(crate) fn unavailable_partitions(&self) -> usize {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);
         let is_up = |id: &NodeId| *id == self.node.id() || !self.node.cluster.is_down(*id);
         let up: BTreeSet<NodeId> = nodes.filter(is_up).collect();
-        let is_away =
+        let is_unavailable =
             |state: &&Arc<PartitionState>| state.leader.is_none_or(|id| !up.contains(&id));
         let of_users = catalog.topics().filter(|topic| topic.name.is_of_users());
         let partitions = of_users.flat_map(|topic| &topic.partitions);
-        partitions.filter(is_away).count()
+        partitions.filter(is_unavailable).count()
     }
 
-    /// How many copies on this node are not in sync although their leader is up.
+    /// Counts the replicas on this node that are out of sync although their leader is up.
     pub(crate) fn copies_behind(&self) -> usize {
         let (catalog, me) = (self.node.catalog(), self.node.id());
         let is_behind = |state: &&Arc<PartitionState>| {
@@ -184,8 +184,8 @@ impl Admin {
         partitions.filter(is_behind).count()
     }
 
-    /// How many partitions of users lack copies in sync.
-    pub(crate) fn partitions_lacking(&self) -> usize {
+    /// Counts the partitions of user topics that have fewer in-sync replicas than configured.
+    pub(crate) fn under_replicated_partitions(&self) -> usize {
         let catalog = self.node.catalog();
         let lacks = |topic: &Arc<catalog::Topic>| {
             let wanted = self
@@ -200,7 +200,7 @@ impl Admin {
     }
 }
 
-/// What is wrong or under way with the copies of a partition.
+/// Describes a partition's replication problems and ongoing moves, for operators.
 fn note(
     catalog: &Catalog,
     names: &NodeNames,
@@ -234,8 +234,8 @@ fn note(
         });
     }
     if state.replicas.len() < wanted.min(catalog.nodes().count()) {
-        let (there, wanted) = (state.replicas.len(), wanted);
-        notes.push(format!("only {there} of {wanted} copies exist yet"));
+        let (existing, wanted) = (state.replicas.len(), wanted);
+        notes.push(format!("only {existing} of {wanted} copies exist yet"));
     }
     if state.replicas.len() > wanted {
         notes.push("a copy is moving to another node".to_owned());

@@ -1,4 +1,4 @@
-//! Publishing records and batches, and the ids of idempotent producers.
+//! Operations that publish records and batches, and that allocate idempotent producers.
 
 use model::{Mode, PartitionIndex, ProducerId, TopicId, TopicName};
 use wire::Batch;
@@ -15,16 +15,14 @@ use crate::services::Services;
 /// A new producer, and the topic that it will publish to.
 #[derive(Debug, Clone)]
 pub struct TopicProducer {
-    /// Its identity.
     pub grant: ProducerGrant,
-    /// The topic.
     pub topic: TopicDescription,
-    /// Whether the topic was created for it.
+    /// True if this call created the topic.
     pub is_new: bool,
 }
 
 impl<'a> Client {
-    /// Publishes records. Gives one receipt each, in their order; none with [`Acks::None`].
+    /// Publishes records. Returns one receipt per record in order, or none with [`Acks::None`].
     pub fn publish(&'a self, publish: Publish, acks: Acks) -> Call<'a, Vec<Receipt>, PublishError> {
         let (topic, count) = (publish.topic.clone(), publish.records.len());
         call(
@@ -34,13 +32,13 @@ impl<'a> Client {
                     .publish
                     .publish(publish, acks, self.creation_permit(&topic))
                     .await?;
-                self.note(services, &topic, None, count as u64);
+                self.record_publish(services, &topic, None, count as u64);
                 Ok(receipts)
             },
         )
     }
 
-    /// The same for records of several publishers: it says which have a receipt when others have none.
+    /// Publishes records like [`publish`](Self::publish), but reports partial success record by record.
     pub fn publish_each(
         &'a self,
         publish: Publish,
@@ -55,17 +53,17 @@ impl<'a> Client {
                     .publish_each(publish, acks, self.creation_permit(&topic))
                     .await?;
                 let count = published.receipts.iter().flatten().count();
-                self.note(services, &topic, None, count as u64);
+                self.record_publish(services, &topic, None, count as u64);
                 Ok(published)
             },
         )
     }
 
-    /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in which
-    /// the calls were first polled.
+    /// Appends one batch; there is no receipt with [`Acks::None`]. Once the topic exists, batches keep the order in
+    /// which the calls were first polled.
     ///
-    /// With `id`, no topic is created, and another topic of the same name is refused. That is for publishers that may
-    /// retry much later.
+    /// With `id`, the call neither creates the topic nor accepts a recreated topic of the same name. This protects
+    /// publishers that may retry much later.
     pub fn append(
         &'a self,
         topic: &'a TopicName,
@@ -87,19 +85,20 @@ impl<'a> Client {
                     self.creation_permit(topic),
                 )
                 .await?;
-            self.note(services, topic, producer.map(|it| it.id), count.into());
+            self.record_publish(services, topic, producer.map(|it| it.id), count.into());
             Ok(receipt)
         })
     }
 
-    /// A new idempotent producer.
+    /// Allocates an idempotent producer id.
     pub fn new_producer(&'a self) -> Call<'a, ProducerGrant, PublishError> {
         call(self.authorize(IdempotentWrite, Cluster), |services| {
             services.publish.new_producer()
         })
     }
 
-    /// The same for one topic, which is created as by a first publish. For a gossiped topic it works without a majority.
+    /// Allocates a producer id for one topic, and creates the topic as a publish would. For a gossip topic this works
+    /// without a majority.
     pub fn new_producer_for(
         &'a self,
         name: &'a TopicName,
@@ -128,7 +127,7 @@ impl<'a> Client {
     }
 
     /// Logs a publish, and adds the caller to the topic's recent publishers.
-    fn note(
+    fn record_publish(
         &self,
         services: &Services,
         topic: &TopicName,

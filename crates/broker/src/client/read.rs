@@ -1,4 +1,4 @@
-//! Reading topics. A read that waits ends when the right does.
+//! Operations that read topics. A waiting read fails as soon as the caller loses the right to read.
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, join_all};
@@ -12,11 +12,11 @@ use crate::api::{Batches, Delivered, Polled, ReadRequest, Start};
 use crate::error::FetchError;
 use crate::read::SharedAnswer;
 
-type Reading<'a, T> = Call<'a, T, FetchError>;
+type ReadCall<'a, T> = Call<'a, T, FetchError>;
 
 impl<'a> Client {
-    /// Reads batches as they are stored, and answers the requests in their order. All topics are waited for at once: the
-    /// first answer ends the wait. Byte limits count the batches of all requests together.
+    /// Reads stored batches, and returns one result per request in order. The first request to complete ends the wait
+    /// of all others. Byte limits apply to the batches of all requests together.
     pub fn read(
         &'a self,
         requests: Vec<ReadRequest>,
@@ -36,9 +36,9 @@ impl<'a> Client {
     }
 
     /// Reads one topic, and decodes its batches into records.
-    pub fn poll(&'a self, request: impl Into<ReadRequest>) -> Reading<'a, Polled> {
+    pub fn poll(&'a self, request: impl Into<ReadRequest>) -> ReadCall<'a, Polled> {
         // Not generic, so that the future is compiled in this crate.
-        fn poll(client: &Client, mut request: ReadRequest) -> Reading<'_, Polled> {
+        fn poll(client: &Client, mut request: ReadRequest) -> ReadCall<'_, Polled> {
             request.wait = client.caller().limit(request.wait);
             let topic = request.topic.clone();
             let granted = client.authorize(Read, Topic(&topic));
@@ -48,18 +48,18 @@ impl<'a> Client {
         poll(self, request.into())
     }
 
-    /// The newest of the last records of all partitions, by timestamp and then by offset.
-    pub fn last(&'a self, topic: &'a TopicName) -> Reading<'a, Option<Delivered>> {
+    /// Returns the newest of the partitions' last records, by timestamp and then by offset.
+    pub fn last(&'a self, topic: &'a TopicName) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| services.read.last(topic, None))
     }
 
-    /// The newest record with this key. A null value says that the key was deleted.
+    /// Returns the newest record with this key. A null value is a tombstone.
     pub fn last_of_key(
         &'a self,
         topic: &'a TopicName,
         key: &'a Bytes,
-    ) -> Reading<'a, Option<Delivered>> {
+    ) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| services.read.last(topic, Some(key)))
     }
@@ -72,16 +72,16 @@ impl<'a> Client {
             .can_read_quietly(topic))
     }
 
-    /// Refuses a topic that does not exist, unless a publish would create it.
-    pub fn check_readable(&'a self, topic: &'a TopicName) -> Reading<'a, ()> {
+    /// Fails if the topic does not exist and a publish would not create it.
+    pub fn check_readable(&'a self, topic: &'a TopicName) -> ReadCall<'a, ()> {
         call(self.authorize(Read, Topic(topic)), |services| async move {
             services.topics.find_expected(topic).await.map(drop)
         })
     }
 
-    /// The position of each partition for this start. Before the topic exists, the cursor
+    /// Resolves `start` to an offset in each partition. If the topic does not exist yet, the cursor
     /// [awaits](Cursor::awaits_topic) it.
-    pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> Reading<'a, Cursor> {
+    pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> ReadCall<'a, Cursor> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| {
             services.read.resolve(topic, start.clone())

@@ -1,4 +1,4 @@
-//! Records in which nodes tell each other something, in internal gossiped topics.
+//! Appends records to the internal gossip topics through which nodes share state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,7 @@ use crate::error::PublishError;
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
-/// How long the disk has for such a record.
-const PATIENCE: Duration = Duration::from_secs(10);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Gossip {
     /// Appends a record to this node's log of an internal topic, and returns the offset after it.
@@ -30,7 +29,7 @@ impl Gossip {
         self.append_record(&log, record).await
     }
 
-    /// The same for a log that has begun, also while the node stops.
+    /// Appends a record to an origin log that is already open for writing. Also works during shutdown.
     pub(super) async fn append_record(
         &self,
         log: &Arc<Replica>,
@@ -41,7 +40,7 @@ impl Gossip {
         let batch = builder.build().ok_or(PublishError::Empty)?;
         let appended = log.append(&*self.node.store, batch, Acks::Leader, ())?;
         let slow = |_| PublishError::OutcomeUnknown("the disk does not answer".to_owned());
-        let receipt = timeout(PATIENCE, appended).await.map_err(slow)?;
+        let receipt = timeout(APPEND_TIMEOUT, appended).await.map_err(slow)?;
         let receipt = receipt.map_err(|_| PublishError::stopping())??;
         Ok(receipt.offset.saturating_add(1))
     }

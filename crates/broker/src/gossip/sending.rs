@@ -1,4 +1,4 @@
-//! Carries out what the machine wants sent.
+//! Executes the outputs of the gossip state machine: pushes, pulls, head announcements and probes.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -15,24 +15,23 @@ use crate::remote::Pushed;
 use crate::replica::{Replica, bytes_of};
 use crate::topic::GossipedTopic;
 
-/// How much one message brings.
+/// Size limit of the batches in one push or pull.
 const MESSAGE_BYTES: usize = 4 << 20;
-/// The same of a log of which the other node may have more than is known.
-const UNSURE_BYTES: usize = 64 << 10;
-/// How long a node has to give a sign of life.
-const PROBE_PATIENCE: Duration = Duration::from_millis(500);
+/// Size limit for a log whose end offset on the receiver is uncertain, to limit duplicate traffic.
+const UNCERTAIN_END_BYTES: usize = 64 << 10;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What was found of one part of a push.
-enum Found {
+/// The result of reading one log for a push.
+enum PushPart {
     Batches(Pushed),
-    /// There is no room for it now.
-    Later,
-    /// It cannot be had.
-    Nothing,
+    /// The message is full.
+    Deferred,
+    /// The log is missing or unreadable.
+    Unavailable,
 }
 
 impl Gossip {
-    pub(super) async fn carry_out(&self, output: Output) {
+    pub(super) async fn execute(&self, output: Output) {
         let (Output::Push { to: peer, .. }
         | Output::Tell { to: peer, .. }
         | Output::Pull { from: peer, .. }
@@ -46,32 +45,32 @@ impl Gossip {
                 heads,
                 is_all,
                 ..
-            } => self.tell(node, peer, topic, (heads, is_all)).await,
+            } => self.send_heads(node, peer, topic, (heads, is_all)).await,
             Output::Pull { log, .. } => self.pull_for_machine(node, log).await,
             Output::Probe(_) => {
-                let patience = PROBE_PATIENCE + self.node.round_trip(node) * 2;
-                match self.node.cluster.answers(node, patience).await {
+                let max_wait = PROBE_TIMEOUT + self.node.round_trip(node) * 2;
+                match self.node.cluster.answers(node, max_wait).await {
                     true => vec![Input::Heard(peer)],
                     false => vec![Input::Silent(peer)],
                 }
             }
         };
         for input in inputs {
-            self.tell_machine(input);
+            self.feed_machine(input);
         }
     }
 
     async fn push(&self, node: NodeId, peer: Peer, parts: Vec<Part>) -> Vec<Input> {
         let revision = self.revision_of(parts.iter().map(|part| part.log.topic));
         let (mut pushed, mut kinds) = (Vec::new(), Vec::with_capacity(parts.len()));
-        for found in self.find_parts(parts).await {
+        for found in self.read_parts(parts).await {
             kinds.push(match found {
-                Found::Batches(part) => {
+                PushPart::Batches(part) => {
                     pushed.push(part);
                     None
                 }
-                Found::Later => Some(Answer::Unsent),
-                Found::Nothing => Some(Answer::Refuses),
+                PushPart::Deferred => Some(Answer::Unsent),
+                PushPart::Unavailable => Some(Answer::Refuses),
             });
         }
         let ends = match pushed.is_empty() {
@@ -81,7 +80,7 @@ impl Gossip {
         let mut ends = match ends {
             Ok(ends) => ends.into_iter(),
             Err(why) => {
-                tracing::debug!(%node, why, "records are not pushed");
+                tracing::debug!(%node, why, "could not push records");
                 return vec![Input::Silent(peer)];
             }
         };
@@ -95,7 +94,7 @@ impl Gossip {
         }]
     }
 
-    /// The newest change of these topics: a node that does not know one yet waits for it.
+    /// Returns the newest catalog revision that changed these topics. The receiver waits until it has applied it.
     fn revision_of(&self, topics: impl Iterator<Item = TopicId>) -> u64 {
         let topics = topics.filter_map(|id| self.topics.any_by_id(id));
         topics
@@ -104,24 +103,24 @@ impl Gossip {
             .unwrap_or(0)
     }
 
-    /// Finds what is to be sent of each log, as far as there is room.
-    async fn find_parts(&self, parts: Vec<Part>) -> Vec<Found> {
+    /// Reads the batches to push from each log, up to the size limit.
+    async fn read_parts(&self, parts: Vec<Part>) -> Vec<PushPart> {
         let logs = parts.into_iter().map(|part| {
             let log = self.topics.replica(part.log);
             (part, log)
         });
-        let mut finding = Finding::new(logs.collect(), MESSAGE_BYTES);
-        if finding.fill(None) {
-            return finding.found;
+        let mut push = PushBuilder::new(logs.collect(), MESSAGE_BYTES);
+        if push.fill(None) {
+            return push.found;
         }
         let found = self.node.on_disk(move |store| {
-            finding.fill(Some(store));
-            finding.found
+            push.fill(Some(store));
+            push.found
         });
         found.await.unwrap_or_default()
     }
 
-    async fn tell(
+    async fn send_heads(
         &self,
         node: NodeId,
         peer: Peer,
@@ -147,7 +146,7 @@ impl Gossip {
         let Some(topic) = self.topics.gossiped_by_id(id.topic) else {
             return vec![Input::Pulled(id)];
         };
-        let pulled = match self.log_of(&topic, id.index).await {
+        let pulled = match self.open_log(&topic, id.index).await {
             Ok(log) => self.pull(node, &log).await.map(|()| log.synced_end()),
             Err(error) => Err(error.to_string()),
         };
@@ -157,13 +156,13 @@ impl Gossip {
                 vec![Input::Stored { log: id, end, came }, Input::Pulled(id)]
             }
             Err(why) => {
-                tracing::debug!(%node, log = %id, why, "nothing was pulled");
+                tracing::debug!(%node, log = %id, why, "could not pull records");
                 vec![Input::Pulled(id)]
             }
         }
     }
 
-    /// Gets what comes next of a log from another node.
+    /// Pulls the next batches of a log from another node, and stores them.
     pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<(), String> {
         let revision = self.revision_of([log.id.topic].into_iter());
         let part = self
@@ -172,12 +171,12 @@ impl Gossip {
             .await?;
         let batches = part.batches.map_err(|error| error.to_string())?;
         if !batches.is_empty() {
-            log.marks.lock().elder = Some(node);
+            log.marks.lock().source_node = Some(node);
         }
-        self.take_batches(log, part.start, batches).await
+        self.store_batches(log, part.start, batches).await
     }
 
-    /// Gets a log up to here from another node. False if something is still missing.
+    /// Pulls a log from another node up to `end`. Returns false if records are still missing.
     pub(crate) async fn pull_up_to(
         &self,
         topic: &GossipedTopic,
@@ -185,7 +184,7 @@ impl Gossip {
         end: Offset,
         from: NodeId,
     ) -> bool {
-        let Ok(log) = self.log_of(topic, index).await else {
+        let Ok(log) = self.open_log(topic, index).await else {
             return false;
         };
         while log.synced_end() < end {
@@ -194,7 +193,7 @@ impl Gossip {
             if pulled.is_err() || log.synced_end() == before {
                 return log.synced_end() >= end;
             }
-            self.tell_machine(Input::Stored {
+            self.feed_machine(Input::Stored {
                 log: log.id,
                 end: log.synced_end(),
                 came: Came::Found,
@@ -204,44 +203,44 @@ impl Gossip {
     }
 }
 
-/// Fills a message. Logs with the smallest backlogs come first and each has its share, so that a node that publishes more
-/// than can be sent does not hold up the others.
-struct Finding {
-    /// With their places in the question.
+/// The builder of one push message. Logs with the smallest backlog come first and each log gets a fair share, so that
+/// one overloaded origin cannot starve the other logs.
+struct PushBuilder {
+    /// The logs that remain to be read, with their indexes in `found`.
     logs: Vec<(usize, Part, Arc<Replica>)>,
-    found: Vec<Found>,
+    found: Vec<PushPart>,
     left: usize,
 }
 
-impl Finding {
+impl PushBuilder {
     fn new(logs: Vec<(Part, Option<Arc<Replica>>)>, left: usize) -> Self {
-        let found = logs.iter().map(|_| Found::Nothing).collect();
+        let found = logs.iter().map(|_| PushPart::Unavailable).collect();
         let logs = logs.into_iter().enumerate();
         let logs = logs.filter_map(|(place, (part, log))| Some((place, part, log?)));
         let mut logs: Vec<_> = logs.collect();
-        // The last one is taken first.
+        // Descending, because `fill` pops from the end.
         logs.sort_by_key(|(_, part, log)| Reverse(log.synced_end().since(part.from)));
         Self { logs, found, left }
     }
 
-    /// Goes on until a log is not in memory and there is no store to read it from; true once nothing is left to find.
+    /// Reads the remaining logs. Returns false if it needs the disk and `store` is `None`.
     fn fill(&mut self, store: Option<&dyn Store>) -> bool {
         while let Some((place, part, log)) = self.logs.last() {
             let share = share_of(part, self.left / self.logs.len());
             let found = if self.left == 0 {
-                Found::Later
+                PushPart::Deferred
             } else if let Some(batches) = log.cache.fresh.batches(part.from, share) {
                 pushed(part, log, batches)
             } else if let Some(store) = store {
                 let from = part.from.max(log.start());
                 match store.read(log.id, from, share) {
                     Ok(batches) if !batches.is_empty() => pushed(part, log, batches),
-                    _ => Found::Nothing,
+                    _ => PushPart::Unavailable,
                 }
             } else {
                 return false;
             };
-            if let Found::Batches(part) = &found {
+            if let PushPart::Batches(part) = &found {
                 self.left = self.left.saturating_sub(bytes_of(&part.batches));
             }
             if let Some(place) = self.found.get_mut(*place) {
@@ -253,17 +252,17 @@ impl Finding {
     }
 }
 
-/// How much may be sent of one log.
+/// Returns the size limit for one log.
 fn share_of(part: &Part, left: usize) -> usize {
     if part.is_sure {
         left
     } else {
-        left.min(UNSURE_BYTES)
+        left.min(UNCERTAIN_END_BYTES)
     }
 }
 
-fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> Found {
-    Found::Batches(Pushed {
+fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> PushPart {
+    PushPart::Batches(Pushed {
         log: part.log,
         scope: u8::try_from(part.scope).unwrap_or(u8::MAX),
         start: log.start(),
@@ -271,7 +270,7 @@ fn pushed(part: &Part, log: &Replica, batches: Vec<Batch>) -> Found {
     })
 }
 
-/// A log of a topic, and how far it is.
+/// The index and end offset of an origin log.
 pub(super) type Head = (PartitionIndex, Offset);
 
 #[cfg(test)]
@@ -287,7 +286,7 @@ mod tests {
     use crate::replica::{Cache, Context, Held};
     use crate::waiters::Waiters;
 
-    /// A log with this number of batches of about 1 KB each, all in memory.
+    /// Returns a log with this number of batches of about 1 KB each, all cached in memory.
     fn log(index: u32, batches: u64) -> (Part, Option<Arc<Replica>>) {
         let id = PartitionId {
             topic: TopicId::from_bytes([1; 16]),
@@ -347,14 +346,14 @@ mod tests {
         let backlogs = [500, 2, 400, 1];
         let logs = (0..).zip(backlogs);
         let logs = logs.map(|(index, batches)| log(index, batches));
-        let mut finding = Finding::new(logs.collect(), 100_000);
-        assert!(finding.fill(None));
-        let counts = finding.found.iter().map(|found| match found {
-            Found::Batches(pushed) => pushed.batches.len(),
-            Found::Later | Found::Nothing => 0,
+        let mut push = PushBuilder::new(logs.collect(), 100_000);
+        assert!(push.fill(None));
+        let counts = push.found.iter().map(|found| match found {
+            PushPart::Batches(pushed) => pushed.batches.len(),
+            PushPart::Deferred | PushPart::Unavailable => 0,
         });
         let counts: Vec<usize> = counts.collect();
-        // The quiet ones are sent whole, and the busy ones share the rest.
+        // The short logs are sent in full, and the long ones share the remaining space.
         assert_eq!([counts[1], counts[3]], [2, 1]);
         assert!(counts[0] > 40 && counts[2] > 40, "{counts:?}");
     }

@@ -1,4 +1,4 @@
-//! Takes what other nodes send, and answers them.
+//! Handles gossip requests from other nodes: pushes, pulls and head announcements.
 
 use std::sync::Arc;
 
@@ -16,19 +16,19 @@ use crate::replica::Replica;
 use crate::topic::lookup::read_failed;
 
 impl Gossip {
-    /// Puts what a node has pushed on this disk, and hands it on.
-    pub(crate) async fn take_pushed(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
+    /// Stores pushed batches, and reports them to the state machine for forwarding.
+    pub(crate) async fn handle_push(&self, from: NodeId, parts: Vec<Pushed>) -> Response {
         let mut ends = Vec::with_capacity(parts.len());
         for part in parts {
             let (id, scope) = (part.log, part.scope);
-            let end = match self.take_part_of(part).await {
+            let end = match self.store_pushed_part(part).await {
                 Ok(end) => {
                     let came = Came::Pushed(scope.into());
-                    self.tell_machine(Input::Stored { log: id, end, came });
+                    self.feed_machine(Input::Stored { log: id, end, came });
                     Some(end)
                 }
                 Err(why) => {
-                    tracing::debug!(%from, log = %id, why, "records are not taken");
+                    tracing::debug!(%from, log = %id, why, "could not store pushed records");
                     None
                 }
             };
@@ -37,18 +37,18 @@ impl Gossip {
         Response::Taken(ends)
     }
 
-    async fn take_part_of(&self, part: Pushed) -> Result<Offset, String> {
+    async fn store_pushed_part(&self, part: Pushed) -> Result<Offset, String> {
         let topic = self.topics.gossiped_by_id(part.log.topic);
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
-        let log = self.log_of(&topic, part.log.index).await;
+        let log = self.open_log(&topic, part.log.index).await;
         let log = log.map_err(|error| error.to_string())?;
         topic.hear_times(&part.batches, self.node.time());
-        self.take_batches(&log, part.start, part.batches).await?;
+        self.store_batches(&log, part.start, part.batches).await?;
         Ok(log.synced_end())
     }
 
-    /// Puts batches behind what is here of a log. The sender keeps it from `start` on.
-    pub(super) async fn take_batches(
+    /// Appends received batches to the local replica. `start` is the log's start offset on the sender.
+    pub(super) async fn store_batches(
         &self,
         log: &Arc<Replica>,
         start: Offset,
@@ -59,14 +59,14 @@ impl Gossip {
             && let Some(topic) = self.topics.gossiped_by_id(log.id.topic)
             && let Some(limit) = self.topics.late_limit(&topic)
         {
-            // Its node publishes it to the topic that came next.
+            // Drop records from after a mode change: their origin node republishes them to the successor topic.
             batches.retain(|batch| batch.header().base_offset < limit);
         }
         if let Some(batch) = batches
             .iter()
             .find(|batch| batch.header().producer.is_some())
         {
-            // So that a restart knows it again.
+            // Record that this log has producers, so that their state is restored after a restart.
             let noted = self.topics.note_producer(log, batch).await;
             noted.map_err(|error| error.to_string())?;
         }
@@ -74,7 +74,7 @@ impl Gossip {
         let produced = batches.iter().map(Batch::header);
         let produced = produced.filter(|it| it.producer.is_some() && it.base_offset >= end);
         let produced: Vec<BatchHeader> = produced.collect();
-        // Before readers see them.
+        // Pair duplicates before the batches become visible to consumers.
         self.note_duplicates(log.id, &produced).await;
         if log.synced_end() < start {
             let begun = Arc::clone(log);
@@ -87,12 +87,12 @@ impl Gossip {
         };
         let is_stored = copied.await.unwrap_or(false);
         if is_stored {
-            // The other log may have got them at the same moment.
+            // Check again: another origin log may have stored the same batches concurrently.
             self.note_duplicates(log.id, &produced).await;
         }
         is_stored
             .then_some(())
-            .ok_or_else(|| "the store did not take it".to_owned())
+            .ok_or_else(|| "the store rejected the batches".to_owned())
     }
 
     /// Finds batches that another log holds too, and pairs them. Call it before and after storing a batch: whichever
@@ -107,25 +107,26 @@ impl Gossip {
                 .duplicates
                 .has_duplicate((id.index, batch.base_offset))
         };
-        let there = batches.iter().filter(is_new);
-        let there = there.filter_map(|it| Some((topic.gossip.duplicates.note(id.index, it)?, *it)));
-        let there: Vec<(PartitionIndex, BatchHeader)> = there.collect();
-        if there.is_empty() {
+        let candidates = batches.iter().filter(is_new);
+        let candidates =
+            candidates.filter_map(|it| Some((topic.gossip.duplicates.note(id.index, it)?, *it)));
+        let candidates: Vec<(PartitionIndex, BatchHeader)> = candidates.collect();
+        if candidates.is_empty() {
             return;
         }
         let found = self.node.on_disk(move |store| {
-            for (other, batch) in there {
+            for (other, batch) in candidates {
                 topic
                     .gossip
                     .duplicates
                     .find_and_pair(store, id, other, &batch);
             }
         });
-        // Without an answer readers may see them twice.
+        // If the lookup fails, consumers may see these batches twice.
         let _ = found.await;
     }
 
-    pub(crate) fn hear_heads(
+    pub(crate) fn handle_heads(
         &self,
         from: NodeId,
         topic: TopicId,
@@ -145,8 +146,8 @@ impl Gossip {
         Response::Ahead(ahead.unwrap_or_default())
     }
 
-    /// What this node has of a log from an offset on.
-    pub(crate) async fn answer_pull(
+    /// Handles a pull: returns the local batches of a log, starting at `from`.
+    pub(crate) async fn handle_pull(
         &self,
         to: NodeId,
         id: PartitionId,

@@ -1,7 +1,6 @@
-//! Signed topics: a node signs each batch of its own log, so that no node that hands it on can change it.
+//! Signed topics: each node signs the batches of its origin log, so that forwarding nodes cannot alter them.
 //!
-//! The key is in the file `signing.key` of the data directory, made when it is first needed. Other nodes find the public
-//! half in the catalog.
+//! The private key is `signing.key` in the data directory, created on first use. The public key is in the catalog.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -19,16 +18,16 @@ use crate::blocking::unblock;
 use crate::replica::signer::{FILE, SEED_BYTES, Signer, is_genuine};
 use crate::revision::News;
 
-/// How long the cluster has to take note of a key, and how long after that it is asked again.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout of the proposal that registers the public key.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This node's key, once it is needed.
+/// This node's signing key, loaded on first use.
 #[derive(Debug)]
 pub(crate) struct Signing {
     dir: PathBuf,
     signer: OnceLock<Arc<Signer>>,
-    /// Held while the file is read or made, so that two do not make two keys.
+    /// Held while the key file is read or created, so that concurrent callers cannot create two keys.
     file: Arc<Mutex<()>>,
 }
 
@@ -43,15 +42,15 @@ impl Signing {
 }
 
 impl Gossip {
-    /// Tells the cluster this node's key, once there are signed topics, until it is stopped.
+    /// Registers this node's public key in the catalog once a signed topic exists. Runs until shutdown.
     pub(crate) async fn announce_key(self: Arc<Self>, mut stopped: News) {
         let mut news = self.topics.applied.news();
         loop {
             news.mark_seen();
-            let again = match self.tell_key().await {
+            let delay = match self.register_key().await {
                 Ok(()) => Duration::MAX,
                 Err(why) => {
-                    tracing::debug!(why, "the key of this node is not known to the cluster yet");
+                    tracing::debug!(why, "could not register this node's signing key; retrying");
                     RETRY_INTERVAL
                 }
             };
@@ -59,7 +58,7 @@ impl Gossip {
                 biased;
                 () = stopped.changed() => return,
                 () = news.changed() => {}
-                () = sleep(again) => {}
+                () = sleep(delay) => {}
             }
         }
     }
@@ -83,7 +82,7 @@ impl Gossip {
         ))
     }
 
-    async fn tell_key(&self) -> Result<(), String> {
+    async fn register_key(&self) -> Result<(), String> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         if !catalog.has_signed() {
             return Ok(());
@@ -94,15 +93,15 @@ impl Gossip {
         if catalog.keys_of(slot).any(|known| *known == key) {
             return Ok(());
         }
-        let told = self.node.cluster.propose(Command::AddKey { id: me, key });
-        match timeout(PATIENCE, told).await {
+        let proposal = self.node.cluster.propose(Command::AddKey { id: me, key });
+        match timeout(PROPOSE_TIMEOUT, proposal).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("no answer in time".to_owned()),
         }
     }
 
-    /// Of batches that another node has sent, those up to the first that its publisher's node has not signed as it is.
+    /// Verifies received batches, and returns those before the first invalid signature.
     pub(crate) async fn verified(
         &self,
         log: PartitionId,
@@ -114,7 +113,7 @@ impl Gossip {
         }
         let keys: Vec<PublicKey> = catalog.keys_of(Slot(log.index.0)).copied().collect();
         if keys.is_empty() {
-            return Err("the key of its node is not known yet".to_owned());
+            return Err("the origin node's signing key is not in the catalog yet".to_owned());
         }
         let checked = unblock(move || {
             let changed = batches.iter().position(|it| !is_genuine(log, it, &keys));
@@ -123,9 +122,9 @@ impl Gossip {
         });
         let (batches, changed) = checked.await.map_err(|_| "the node is stopping")?;
         if changed.is_some() {
-            tracing::error!(%log, "a batch is not as its node has signed it, and is not taken");
+            tracing::error!(%log, "rejected a batch whose signature is invalid");
             if batches.is_empty() {
-                return Err("it is not as its node has signed it".to_owned());
+                return Err("the batch's signature is invalid".to_owned());
             }
         }
         Ok(batches)

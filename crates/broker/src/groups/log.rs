@@ -1,7 +1,7 @@
-//! What a coordinator stores: the records of its partition of the internal topic `__groups`.
+//! A coordinator's log: its partition of the internal topic `__groups`.
 //!
-//! The log is rewritten when it has grown: everything that is known goes to its end, and then
-//! all before that is deleted. A crash in between leaves a log that says the same things twice.
+//! A log that has grown too large is rewritten: the whole live state is appended, and all earlier records are
+//! deleted. A crash between the two steps leaves only harmless duplicates.
 
 use std::sync::Arc;
 
@@ -12,31 +12,30 @@ use seglog::{ReadError, Store};
 use tokio::sync::oneshot;
 use wire::{Batch, BatchBuilder, BatchError};
 
-use super::growth::Growth;
+use super::growth::LogGrowth;
 use crate::api::Acks;
 use crate::replica::{Appended, Replica};
 
-/// The name that people see in messages.
 pub(crate) const GROUPS_TOPIC: &str = "__groups";
 
-/// How much is read at once when a log is read back.
+/// Read size during a replay.
 const READ_BYTES: usize = 1 << 20;
 
-/// What was read of a log.
+/// The summary of a log replay.
 #[derive(Debug)]
-pub(super) struct ReadBack {
-    /// How many bytes the records take.
+pub(super) struct ReplaySummary {
+    /// The total size of the batches read.
     pub(super) bytes: u64,
-    /// Where some were damaged, and passed over.
+    /// The start offsets of damaged ranges, which were skipped.
     pub(super) damaged: Vec<Offset>,
 }
 
-/// Reads the records of a log back, in their order.
-pub(super) fn read_back(
+/// Replays a log's records in order.
+pub(super) fn replay_log(
     store: &dyn Store,
     id: PartitionId,
     mut take: impl FnMut(StateRecord),
-) -> Result<ReadBack, String> {
+) -> Result<ReplaySummary, String> {
     let mut damaged = Vec::new();
     let bounds = store.bounds(id).map_err(|error| error.to_string())?;
     let (mut next, mut bytes) = (bounds.start, 0);
@@ -51,14 +50,14 @@ pub(super) fn read_back(
                 next = last.map_or(bounds.end, |last| last.saturating_add(1));
             }
             Err(ReadError::Damaged { at, resume_at }) if resume_at > next => {
-                tracing::error!(%id, %at, %resume_at, "commits of groups are damaged and passed over");
+                tracing::error!(%id, %at, %resume_at, "skipped damaged records in the groups log");
                 damaged.push(at);
                 next = resume_at;
             }
             Err(error) => return Err(error.to_string()),
         }
     }
-    Ok(ReadBack { bytes, damaged })
+    Ok(ReplaySummary { bytes, damaged })
 }
 
 fn read_batch(
@@ -79,23 +78,23 @@ fn read_batch(
     Ok(())
 }
 
-/// The log, for appending.
+/// The write handle of a coordinator's log.
 #[derive(Debug)]
 pub(super) struct Log {
-    /// None if nothing is kept.
+    /// `None` for the fallback coordinator, which persists nothing.
     replica: Option<Arc<Replica>>,
-    pub(super) growth: Growth,
+    pub(super) growth: LogGrowth,
 }
 
-/// A batch on its way to the disk, or what was wrong with it.
+/// An append that is in flight, or was rejected.
 #[derive(Debug)]
-pub(crate) enum Pending {
+pub(crate) enum PendingBatch {
     Accepted(oneshot::Receiver<Appended>),
     Refused(String),
 }
 
-impl Pending {
-    /// Waits until the batch is on disk, or will never be.
+impl PendingBatch {
+    /// Waits until the batch is committed or has failed.
     pub(crate) async fn committed(self) -> Result<(), String> {
         match self {
             Self::Accepted(outcome) => match outcome.await {
@@ -112,15 +111,15 @@ impl Log {
     pub(crate) fn new(replica: Arc<Replica>, bytes: u64) -> Self {
         Self {
             replica: Some(replica),
-            growth: Growth::new(bytes),
+            growth: LogGrowth::new(bytes),
         }
     }
 
-    /// A log that forgets everything at once.
-    pub(super) fn of_nothing() -> Self {
+    /// Creates a log that discards all records.
+    pub(super) fn discarding() -> Self {
         Self {
             replica: None,
-            growth: Growth::new(0),
+            growth: LogGrowth::new(0),
         }
     }
 
@@ -128,13 +127,13 @@ impl Log {
         self.replica.as_ref().map(|replica| replica.id)
     }
 
-    /// Whether this node leads the partition in this epoch, and may serve it.
+    /// Returns whether this node leads the partition in this epoch and is ready to serve it.
     pub(super) fn is_led_in(&self, epoch: LeaderEpoch) -> bool {
         let replica = self.replica.as_ref();
         replica.is_none_or(|it| it.serves() && it.leader_epoch() == epoch)
     }
 
-    /// One past the last durable record.
+    /// Returns the offset after the last committed record.
     pub(crate) fn end(&self) -> Offset {
         let end = self.replica.as_ref().map(|replica| replica.end());
         end.unwrap_or_default()
@@ -152,22 +151,22 @@ impl Log {
         store: &dyn Store,
         now: Timestamp,
         records: impl Iterator<Item = StateRecord>,
-    ) -> Vec<Pending> {
+    ) -> Vec<PendingBatch> {
         let Some(replica) = &self.replica else {
             return Vec::new();
         };
         let batches = match batches(now, records) {
             Ok(batches) => batches,
-            Err(error) => return vec![Pending::Refused(error.to_string())],
+            Err(error) => return vec![PendingBatch::Refused(error.to_string())],
         };
         let mut pending = Vec::with_capacity(batches.len());
         for batch in batches {
             self.growth.add(batch.bytes().len() as u64);
-            // Small and few: they do not count against the budget of publishers.
+            // These batches are small and few, so they bypass the memory budget for publishes.
             match replica.append(store, batch, Acks::All, ()) {
-                Ok(outcome) => pending.push(Pending::Accepted(outcome)),
+                Ok(outcome) => pending.push(PendingBatch::Accepted(outcome)),
                 Err(error) => {
-                    pending.push(Pending::Refused(error.to_string()));
+                    pending.push(PendingBatch::Refused(error.to_string()));
                     break;
                 }
             }

@@ -1,8 +1,7 @@
-//! Members: how a consumer joins a group, stays and leaves.
+//! Group membership: joins, heartbeats and leaves.
 //!
-//! A consumer's name is its instance id, so the coordinator knows it even after a restart of the
-//! node. A join runs in a task of its own: a caller that goes away does not leave the consumer half
-//! joined, and the next call finds it a member.
+//! A consumer's name is its instance id (Kafka's static membership), so the coordinator recognizes it after a node
+//! restart. A join runs in its own task, so a cancelled request cannot leave the consumer half joined.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,29 +16,37 @@ use model::{PartitionId, TopicName};
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::stopping;
-use super::slot::{Membership, Slot};
+use super::slot::{ConsumerSlot, Membership};
 use crate::api::{Assignment, GroupSubscribe};
 use crate::error::GroupError;
 
 impl Coordinator {
-    /// A consumer that need not be known, whose name and whose group's name must be possible.
-    pub(super) fn known_slot(&self, group: &str, consumer: &str) -> Result<Arc<Slot>, GroupError> {
+    /// Validates the names, and returns the consumer's slot, or a temporary one if the consumer is unknown.
+    pub(super) fn known_slot(
+        &self,
+        group: &str,
+        consumer: &str,
+    ) -> Result<Arc<ConsumerSlot>, GroupError> {
         let group = name::<GroupName>(group)?;
         let consumer = name::<InstanceId>(consumer)?;
         Ok(self.slots.known(&group, &consumer, self.node.now()))
     }
 
-    /// The same for a consumer that is going to join.
-    pub(super) fn slot(&self, group: &str, consumer: &str) -> Result<Arc<Slot>, GroupError> {
+    /// Validates the names, and returns the slot of a joining consumer, creating it if necessary.
+    pub(super) fn slot(
+        &self,
+        group: &str,
+        consumer: &str,
+    ) -> Result<Arc<ConsumerSlot>, GroupError> {
         let group = new_name::<GroupName>(group)?;
         let consumer = new_name::<InstanceId>(consumer)?;
         Ok(self.slots.slot(&group, &consumer, self.node.now()))
     }
 
-    /// Says that the member lives. `Ok(None)` when it must join (again).
+    /// Sends a heartbeat. Returns the current membership, or `None` if the consumer must rejoin.
     pub(super) async fn heartbeat(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         membership: &Arc<Membership>,
     ) -> Result<Option<Arc<Membership>>, GroupError> {
         self.with_deliveries(slot, |it, now| it.touch(now, &slot.consumer));
@@ -47,7 +54,7 @@ impl Coordinator {
             group: slot.group.clone(),
             fence: slot.fence(membership),
         };
-        match self.ask(beat).await.ok_or_else(stopping)? {
+        match self.call(beat).await.ok_or_else(stopping)? {
             Ok(Answer::Alive(alive)) => Ok(Some(updated(slot, membership, alive))),
             Ok(_) | Err(Error::RebalanceInProgress) => Ok(None),
             Err(Error::UnknownMember | Error::IllegalGeneration | Error::FencedInstance) => {
@@ -58,11 +65,11 @@ impl Coordinator {
         }
     }
 
-    /// Makes the consumer a member that reads at least `topics`, or confirms that it is one. To be
-    /// called while holding [`Slot::joining`].
+    /// Joins the group for at least `topics`, unless the consumer is already such a member. The caller must hold
+    /// [`ConsumerSlot::joining`].
     async fn join(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         topics: BTreeSet<TopicName>,
         session_timeout: Duration,
         replace_topics: bool,
@@ -85,7 +92,7 @@ impl Coordinator {
 
     async fn join_now(
         &self,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         topics: BTreeSet<TopicName>,
         session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
@@ -105,7 +112,7 @@ impl Coordinator {
             },
             member_id_required: false,
         }));
-        // The others have to join again, and should not find out only at their next heartbeat.
+        // Wake the other members' polls, so that they rejoin now and not at their next heartbeat.
         slot.changed.notify_waiters();
         match answer.await.map_err(|_| stopping())? {
             Ok(Answer::Joined(joined)) => Ok(slot.remember(Membership {
@@ -123,7 +130,7 @@ impl Coordinator {
         }
     }
 
-    async fn leave(&self, slot: &Slot) -> Result<(), GroupError> {
+    async fn leave(&self, slot: &ConsumerSlot) -> Result<(), GroupError> {
         let leave = Request::Leave(Leave {
             group: slot.group.clone(),
             members: vec![Departure {
@@ -131,11 +138,11 @@ impl Coordinator {
                 instance: Some(slot.consumer.clone()),
             }],
         });
-        // First, so that a call that comes now is one of a new member.
+        // Retire the slot first, so that a concurrent request joins as a new member.
         slot.leave();
         self.with_deliveries(slot, |it, _| it.leave(&slot.consumer));
         self.slots.remove(slot);
-        let answer = self.ask(leave).await.ok_or_else(stopping)?;
+        let answer = self.call(leave).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();
         match answer {
             Ok(Answer::Left(results)) => {
@@ -154,11 +161,11 @@ impl Coordinator {
         self.leave(&slot).await
     }
 
-    /// Joins to the end even if the caller goes away. Of several calls for one consumer the first
-    /// joins; the others wait for it here, where they can still go away, and find it a member.
+    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer queue up
+    /// here, where they can still be cancelled, and then find the join done.
     pub(super) async fn join_group(
         self: &Arc<Self>,
-        slot: &Arc<Slot>,
+        slot: &Arc<ConsumerSlot>,
         topics: BTreeSet<TopicName>,
         session_timeout: Duration,
         replace_topics: bool,
@@ -182,22 +189,24 @@ impl Groups {
     ) -> Result<Assignment, GroupError> {
         check_session_timeout(subscribe.session_timeout)?;
         let slot = coordinator.slot(&subscribe.group, &subscribe.consumer)?;
-        let is_to_come = |topic: &&TopicName| self.topics.by_name(topic).is_none();
-        let to_come: Vec<_> = subscribe
+        let is_missing = |topic: &&TopicName| self.topics.by_name(topic).is_none();
+        let missing: Vec<_> = subscribe
             .topics
             .iter()
-            .filter(is_to_come)
+            .filter(is_missing)
             .cloned()
             .collect();
         let topics = subscribe.topics.into_iter().collect();
         let membership = coordinator
             .join_group(&slot, topics, subscribe.session_timeout, true)
             .await?;
-        to_come.iter().for_each(|topic| slot.note_before(topic));
+        missing
+            .iter()
+            .for_each(|topic| slot.mark_subscribed_early(topic));
         Ok(self.assignment(&membership))
     }
 
-    /// What a member has been given, by name; topics deleted a moment ago are left out.
+    /// Returns a member's assignment by topic name, omitting deleted topics and predecessors.
     pub(super) fn assignment(&self, membership: &Membership) -> Assignment {
         Assignment {
             generation: membership.generation,
@@ -205,7 +214,7 @@ impl Groups {
         }
     }
 
-    /// Partitions sorted by their topics' names.
+    /// Groups partitions by topic name, sorted.
     pub(super) fn by_topic(
         &self,
         partitions: &[PartitionId],
@@ -224,12 +233,11 @@ impl Groups {
     }
 }
 
-/// Whether a group can have this name.
 pub(crate) fn check_name(group: &str) -> Result<(), GroupError> {
     name::<GroupName>(group).map(drop)
 }
 
-/// The name of a group or a consumer. Control characters would reach terminals and logs.
+/// Parses a group or consumer name. Rejects control characters, which would reach terminals and logs.
 pub(super) fn name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
     if text.chars().any(char::is_control) {
         return Err(GroupError::InvalidName);
@@ -254,8 +262,8 @@ pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError>
     }
 }
 
-/// A heartbeat's answer may bring news of the assignment.
-fn updated(slot: &Slot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
+/// Updates the cached membership from a heartbeat response.
+fn updated(slot: &ConsumerSlot, membership: &Arc<Membership>, alive: Alive) -> Arc<Membership> {
     let partitions = alive.partitions.unwrap_or_default();
     if alive.generation == membership.generation && partitions == membership.partitions {
         return Arc::clone(membership);

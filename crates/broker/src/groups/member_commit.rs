@@ -1,7 +1,7 @@
-//! Commits of consumers: in the partitions that they own, and late ones in partitions that they owned before.
+//! Commits by consumers: regular commits in partitions that they own, and late commits in those they used to own.
 //!
-//! A cursor says that its consumer has processed everything from an earlier commit up to it. That stays true after a
-//! rebalance or a timeout, so a late commit is safe if it moves forward and the group was not reset meanwhile.
+//! A cursor says that its consumer has processed all records from an earlier commit up to the cursor. That stays true
+//! after a rebalance or a timeout, so a late commit is safe if it moves forward and the group has not been reset.
 
 use ::groups::Request;
 use model::{Offset, PartitionId};
@@ -10,15 +10,15 @@ use wire::cursor::Cursor;
 use super::Groups;
 use super::commit::{Positions, positions_of};
 use super::coordinator::Coordinator;
-use super::slot::{Membership, Slot};
+use super::slot::{ConsumerSlot, Membership};
 use crate::error::GroupError;
 
 impl Groups {
-    /// Commits the cursor of a poll. It never moves a commit back.
+    /// Commits the `done` cursor of a poll. Never moves a committed offset back.
     pub(super) async fn commit_done(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         done: &Cursor,
     ) -> Result<(), GroupError> {
         let positions = positions_of(&*self.topic_of(done).await?, done);
@@ -35,11 +35,12 @@ impl Groups {
         self.finish_commit(coordinator, slot, &positions, result)
     }
 
-    /// Commits on request, in owned partitions also backwards. Refuses a late commit that another member has overtaken.
+    /// Handles a commit request, which may rewind owned partitions. Rejects a late commit that another member has
+    /// overtaken.
     pub(super) async fn commit_explicitly(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         cursor: &Cursor,
     ) -> Result<(), GroupError> {
         let positions = positions_of(&*self.topic_of(cursor).await?, cursor);
@@ -61,11 +62,11 @@ impl Groups {
         self.finish_commit(coordinator, slot, &positions, result)
     }
 
-    /// Commits the positions in the member's own partitions. Returns whether those were all.
+    /// Commits the positions in the member's own partitions. Returns whether that covered all positions.
     async fn commit_owned(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         positions: &Positions,
         may_rewind: bool,
     ) -> Result<bool, GroupError> {
@@ -88,9 +89,9 @@ impl Groups {
         match commit(&membership, may_rewind).await {
             Err(GroupError::Rebalanced) => match coordinator.since_rebalanced(slot, &membership) {
                 Some(current) => {
-                    // The request is a heartbeat even if nothing is left to commit.
+                    // The request counts as a heartbeat even if nothing is left to commit.
                     let (group, fence) = (slot.group.clone(), slot.fence(&current));
-                    coordinator.ask_now(Request::Heartbeat { group, fence });
+                    coordinator.call_now(Request::Heartbeat { group, fence });
                     // Another member may have read further in between.
                     commit(&current, false).await
                 }
@@ -105,7 +106,7 @@ impl Groups {
     async fn commit_late(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         positions: &Positions,
     ) -> Result<Option<bool>, GroupError> {
         let ledger = coordinator.ledgers.of(&slot.group);
@@ -126,12 +127,12 @@ impl Groups {
         Ok(Some(true))
     }
 
-    /// Releases the records that a commit covers. In a gossiped topic even a refused commit counts, because the consumer
+    /// Releases the records that a commit covers. In a gossip topic even a refused commit counts, because the consumer
     /// may have been a member on the other side of a network partition.
     fn finish_commit(
         &self,
         coordinator: &Coordinator,
-        slot: &Slot,
+        slot: &ConsumerSlot,
         positions: &Positions,
         result: Result<(), GroupError>,
     ) -> Result<(), GroupError> {
@@ -157,7 +158,11 @@ const fn is_fenced(error: &GroupError) -> bool {
 }
 
 /// Keeps the positions that lie beyond the group's commits.
-fn advancing(coordinator: &Coordinator, slot: &Slot, mut positions: Positions) -> Positions {
+fn advancing(
+    coordinator: &Coordinator,
+    slot: &ConsumerSlot,
+    mut positions: Positions,
+) -> Positions {
     let asked = positions.iter().map(|(partition, _)| *partition).collect();
     let known = coordinator.commits(&slot.group, Some(asked));
     positions.retain(|(partition, offset)| known.get(partition).is_none_or(|known| offset > known));

@@ -1,7 +1,7 @@
-//! What is known of consumers between their calls.
+//! Per-consumer state that is kept between requests.
 //!
-//! A consumer's slot says which member it was last known as. It is only a memory: the coordinator
-//! decides, and a slot that is lost or wrong costs one more question.
+//! A slot caches the consumer's last known membership. The state machine is authoritative, so a lost or stale slot only
+//! costs an extra request to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,91 +16,96 @@ use tokio::sync::Notify;
 use super::error::refused;
 use crate::error::GroupError;
 
-/// Consumers by group and name.
+/// The slots of all consumers, by group and consumer name.
 #[derive(Debug, Default)]
-pub(super) struct Slots(Mutex<BTreeMap<GroupName, GroupSlots>>);
+pub(super) struct ConsumerSlots(Mutex<BTreeMap<GroupName, GroupSlots>>);
 
 #[derive(Debug, Default)]
 struct GroupSlots {
     changed: Arc<Notify>,
     beginning: Arc<tokio::sync::Mutex<()>>,
-    consumers: BTreeMap<InstanceId, Arc<Slot>>,
+    consumers: BTreeMap<InstanceId, Arc<ConsumerSlot>>,
 }
 
-/// What all consumers of a group share.
-type Shared = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
+/// The notifier and the lock that all slots of a group share.
+type GroupSync = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
 
 impl GroupSlots {
-    fn shared(&self) -> Shared {
+    fn shared(&self) -> GroupSync {
         (Arc::clone(&self.changed), Arc::clone(&self.beginning))
     }
 }
 
-/// One consumer.
+/// The cached state and the locks of one consumer.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(super) struct ConsumerSlot {
     pub(super) group: GroupName,
     pub(super) consumer: InstanceId,
-    /// Notified when somebody joined or left the group, or a topic changed.
+    /// Notified when a member joins or leaves the group, or a topic changes.
     pub(super) changed: Arc<Notify>,
-    /// Held while it is decided where the group begins in a topic.
+    /// Held while the group's initial offsets in a topic are committed.
     pub(super) beginning: Arc<tokio::sync::Mutex<()>>,
     /// Held during a join.
     pub(super) joining: Arc<tokio::sync::Mutex<()>>,
-    /// Held during a commit, which the next one does not see until it is stored.
+    /// Serializes the consumer's commits, because a commit is invisible to the next one until it is stored.
     pub(super) committing: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// As the coordinator last said; `None` when it said that there is no such member.
+    /// The last known membership; `None` if the consumer is not known to be a member.
     membership: Option<Arc<Membership>>,
-    /// The consumer has left: a poll that still waits for it must not join again.
+    /// True once the consumer has left, so that a poll that is still waiting does not rejoin.
     has_left: bool,
-    heard: Instant,
-    /// Topics that did not exist when the consumer wanted to read them.
-    was_before: BTreeSet<TopicName>,
+    last_active: Instant,
+    /// Topics that did not exist yet when the consumer subscribed to them.
+    subscribed_early: BTreeSet<TopicName>,
 }
 
-/// What a consumer is as a member.
+/// A consumer's member id, generation, subscription and assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Membership {
     pub(super) member: MemberId,
     pub(super) generation: u32,
     pub(super) session_timeout: Duration,
     pub(super) topics: BTreeSet<TopicName>,
-    /// In order.
+    /// Sorted.
     pub(super) partitions: Arc<[PartitionId]>,
 }
 
-impl Slots {
-    /// The slot of a consumer that is known; else one that nobody else sees, to speak once.
+impl ConsumerSlots {
+    /// Returns a known consumer's slot, or else a temporary slot that is not stored.
     pub(super) fn known(
         &self,
         group: &GroupName,
         consumer: &InstanceId,
         now: Instant,
-    ) -> Arc<Slot> {
+    ) -> Arc<ConsumerSlot> {
         let groups = self.0.lock();
         let slots = groups.get(group);
         match slots.and_then(|slots| slots.consumers.get(consumer)) {
             Some(slot) => Arc::clone(slot),
             None => {
                 let shared = slots.map(GroupSlots::shared).unwrap_or_default();
-                Arc::new(Slot::new(group, consumer, shared, now))
+                Arc::new(ConsumerSlot::new(group, consumer, shared, now))
             }
         }
     }
 
-    /// The slot of a consumer that joins.
-    pub(super) fn slot(&self, group: &GroupName, consumer: &InstanceId, now: Instant) -> Arc<Slot> {
+    /// Returns the slot of a joining consumer, creating it if necessary.
+    pub(super) fn slot(
+        &self,
+        group: &GroupName,
+        consumer: &InstanceId,
+        now: Instant,
+    ) -> Arc<ConsumerSlot> {
         let mut groups = self.0.lock();
         let slots = groups.entry(group.clone()).or_default();
         let shared = slots.shared();
-        let new = || Arc::new(Slot::new(group, consumer, shared, now));
+        let new = || Arc::new(ConsumerSlot::new(group, consumer, shared, now));
         let slot = slots.consumers.entry(consumer.clone()).or_insert_with(new);
-        slot.state.lock().heard = now;
+        slot.state.lock().last_active = now;
         Arc::clone(slot)
     }
 
@@ -111,8 +116,8 @@ impl Slots {
             .for_each(|slots| slots.changed.notify_waiters());
     }
 
-    /// Drops a consumer that is no member.
-    pub(super) fn remove(&self, slot: &Slot) {
+    /// Removes the slot of a consumer that is no longer a member.
+    pub(super) fn remove(&self, slot: &ConsumerSlot) {
         slot.state.lock().membership = None;
         let mut groups = self.0.lock();
         let Some(slots) = groups.get_mut(&slot.group) else {
@@ -127,18 +132,17 @@ impl Slots {
         }
     }
 
-    /// How many consumers are remembered.
     #[cfg(test)]
     pub(super) fn count(&self) -> usize {
         let groups = self.0.lock();
         groups.values().map(|slots| slots.consumers.len()).sum()
     }
 
-    /// Drops consumers that cannot be members any more: one that was silent longer than the longest
-    /// session has expired.
+    /// Drops unused slots that have been idle for longer than the maximum session timeout.
     pub(super) fn forget_silent(&self, now: Instant) {
-        let is_recent = |slot: &Arc<Slot>| {
-            Arc::strong_count(slot) > 1 || now.since(slot.state.lock().heard) < SESSION_TIMEOUT_MAX
+        let is_recent = |slot: &Arc<ConsumerSlot>| {
+            Arc::strong_count(slot) > 1
+                || now.since(slot.state.lock().last_active) < SESSION_TIMEOUT_MAX
         };
         let mut groups = self.0.lock();
         groups.retain(|_, slots| {
@@ -148,11 +152,11 @@ impl Slots {
     }
 }
 
-impl Slot {
+impl ConsumerSlot {
     fn new(
         group: &GroupName,
         consumer: &InstanceId,
-        (changed, beginning): Shared,
+        (changed, beginning): GroupSync,
         now: Instant,
     ) -> Self {
         Self {
@@ -165,8 +169,8 @@ impl Slot {
             state: Mutex::new(State {
                 membership: None,
                 has_left: false,
-                heard: now,
-                was_before: BTreeSet::new(),
+                last_active: now,
+                subscribed_early: BTreeSet::new(),
             }),
         }
     }
@@ -175,17 +179,17 @@ impl Slot {
         self.state.lock().membership.clone()
     }
 
-    /// Notes that the consumer has come before a topic. It has a place in the group for it, so these are few.
-    pub(super) fn note_before(&self, topic: &TopicName) {
-        self.state.lock().was_before.insert(topic.clone());
+    /// Records that the consumer subscribed before the topic existed. The subscription limit bounds this set.
+    pub(super) fn mark_subscribed_early(&self, topic: &TopicName) {
+        self.state.lock().subscribed_early.insert(topic.clone());
     }
 
-    /// Whether the consumer is to get the topic from its first record on.
-    pub(super) fn was_before(&self, topic: &TopicName) -> bool {
-        self.state.lock().was_before.contains(topic)
+    /// Returns whether the consumer subscribed before the topic existed, and so reads it from the first record.
+    pub(super) fn subscribed_early(&self, topic: &TopicName) -> bool {
+        self.state.lock().subscribed_early.contains(topic)
     }
 
-    /// From now on the consumer is spoken for by another slot, if it comes back.
+    /// Retires the slot. A consumer that rejoins gets a new one.
     pub(super) fn leave(&self) {
         self.state.lock().has_left = true;
     }
@@ -194,7 +198,7 @@ impl Slot {
         self.state.lock().has_left
     }
 
-    /// Forgets what the coordinator no longer takes; what another call has learned since stays.
+    /// Drops a membership that the state machine rejected, unless another request has cached a newer one.
     pub(super) fn forget(&self, refused: &Membership) {
         let mut state = self.state.lock();
         let same = |known: &Arc<Membership>| {

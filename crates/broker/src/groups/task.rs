@@ -1,4 +1,4 @@
-//! The task beside the coordinator: waits for the disk, keeps the time, rewrites the log.
+//! A coordinator's background task: reports write outcomes, runs timers, and rewrites the log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use ::groups::{Input, Ticket};
 use model::Offset;
 use tokio::sync::mpsc;
 
-use super::coordinator::{Coordinator, Written};
-use super::log::Pending;
+use super::coordinator::{Coordinator, SubmittedWrite};
+use super::log::PendingBatch;
 use crate::blocking::unblock;
 
-/// Sleep of a coordinator that has nothing to wait for.
-const LONG: Duration = Duration::from_secs(3600);
+/// The sleep of a coordinator without a deadline.
+const IDLE_SLEEP: Duration = Duration::from_secs(3600);
 
 impl Coordinator {
     /// Runs until the coordinator is stopped.
@@ -32,12 +32,12 @@ impl Coordinator {
     }
 
     /// Waits for one event and handles it.
-    async fn handle_next(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
+    async fn handle_next(&self, written: &mut mpsc::UnboundedReceiver<SubmittedWrite>) {
         tokio::select! {
-            // Time before writes, of which there may always be one more.
+            // Timers come before writes, so that a steady stream of writes cannot starve them.
             biased;
-            () = self.task.sooner.notified() => {}
-            () = tokio::time::sleep(self.until_deadline().min(LONG)) => self.tell(Input::Tick),
+            () = self.task.deadline_moved.notified() => {}
+            () = tokio::time::sleep(self.until_deadline().min(IDLE_SLEEP)) => self.feed(Input::Tick),
             Some(write) = written.recv() => self.report(write).await,
         }
         if self.log.growth.wants_rewrite(self.node.now()) {
@@ -47,16 +47,16 @@ impl Coordinator {
 
     fn until_deadline(&self) -> Duration {
         let deadline = self.machine.lock().coordinator.deadline();
-        deadline.map_or(LONG, |deadline| deadline.since(self.node.now()))
+        deadline.map_or(IDLE_SLEEP, |deadline| deadline.since(self.node.now()))
     }
 
-    /// Tells the coordinator what became of a write.
-    async fn report(&self, write: Written) {
+    /// Waits for a write's outcome, and reports it to the state machine.
+    async fn report(&self, write: SubmittedWrite) {
         let ticket = write.ticket;
         let input = match committed(write.batches).await {
             Ok(()) => Input::Persisted { ticket },
             Err(why) => {
-                tracing::warn!(why, "what a group wanted stored is not on disk");
+                tracing::warn!(why, "could not persist the state of a group");
                 Input::PersistFailed { ticket }
             }
         };
@@ -65,10 +65,9 @@ impl Coordinator {
         self.step(&mut machine, input);
     }
 
-    /// Writes everything known to the end of the log and deletes what was before. Writes that come
-    /// meanwhile wait, so that none of them stands in the part that goes. When it fails the log says
-    /// some things twice, and it is tried again.
-    async fn rewrite(&self, written: &mut mpsc::UnboundedReceiver<Written>) {
+    /// Appends the whole live state to the log, and deletes all earlier records. New writes are held back until the
+    /// state is appended, so that none lands in the deleted part. A failure leaves duplicates, and is retried.
+    async fn rewrite(&self, written: &mut mpsc::UnboundedReceiver<SubmittedWrite>) {
         self.machine.lock().held = Some(VecDeque::new());
         while self.machine.lock().in_flight > 0 {
             let Some(write) = written.recv().await else {
@@ -90,9 +89,9 @@ impl Coordinator {
         }
     }
 
-    /// Appends everything known, and behind it what was held back. Gives the offset at which that
-    /// begins: all writes before were reported, so it is the end.
-    fn write_all(&self) -> (Offset, Vec<Pending>) {
+    /// Appends the live state, then the held writes. Returns the offset at which the state starts, which is the
+    /// committed end because no write is in flight.
+    fn write_all(&self) -> (Offset, Vec<PendingBatch>) {
         let mut machine = self.machine.lock();
         let first = self.log.end();
         self.log.growth.begin_rewrite();
@@ -124,8 +123,8 @@ impl Coordinator {
     }
 }
 
-/// Waits for the outcome of all batches: all on disk, or why the first that is not is not.
-async fn committed(batches: Vec<Pending>) -> Result<(), String> {
+/// Waits for all batches, and returns the first error.
+async fn committed(batches: Vec<PendingBatch>) -> Result<(), String> {
     let mut result = Ok(());
     for batch in batches {
         let committed = batch.committed().await;

@@ -1,12 +1,12 @@
-//! The table `provisional`: topics that were created without a majority. It is created with its first row, so that earlier
-//! releases still open the database. Rows are never deleted: a node that was away asks for their stage.
+//! The table `provisional`: topics that were created without a majority. It is created on first use, so that earlier
+//! releases still open the database. Rows are never deleted, because a returning node may query a topic's stage.
 
 use catalog::ProvisionalTopic;
 use model::{Timestamp, TopicId, TopicName};
 use rusqlite::{Params, Row, params};
 
 use super::Metadata;
-use super::rows::odd;
+use super::rows::invalid_column;
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
     id BLOB PRIMARY KEY CHECK (length(id) = 16),
@@ -25,9 +25,9 @@ pub(crate) struct Entry {
 /// The stage of a provisional topic on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// The node's own messages are in no topic of the catalog yet.
+    /// The node's own messages are not yet in any topic of the catalog.
     Open,
-    /// The catalog has the topic.
+    /// The topic was added to the catalog.
     Adopted,
     /// The node has republished its own messages to the topic that took the name.
     Merged,
@@ -81,7 +81,9 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
     let name: String = row.get(1)?;
     let topic = ProvisionalTopic {
         id: TopicId::from_bytes(row.get(0)?),
-        name: name.parse::<TopicName>().map_err(|error| odd(1, error))?,
+        name: name
+            .parse::<TopicName>()
+            .map_err(|error| invalid_column(1, error))?,
         created: Timestamp::from_millis(row.get(2)?).unwrap_or_default(),
     };
     let stage = match row.get::<_, u8>(3)? {

@@ -1,4 +1,4 @@
-//! Tells a cluster of the topics that this node made before it belonged to it.
+//! Imports the topics, groups and producer ids that this node created before it joined a cluster.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::metadata::{Metadata, MetadataError, TopicRow};
 use crate::seams::ProposeError;
 use crate::topics::applied::Inventory;
 
-/// How long the cluster is waited for. Closing the broker may take as long.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout of each proposal. A shutdown may be delayed by this long.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Reconciler {
-    /// Sees to it that the catalog has the topics that were made alone, and that it gives out no
-    /// producer id that was given out then. False when it is to be tried again.
+    /// Adds this node's standalone topics to the catalog, and reserves the producer ids that it allocated. Returns
+    /// false if the import must be retried.
     pub(super) async fn import(&self, catalog: &Catalog, inventory: &mut Inventory) -> bool {
         let Some(cluster) = catalog.cluster().filter(|_| inventory.is_import_due) else {
             return true;
@@ -33,7 +33,7 @@ impl Reconciler {
             Err(why) => {
                 tracing::warn!(
                     why,
-                    "topics made before this node joined are not served yet; tried again soon"
+                    "could not import the topics created before this node joined; retrying"
                 );
                 false
             }
@@ -41,15 +41,14 @@ impl Reconciler {
     }
 
     async fn import_to(&self, cluster: ClusterId, inventory: &Inventory) -> Result<(), String> {
-        // Before anybody finds the topics: an id that is given out twice would be taken for its first
-        // owner there.
+        // Do this before the topics become visible: a reissued id would be mistaken for its original producer.
         self.skip_producer_ids().await?;
-        let mut is_all_taken = true;
+        let mut is_all_imported = true;
         for row in inventory.rows.values() {
-            is_all_taken &= self.import_topic(row).await?;
+            is_all_imported &= self.import_topic(row).await?;
         }
         self.import_groups().await?;
-        if is_all_taken {
+        if is_all_imported {
             let noted = self
                 .node
                 .metadata
@@ -60,13 +59,13 @@ impl Reconciler {
         Ok(())
     }
 
-    /// False when the catalog refuses the topic: it stays as it is, and the next start tries again.
+    /// Returns false if the catalog rejects the topic. Its data is kept, and the next boot retries.
     async fn import_topic(&self, row: &TopicRow) -> Result<bool, String> {
         let catalog = self.node.catalog();
         if catalog.is_id_used(row.id) {
             return Ok(true);
         }
-        // A part of a topic was not made alone.
+        // A standalone node holds all partitions, so this topic came from a cluster.
         if row.held.len() != row.partitions as usize {
             return Ok(false);
         }
@@ -82,13 +81,13 @@ impl Reconciler {
         };
         match self.propose(command).await {
             Ok(_) => {
-                tracing::info!(topic = %row.name, id = %row.id, "topic brought into the cluster");
+                tracing::info!(topic = %row.name, id = %row.id, "imported a topic into the cluster");
                 Ok(true)
             }
             Err(ProposeError::Refused(refusal)) => {
                 tracing::error!(
                     topic = %row.name, id = %row.id, %refusal,
-                    "a topic of this node cannot be brought into the cluster; its records are kept and not served"
+                    "could not import a topic of this node into the cluster; its records are kept and not served"
                 );
                 Ok(false)
             }
@@ -96,27 +95,27 @@ impl Reconciler {
         }
     }
 
-    /// Groups stay where their commits are.
+    /// Creates `__groups` on this node if it has legacy groups, so that their commits carry over.
     async fn import_groups(&self) -> Result<(), String> {
-        if !self.groups.has_old_groups() {
+        if !self.groups.has_legacy_groups() {
             return Ok(());
         }
-        let made = self.groups.create_groups_topic().await;
-        made.map_err(|error| error.to_string())
+        let created = self.groups.create_groups_topic().await;
+        created.map_err(|error| error.to_string())
     }
 
-    /// Takes the producer ids that were given out alone from those that the cluster will give out.
+    /// Advances the cluster's producer id counter past the ids that this node has already allocated.
     async fn skip_producer_ids(&self) -> Result<(), String> {
         let next = self.node.metadata.run(Metadata::next_producer_id).await;
         let next = next.map_err(failed)?;
         let mut given = 0;
         while given < next {
-            // The first is taken alone: it may lie behind all of them already.
+            // Allocate a single id first: the counter may already be high enough.
             let count = if given == 0 { 1 } else { next - given };
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             match self.propose(Command::TakeProducerIds { count }).await {
                 Ok(Outcome::ProducerIds { first, count }) => given = first + u64::from(count),
-                Ok(_) => return Err("an answer to another question".to_owned()),
+                Ok(_) => return Err("the cluster returned an unexpected response".to_owned()),
                 Err(error) => return Err(error.to_string()),
             }
         }
@@ -125,7 +124,7 @@ impl Reconciler {
 
     async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
         let late = || ProposeError::Unavailable("no answer in time".to_owned());
-        let proposed = timeout(PATIENCE, self.node.cluster.propose(command)).await;
+        let proposed = timeout(PROPOSE_TIMEOUT, self.node.cluster.propose(command)).await;
         proposed.unwrap_or_else(|_| Err(late()))
     }
 }

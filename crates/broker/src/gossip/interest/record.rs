@@ -1,9 +1,9 @@
-//! What a node writes to its log of `__subscriptions`: all that it is subscribed to.
+//! The record format of `__subscriptions`. Each record lists all subscriptions of one node.
 //!
 //! | field | |
 //! |---|---|
 //! | version | one byte, 1 |
-//! | for each topic | its identity, 16 bytes; why: 1 by command, 2 because it is read |
+//! | for each topic | id, 16 bytes; reason, one byte: 1 explicit, 2 read by clients |
 
 use std::collections::BTreeMap;
 
@@ -13,17 +13,16 @@ use model::TopicId;
 const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 17;
 
-/// Why a node is subscribed to a topic.
+/// The reason why a node is subscribed to a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Why {
-    /// Somebody asked for it.
-    Asked,
-    /// It is read there.
+pub(super) enum Reason {
+    /// A client requested the subscription.
+    Explicit,
+    /// Clients read the topic on that node.
     Read,
 }
 
-/// What a node is subscribed to.
-pub(super) type Subscriptions = BTreeMap<TopicId, Why>;
+pub(super) type Subscriptions = BTreeMap<TopicId, Reason>;
 
 pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
     let mut out = BytesMut::with_capacity(1 + subscriptions.len() * ENTRY_BYTES);
@@ -31,14 +30,14 @@ pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
     for (topic, why) in subscriptions {
         out.put_slice(topic.as_bytes());
         out.put_u8(match why {
-            Why::Asked => 1,
-            Why::Read => 2,
+            Reason::Explicit => 1,
+            Reason::Read => 2,
         });
     }
     out.freeze()
 }
 
-/// `None` for what a newer version has written.
+/// Returns `None` if the record is malformed or has a newer version.
 pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
     let (&VERSION, entries) = bytes.split_first()? else {
         return None;
@@ -47,8 +46,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
     let entry = |entry: &[u8; ENTRY_BYTES]| {
         let (id, why) = entry.split_last_chunk::<1>()?;
         let why = match why {
-            [1] => Why::Asked,
-            [2] => Why::Read,
+            [1] => Reason::Explicit,
+            [2] => Reason::Read,
             _ => return None,
         };
         Some((TopicId::from_bytes(id.try_into().ok()?), why))
@@ -57,7 +56,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
     entries.filter(|_| rest.is_empty())
 }
 
-/// Any bytes as such a record, and what is understood written again.
+/// Decodes and re-encodes a record, for fuzzing.
 #[cfg(feature = "testing")]
 pub(crate) fn reread(bytes: &[u8]) -> Option<Bytes> {
     decode(bytes).map(|subscriptions| encode(&subscriptions))
@@ -68,10 +67,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subscriptions_come_back_as_they_were_written() {
+    fn subscriptions_round_trip() {
         let topics = [
-            (TopicId::from_bytes([7; 16]), Why::Asked),
-            (TopicId::from_bytes([9; 16]), Why::Read),
+            (TopicId::from_bytes([7; 16]), Reason::Explicit),
+            (TopicId::from_bytes([9; 16]), Reason::Read),
         ];
         let subscriptions = Subscriptions::from(topics);
         let bytes = encode(&subscriptions);
@@ -84,10 +83,10 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_are_no_subscriptions() {
+    fn malformed_records_are_rejected() {
         let good = encode(&Subscriptions::from([(
             TopicId::from_bytes([7; 16]),
-            Why::Read,
+            Reason::Read,
         )]));
         let mut other_version = good.to_vec();
         other_version[0] = 2;

@@ -59,7 +59,7 @@ impl Gossip {
         self.change_pending(node, topics, is_on).await
     }
 
-    /// Serves the request of an earlier release, which names a gossiped topic by its id.
+    /// Serves the request of an earlier release, which names a gossip topic by its id.
     pub(crate) async fn subscribe_by_id(&self, id: TopicId, is_on: bool) -> Result<(), TopicError> {
         let topic = self.topics.by_id(id);
         let topic = topic.ok_or_else(|| TopicError::Unknown(id.to_string()))?;
@@ -68,7 +68,7 @@ impl Gossip {
             .await
     }
 
-    /// Returns whether this node is subscribed to a topic by command.
+    /// Returns whether this node has an explicit subscription to a topic.
     pub(crate) fn has_subscription(&self, topic: &TopicName) -> bool {
         let id = self.directory.own().subscriptions.get(topic).copied();
         id.is_some_and(|id| !self.is_deleted(id))
@@ -90,7 +90,7 @@ impl Gossip {
             });
         });
         if let Err(error) = update.await {
-            tracing::debug!(%error, "the subscriptions of this node are not updated yet");
+            tracing::debug!(%error, "could not update this node's subscriptions; retrying");
         }
     }
 
@@ -146,7 +146,7 @@ impl Gossip {
             return Ok(());
         };
         let written = self
-            .tell_subscriptions(&log, self.interests.is_handed_on())
+            .announce_subscriptions(&log, self.interests.is_handed_off())
             .await;
         // A failed write is retried. Until then, a restart would restore an ended subscription from the log.
         if is_on { Ok(()) } else { written }

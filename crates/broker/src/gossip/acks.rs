@@ -1,0 +1,156 @@
+//! Waits until records of this node's origin log are stored on other nodes, for acknowledgements and at shutdown.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use model::{NodeId, Offset, PartitionId};
+use overlay::Peer;
+use tokio::time::{Instant, timeout_at};
+
+use super::Gossip;
+use crate::error::{PublishError, TopicError};
+use crate::remote::Response;
+use crate::topic::GossipedTopic;
+
+/// Maximum wait at shutdown for other nodes to store this node's records.
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The number of disks that must store a publisher's records before they are acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RequiredDisks {
+    /// No other node's disk.
+    Own,
+    AtLeast(u16),
+    /// The disks of all live nodes that store the topic.
+    All,
+}
+
+impl Gossip {
+    /// Fails if fewer than `wanted` nodes store the topic.
+    pub(crate) fn check_disks(
+        &self,
+        topic: &GossipedTopic,
+        wanted: u16,
+    ) -> Result<(), PublishError> {
+        let mut keepers = self.keepers(topic);
+        keepers.insert(self.node.id());
+        match usize::from(wanted) > keepers.len() {
+            true => {
+                let (name, count) = (&topic.name, keepers.len());
+                let why = format!("acks=copies={wanted}: only {count} nodes keep '{name}'");
+                Err(TopicError::Setting(why).into())
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until enough other nodes have this node's log up to `end`. Returns the number of disks that store it.
+    pub(crate) async fn until_on_disks(
+        &self,
+        log: PartitionId,
+        end: Offset,
+        disks: RequiredDisks,
+        until: Instant,
+    ) -> Result<u16, PublishError> {
+        let mut others = match disks {
+            RequiredDisks::Own => return Ok(1),
+            RequiredDisks::AtLeast(_) | RequiredDisks::All => {
+                match self.topics.gossiped_by_id(log.topic) {
+                    Some(topic) => self.others_nearest_first(&topic),
+                    None => return Err(TopicError::Unknown(log.topic.to_string()).into()),
+                }
+            }
+        };
+        let wanted = match disks {
+            RequiredDisks::AtLeast(count) => usize::from(count).saturating_sub(1),
+            _ => others.len(),
+        };
+        let (mut confirmed, mut pending) = (0, FuturesUnordered::new());
+        while confirmed < wanted {
+            while pending.len() + confirmed < wanted
+                && let Some(node) = others.pop_front()
+            {
+                pending.push(self.remote.has(node, log, end, until));
+            }
+            match timeout_at(until, pending.next()).await {
+                Ok(Some(is_stored)) => confirmed += usize::from(is_stored),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        // The count fits, because node ids are 16 bits.
+        let count = 1 + confirmed as u16;
+        if confirmed >= wanted {
+            return Ok(count);
+        }
+        Err(PublishError::OutcomeUnknown(format!(
+            "it is on {count} of {} disks; the other nodes get it later",
+            wanted + 1
+        )))
+    }
+
+    /// Waits briefly at shutdown until this node's records are on another node too, in case it never restarts.
+    pub(crate) async fn hand_off_logs(&self) {
+        if self.node.others().is_empty() {
+            return;
+        }
+        let until = Instant::now() + HANDOFF_TIMEOUT;
+        let topics = self.topics.gossiped();
+        let own = topics.iter().filter_map(GossipedTopic::own_log);
+        let handed_off = own.map(|log| {
+            let another = RequiredDisks::AtLeast(2);
+            self.until_on_disks(log.id, log.synced_end(), another, until)
+        });
+        let mut is_all = true;
+        for outcome in join_all(handed_off).await {
+            if let Err(why) = outcome {
+                is_all = false;
+                tracing::warn!(%why, "the last records of a gossiped topic are on this node only");
+            }
+        }
+        if is_all && let Some((log, end)) = self.write_handoff_marker().await {
+            let another = RequiredDisks::AtLeast(2);
+            // If the handoff marker is not replicated, this node cannot be removed until it has restarted.
+            let _ = self.until_on_disks(log, end, another, until).await;
+        }
+    }
+
+    /// Returns the other live nodes that store a topic, beginning with this node's direct push targets.
+    pub(crate) fn others_nearest_first(&self, topic: &GossipedTopic) -> VecDeque<NodeId> {
+        let (me, members) = (Peer::from(self.node.id()), self.members(topic));
+        let levels = 1..=members.levels(me);
+        let children = levels.filter_map(|level| members.across(me, level).next());
+        let mut others: Vec<Peer> = children.collect();
+        let rest: Vec<Peer> = members.iter().filter(|it| !others.contains(it)).collect();
+        others.extend(rest.into_iter().filter(|peer| *peer != me));
+        others.into_iter().filter_map(Peer::node).collect()
+    }
+
+    /// Responds once the local replica of `log` reaches `end`, or at the deadline.
+    pub(crate) async fn handle_await(
+        &self,
+        log: PartitionId,
+        end: Offset,
+        until: Instant,
+    ) -> Response {
+        let Some(topic) = self.topics.any_by_id(log.topic) else {
+            return Response::Taken(vec![None]);
+        };
+        let is_stored = || {
+            let local = topic.replica(log.index);
+            local
+                .map(|log| log.synced_end())
+                .filter(|count| *count >= end)
+        };
+        let waiter = topic.waiters.wait_for([log.index]);
+        loop {
+            let grown = waiter.notified();
+            let count = is_stored();
+            if count.is_some() || self.node.is_closed() || timeout_at(until, grown).await.is_err() {
+                return Response::Taken(vec![count]);
+            }
+        }
+    }
+}

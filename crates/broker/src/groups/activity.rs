@@ -1,0 +1,208 @@
+//! Tracks the address and the last poll and commit of this node's consumers, to help operators find a stuck consumer.
+//! Kept in memory only.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use futures_util::future::join_all;
+use model::limits::SESSION_TIMEOUT_MAX;
+use model::{Timestamp, TopicName};
+use parking_lot::Mutex;
+
+use super::Groups;
+use crate::api::{Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, Start};
+use crate::error::GroupError;
+use crate::remote::GroupAsk;
+use crate::remote::message::groups::Visit;
+
+#[derive(Debug, Default)]
+struct ConsumerState {
+    visit: Visit,
+    /// True if the last response contained records, which the next poll commits.
+    has_records: bool,
+    /// Topics that did not exist at the consumer's first poll. It reads them from the first record, even if the
+    /// coordinator learns of the topic before it learns of the consumer.
+    subscribed_early: BTreeSet<TopicName>,
+}
+
+/// The activity of this node's consumers, by group and consumer name.
+#[derive(Debug, Default)]
+pub(crate) struct ConsumerActivity(Mutex<BTreeMap<String, BTreeMap<String, ConsumerState>>>);
+
+impl ConsumerActivity {
+    /// Updates a consumer's entry. A missing entry is created only if `may_create`.
+    fn update(
+        &self,
+        group: &str,
+        consumer: &str,
+        may_create: bool,
+        change: impl FnOnce(&mut ConsumerState),
+    ) {
+        let mut groups = self.0.lock();
+        if let Some(known) = groups.get_mut(group).and_then(|it| it.get_mut(consumer)) {
+            return change(known);
+        }
+        if may_create {
+            let mut known = ConsumerState::default();
+            consumer.clone_into(&mut known.visit.consumer);
+            change(&mut known);
+            let consumers = groups.entry(group.to_owned()).or_default();
+            consumers.insert(consumer.to_owned(), known);
+        }
+    }
+
+    /// Returns the activity of a group's consumers on this node.
+    pub(crate) fn of(&self, group: &str) -> Vec<Visit> {
+        let groups = self.0.lock();
+        let consumers = groups.get(group).into_iter().flatten();
+        consumers.map(|(_, known)| known.visit.clone()).collect()
+    }
+
+    /// Drops consumers that have been idle for longer than the maximum session timeout.
+    pub(crate) fn forget_silent(&self, now: Timestamp) {
+        let session = i64::try_from(SESSION_TIMEOUT_MAX.as_millis()).unwrap_or(i64::MAX);
+        let oldest = now.as_millis().saturating_sub(session);
+        let mut groups = self.0.lock();
+        groups.retain(|_, consumers| {
+            consumers.retain(|_, known| known.visit.heard.as_millis() >= oldest);
+            !consumers.is_empty()
+        });
+    }
+}
+
+impl Groups {
+    /// Polls as a member of a group for a client of this node, and records the activity.
+    pub(crate) async fn poll_for_client(
+        &self,
+        client: Option<SocketAddr>,
+        mut poll: GroupPoll,
+        mut options: MemberOptions,
+    ) -> Result<GroupPolled, GroupError> {
+        // A cursor has nothing to commit if its topic did not exist yet, or has been deleted.
+        if let Some(done) = &poll.done
+            && (done.awaits_topic()
+                || self.topics.would_create(&poll.topic) && self.topics.is_of_none(done))
+        {
+            poll.done = None;
+            poll.start = Start::Earliest;
+        }
+        options.after.take_if(|after| after.awaits_topic());
+        if let Some(after) = options.after.as_ref().filter(|_| options.never_commits)
+            && self.topics.is_of_none(after)
+        {
+            poll.start = Start::Earliest;
+        }
+        let topic = poll.topic.clone();
+        let is_early = self.topics.by_name(&topic).is_none()
+            && matches!(Box::pin(self.topics.find_expected(&topic)).await, Ok(None));
+        if is_early {
+            poll.start = Start::Earliest;
+        }
+        let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
+        let is_done = (poll.done.as_ref()).is_some_and(|done| !done.positions().is_empty());
+        let auto_commit = poll.auto_commit;
+        let begun = self.node.time();
+        // Record the commit now, because it happens before a possibly long wait. Create no entry yet: the names may be
+        // invalid.
+        let mut before = None;
+        self.visits.update(&group, &consumer, false, |known| {
+            if known.subscribed_early.contains(&topic) {
+                poll.start = Start::Earliest;
+            }
+            before = Some((known.visit.committed, known.has_records));
+            known.visit.heard = begun;
+            if is_done && std::mem::take(&mut known.has_records) {
+                known.visit.committed = Some(begun);
+            }
+        });
+        let request = GroupAsk::poll(poll, options);
+        let polled = self
+            .call_group(request)
+            .await
+            .and_then(|answer| answer.polled());
+        let polled = polled.inspect_err(|_| {
+            self.visits.update(&group, &consumer, false, |known| {
+                if let Some(before) = before {
+                    (known.visit.committed, known.has_records) = before;
+                }
+            });
+        })?;
+        let (now, has_records) = (self.node.time(), !polled.polled.records.is_empty());
+        self.visits.update(&group, &consumer, true, |known| {
+            let visit = &mut known.visit;
+            visit.heard = now;
+            visit.client = client.map(crate::address::describe);
+            if auto_commit && has_records {
+                visit.committed = Some(now);
+            }
+            known.has_records = has_records;
+            if is_early {
+                known.subscribed_early.insert(topic);
+            }
+        });
+        Ok(self.read.with_away(polled))
+    }
+
+    /// Commits for a client of this node, and records the activity.
+    pub(crate) async fn commit_for_client(&self, commit: Commit) -> Result<(), GroupError> {
+        if commit.cursor.awaits_topic() {
+            return Ok(());
+        }
+        let (group, consumer) = (commit.group.clone(), commit.consumer.clone());
+        self.call_group(GroupAsk::Commit(commit)).await?.done()?;
+        let now = self.node.time();
+        let consumer = consumer.unwrap_or_default();
+        self.visits.update(&group, &consumer, true, |known| {
+            known.visit.heard = now;
+            known.visit.committed = Some(now);
+            known.has_records = false;
+        });
+        Ok(())
+    }
+
+    /// Sends a request that returns a group description, and adds lags and member activity to it.
+    pub(crate) async fn describe_in_full(
+        &self,
+        request: GroupAsk,
+    ) -> Result<GroupDescription, GroupError> {
+        let mut group = self.call_group(request).await?.described()?;
+        self.add_offsets_and_lags(std::slice::from_mut(&mut group))
+            .await;
+        self.add_visits(&mut group).await;
+        Ok(group)
+    }
+
+    /// Adds each member's address and last request time. Queries all nodes, because a client may use any of them.
+    async fn add_visits(&self, group: &mut GroupDescription) {
+        let others = self.node.others();
+        let asked = others.iter().map(|id| self.remote.visits(*id, &group.name));
+        let mut reports = join_all(asked).await;
+        reports.push(self.activity_of(&group.name));
+        let (mut newest, mut shared) = (BTreeMap::<String, Visit>::new(), BTreeSet::new());
+        for visits in &reports {
+            // A node lists a consumer twice to report that two clients use its name.
+            let mut named = BTreeSet::new();
+            let again = visits.iter().filter(|visit| !named.insert(&visit.consumer));
+            shared.extend(again.map(|visit| visit.consumer.clone()));
+        }
+        for visit in reports.into_iter().flatten() {
+            group.committed = group.committed.max(visit.committed);
+            match newest.get(&visit.consumer) {
+                Some(known) if known.heard >= visit.heard => {}
+                _ => drop(newest.insert(visit.consumer.clone(), visit)),
+            }
+        }
+        for member in &mut group.members {
+            let name = member.consumer.as_ref();
+            member.is_shared = name.is_some_and(|name| shared.contains(name));
+            let visit = member
+                .consumer
+                .as_ref()
+                .and_then(|name| newest.remove(name));
+            if let Some(visit) = visit {
+                member.client = visit.client;
+                member.heard = Some(visit.heard);
+            }
+        }
+    }
+}

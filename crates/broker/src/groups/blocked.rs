@@ -1,0 +1,44 @@
+//! Detects that a group cannot be changed until failed nodes return, so that requests can fail fast.
+
+use model::{NodeId, PartitionIndex};
+
+use super::Groups;
+use super::route::partition_of;
+use crate::error::{FetchError, GroupError, NO_MAJORITY};
+use crate::remote::GroupAsk;
+use crate::topics::internal::GROUPS_ID;
+
+impl Groups {
+    /// Rejects a reset or deletion that cannot be persisted while nodes are down. Polls and commits wait instead.
+    pub(crate) fn check_not_blocked(&self, request: &GroupAsk) -> Result<(), GroupError> {
+        match request {
+            GroupAsk::Reset { group, .. } | GroupAsk::Delete { group } => {
+                let why = self.blocked_reason(group);
+                why.map_or(Ok(()), |why| Err(FetchError::Unavailable(why).into()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn blocked_reason(&self, group: &str) -> Option<String> {
+        let catalog = self.node.catalog();
+        let topic = catalog.topic_by_id(GROUPS_ID)?;
+        self.partition_blocked_reason(partition_of(topic, group))
+    }
+
+    /// Returns the reason why a partition of `__groups` cannot accept writes until nodes return, if there is one.
+    pub(super) fn partition_blocked_reason(&self, index: PartitionIndex) -> Option<String> {
+        let catalog = self.node.catalog();
+        let state = catalog.topic_by_id(GROUPS_ID)?.partition(index)?;
+        let me = self.node.id();
+        let is_down = |id: &NodeId| *id != me && self.node.cluster.is_down(*id);
+        let down = state.isr.iter().find(|id| is_down(id))?;
+        if state.isr.iter().all(is_down) {
+            return Some(format!(
+                "node {down} coordinates the group and is down, and no node that is up has a copy of what it knows"
+            ));
+        }
+        let why = format!("{NO_MAJORITY}, and node {down}, which is down, is needed for the group");
+        (!self.node.cluster.has_majority()).then_some(why)
+    }
+}

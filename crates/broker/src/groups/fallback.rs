@@ -1,0 +1,130 @@
+//! The fallback coordinator, which keeps groups reading gossip topics while their regular coordinator is unreachable or
+//! has too few replicas to commit.
+//!
+//! The reachable node with the lowest id takes this role. It resumes from the offsets in [`super::progress`], and keeps
+//! members in memory only. Once the regular coordinator works again, it rejects requests so that members return there.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::groups::Restoring;
+use catalog::PartitionState;
+use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use tokio::time::sleep;
+
+use super::Groups;
+use super::coordinator::Coordinator;
+use super::error::stopping;
+use super::log::Log;
+use super::route::partition_of;
+use crate::error::GroupError;
+use crate::remote::GroupAsk;
+use crate::seams::Cluster;
+use crate::topics::internal::GROUPS_ID;
+
+/// The pseudo partition of `__groups` that addresses the fallback coordinator.
+pub(crate) const FALLBACK_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
+/// Interval at which a pending request checks whether it must switch to the fallback coordinator.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which the fallback coordinator checks whether it is still needed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+impl Groups {
+    /// Returns the fallback coordinator's node if the request is about gossip topics and its group needs one.
+    pub(crate) fn fallback_for(&self, request: &GroupAsk) -> Option<NodeId> {
+        match self.is_about_gossip(request) {
+            true => self.fallback_node(request.group()),
+            false => None,
+        }
+    }
+
+    fn is_about_gossip(&self, request: &GroupAsk) -> bool {
+        let is_found = |name: &TopicName| self.topics.gossiped_by_name(name).is_some();
+        match request {
+            GroupAsk::Poll(poll) | GroupAsk::PollAfter(poll, _) | GroupAsk::PollWith(poll, _) => {
+                is_found(&poll.topic)
+            }
+            GroupAsk::Commit(commit) => self.topics.gossiped_by_id(commit.cursor.topic()).is_some(),
+            GroupAsk::Subscribe(asked) => asked.topics.iter().all(is_found),
+            GroupAsk::Unsubscribe { .. } => self.topics.gossiped().iter().any(|it| it.is_listed()),
+            GroupAsk::Describe { .. } | GroupAsk::Reset { .. } | GroupAsk::Delete { .. } => false,
+        }
+    }
+
+    /// Returns the fallback coordinator's node if the group needs one, regardless of the group's topics.
+    pub(crate) fn fallback_node(&self, group: &str) -> Option<NodeId> {
+        if !is_needed(&*self.node.cluster, Some(group)) {
+            return None;
+        }
+        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let mut nodes = catalog.nodes().map(|node| node.id);
+        nodes.find(|id| *id == me || !self.node.cluster.is_down(*id))
+    }
+
+    /// Waits until the request must switch to the fallback coordinator. Never completes if it already uses that one.
+    pub(crate) async fn until_fallback_needed(&self, request: &GroupAsk) {
+        if !self.is_about_gossip(request) || self.fallback_for(request).is_some() {
+            pending::<()>().await;
+        }
+        while self.fallback_for(request).is_none() {
+            sleep(WATCH_INTERVAL).await;
+        }
+    }
+
+    /// Returns this node's fallback coordinator, starting it if necessary.
+    pub(crate) async fn local_fallback(&self, group: &str) -> Result<Arc<Coordinator>, GroupError> {
+        if self.node.is_closed() {
+            return Err(stopping());
+        }
+        if !is_needed(&*self.node.cluster, Some(group)) {
+            let why = "the group's own coordinator can be reached again";
+            return Err(GroupError::CoordinatorUnavailable(why.to_owned()));
+        }
+        let inventory = self.topics.applied.inventory.lock().await;
+        if let Some(known) = self.coordinators.at(FALLBACK_PARTITION) {
+            return Ok(known);
+        }
+        let epoch = LeaderEpoch(0);
+        let groups = self.restored(Restoring::new(), &inventory, epoch, Log::discarding());
+        self.coordinators.begin(FALLBACK_PARTITION, &groups);
+        tracing::info!(
+            "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"
+        );
+        let (cluster, groups_too) = (Arc::clone(&self.node.cluster), Arc::clone(&groups));
+        tokio::spawn(async move {
+            tokio::select! {
+                () = Arc::clone(&groups_too).drive() => {}
+                () = until_not_needed(&*cluster) => groups_too.stop(),
+            }
+        });
+        Ok(groups)
+    }
+}
+
+async fn until_not_needed(cluster: &dyn Cluster) {
+    while is_needed(cluster, None) {
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Returns whether the regular coordinator of `group` (of any group, if `None`) is unavailable.
+fn is_needed(cluster: &dyn Cluster, group: Option<&str>) -> bool {
+    if !cluster.has_majority() {
+        return true;
+    }
+    let catalog = cluster.catalog();
+    let Some(topic) = catalog.topic_by_id(GROUPS_ID) else {
+        return false;
+    };
+    let is_lacking = |state: &Arc<PartitionState>| {
+        let is_down = |leader| catalog.node(leader).is_none_or(|node| node.fenced);
+        state.leader.is_none_or(is_down) || state.isr.len() < state.replicas.len().div_ceil(2)
+    };
+    match group {
+        Some(group) => topic
+            .partition(partition_of(topic, group))
+            .is_some_and(is_lacking),
+        None => topic.partitions.iter().any(is_lacking),
+    }
+}

@@ -1,0 +1,172 @@
+//! Computes the end offsets and lags of a group's partitions. Without a commit, the lag counts from the log start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use model::{Offset, PartitionIndex, TopicName};
+
+use super::Groups;
+use crate::api::{GroupCommit, GroupDescription};
+use crate::partition::extent;
+use crate::remote::message::origin::LogExtent;
+use crate::topic::Topic;
+
+/// Maximum number of topics that are queried concurrently.
+const CONCURRENT_TOPICS_MAX: usize = 16;
+
+/// A topic with the offset range of each partition, or the reason why that is unknown.
+struct TopicExtents {
+    topic: Arc<Topic>,
+    partitions: BTreeMap<PartitionIndex, Result<LogExtent, String>>,
+}
+
+impl Groups {
+    /// Adds end offsets, lags and uncommitted partitions to group descriptions. Sends one request per leader and topic,
+    /// regardless of the number of groups.
+    pub(crate) async fn add_offsets_and_lags(&self, groups: &mut [GroupDescription]) {
+        self.measure_lags(groups, false).await;
+    }
+
+    /// Adds only the lags of commits, for a remote caller that adds the rest itself or whose release supports no more.
+    pub(crate) async fn add_lags(&self, groups: &mut [GroupDescription]) {
+        self.measure_lags(groups, true).await;
+    }
+
+    async fn measure_lags(&self, groups: &mut [GroupDescription], only_lags: bool) {
+        let names: BTreeSet<TopicName> = groups.iter().flat_map(topics_of).collect();
+        // Include the predecessors of each topic, oldest first.
+        let mut topics = Vec::new();
+        for topic in names.iter().filter_map(|name| self.topics.by_name(name)) {
+            topics.extend(self.topics.topics_before(&topic).into_iter().rev());
+            topics.push(topic);
+        }
+        let measured = stream::iter(topics).map(|topic| self.measured(topic));
+        let measured: Vec<TopicExtents> = measured.buffered(CONCURRENT_TOPICS_MAX).collect().await;
+        for group in groups {
+            for name in topics_of(group) {
+                let of_name = measured.iter().filter(|it| it.topic.name == name);
+                let of_name: Vec<_> = of_name.collect();
+                let (finished, uncommitted) = self.measure_topic_lags(group, &name, &of_name);
+                match only_lags {
+                    true => group.commits.extend(finished),
+                    false => group.uncommitted.extend(uncommitted),
+                }
+            }
+        }
+    }
+
+    /// Describes the groups of this node's running coordinators, with lags. Does not wait for starting coordinators.
+    pub(crate) async fn groups_of_this_node(&self) -> Vec<GroupDescription> {
+        let (mut groups, _) = self.groups_of(&self.coordinators.all(), None, usize::MAX);
+        self.add_offsets_and_lags(&mut groups).await;
+        groups
+    }
+
+    async fn measured(&self, topic: Arc<Topic>) -> TopicExtents {
+        let partitions = if let Some(topic) = topic.gossiped() {
+            let logs = self.gossip.logs_anywhere(&topic).await.into_iter();
+            logs.map(|log| (log.index, Ok(log))).collect()
+        } else {
+            let whole = |index, extent| LogExtent {
+                index,
+                extent,
+                left_out: Vec::new(),
+            };
+            let local = topic.indexes().filter_map(|index| {
+                let led = topic.led(index)?;
+                Some((index, Ok(whole(index, extent(&led)))))
+            });
+            let mut all: BTreeMap<_, _> = local.collect();
+            let remote = topic.indexes().filter(|index| !all.contains_key(index));
+            let remote = self.remote.extents(topic.id, remote.collect()).await;
+            let remote = remote.into_iter();
+            all.extend(remote.map(|(index, it)| (index, it.map(|extent| whole(index, extent)))));
+            all
+        };
+        TopicExtents { topic, partitions }
+    }
+
+    /// Adds the lags for one topic name; `topics` are its predecessors and the current topic. Returns the commits in
+    /// fully read predecessors, which it removes from `group`, and the partitions without a commit.
+    fn measure_topic_lags(
+        &self,
+        group: &mut GroupDescription,
+        name: &TopicName,
+        topics: &[&TopicExtents],
+    ) -> (Vec<GroupCommit>, Vec<GroupCommit>) {
+        let (mut finished, mut committed) = (Vec::new(), BTreeSet::new());
+        let commits = std::mem::take(&mut group.commits);
+        for mut commit in commits {
+            let place = topics.iter().position(|it| self.is_in(&it.topic, &commit));
+            let topic = place.and_then(|place| topics.get(place));
+            let Some(topic) = topic.filter(|_| commit.topic == *name) else {
+                group.commits.push(commit);
+                continue;
+            };
+            match topic.partitions.get(&commit.partition) {
+                Some(Ok(log)) => {
+                    commit.end = Some(log.extent.end);
+                    commit.lag = Some(log.records(commit.offset..log.extent.end));
+                }
+                Some(Err(why)) => commit.reason = Some(why.clone()),
+                None => {}
+            }
+            committed.extend(place.map(|place| (place, commit.partition)));
+            match topic.topic.is_former() && commit.lag == Some(0) {
+                true => finished.push(commit),
+                false => group.commits.push(commit),
+            }
+        }
+        // Skip the predecessors before the first one in which the group has a commit.
+        let first = committed.first().map_or(0, |(place, _)| *place);
+        let uncommitted = topics
+            .iter()
+            .enumerate()
+            .skip(first)
+            .flat_map(|(place, it)| {
+                let others = it.partitions.iter();
+                let others = others.filter(|(index, _)| !committed.contains(&(place, **index)));
+                let others = others.map(|(index, log)| never_committed(name, *index, log));
+                others.collect::<Vec<_>>()
+            });
+        let has_some = |it: &GroupCommit| it.lag != Some(0);
+        let uncommitted = uncommitted.filter(has_some).collect();
+        (finished, uncommitted)
+    }
+
+    /// Returns whether a commit belongs to this topic rather than to its successor, whose offsets are higher. A commit
+    /// at the topic's final offset belongs to this topic.
+    fn is_in(&self, topic: &Topic, commit: &GroupCommit) -> bool {
+        let Some(after) = self.topics.succession(topic) else {
+            return true;
+        };
+        let end = after.end_of(commit.partition);
+        end.map_or_else(|| !after.is_complete(), |end| commit.offset <= end)
+    }
+}
+
+fn never_committed(
+    topic: &TopicName,
+    partition: PartitionIndex,
+    log: &Result<LogExtent, String>,
+) -> GroupCommit {
+    let known = log.as_ref().ok();
+    let extent = known.map(|log| log.extent);
+    GroupCommit {
+        topic: topic.clone(),
+        partition,
+        offset: extent.map_or(Offset::ZERO, |extent| extent.start),
+        end: extent.map(|extent| extent.end),
+        lag: known.map(|log| log.records(log.extent.start..log.extent.end)),
+        reason: log.as_ref().err().cloned(),
+    }
+}
+
+/// Returns the topics in which a group has assignments or commits.
+fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {
+    let held = group.members.iter().flat_map(|member| &member.partitions);
+    let held = held.map(|(topic, _)| topic.clone());
+    let committed = group.commits.iter().map(|commit| commit.topic.clone());
+    held.chain(committed).collect()
+}

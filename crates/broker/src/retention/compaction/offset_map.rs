@@ -1,0 +1,72 @@
+//! The offset map of a compaction pass: the last offset of each key.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::ops::Range;
+
+use model::{Offset, PartitionId};
+use seglog::Store;
+
+/// Maximum number of keys per pass, about 64 MB of memory. Further keys take another pass.
+const KEYS_MAX: usize = 1_000_000;
+const READ_BYTES: usize = 4 << 20;
+
+/// The newest offset of each key in an offset range. Keys are stored as two independent 64-bit hashes, which makes
+/// collisions negligible.
+#[derive(Debug, Default)]
+pub(super) struct OffsetMap {
+    offsets: HashMap<(u64, u64), Offset>,
+    hashers: (RandomState, RandomState),
+    /// The offset up to which the log was scanned.
+    pub(super) end: Offset,
+}
+
+impl OffsetMap {
+    /// Scans `offsets`, stopping early once the map has [`KEYS_MAX`] keys.
+    pub(super) fn find(
+        store: &dyn Store,
+        id: PartitionId,
+        offsets: Range<Offset>,
+    ) -> Result<Self, String> {
+        let mut newest = Self {
+            end: offsets.start,
+            ..Self::default()
+        };
+        while newest.end < offsets.end && newest.offsets.len() < KEYS_MAX {
+            let batches = store.read(id, newest.end, READ_BYTES);
+            let batches = batches.map_err(|error| error.to_string())?;
+            for batch in &batches {
+                let header = batch.header();
+                if header.last_offset >= offsets.end {
+                    // This batch is not committed yet.
+                    newest.end = offsets.end;
+                    return Ok(newest);
+                }
+                if !header.is_control {
+                    let records = compress::records(batch).map_err(|error| error.to_string())?;
+                    for item in records {
+                        let (offset, record) = item.map_err(|error| error.to_string())?;
+                        if let Some(key) = record.key {
+                            newest.offsets.insert(newest.hash(&key), offset);
+                        }
+                    }
+                }
+                newest.end = header.last_offset.saturating_add(1);
+            }
+            if batches.is_empty() {
+                break;
+            }
+        }
+        Ok(newest)
+    }
+
+    /// Returns whether a record after `offset` has the same key.
+    pub(super) fn replaces(&self, key: &[u8], offset: Offset) -> bool {
+        let newest = self.offsets.get(&self.hash(key));
+        newest.is_some_and(|newest| offset < *newest)
+    }
+
+    fn hash(&self, key: &[u8]) -> (u64, u64) {
+        (self.hashers.0.hash_one(key), self.hashers.1.hash_one(key))
+    }
+}
