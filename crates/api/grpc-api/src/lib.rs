@@ -1,7 +1,7 @@
-//! The messages of the gRPC interface, for the door and for clients.
+//! The message types of the gRPC API, shared by the gRPC door and its clients.
 //!
-//! `generated/` is made from `proto/`, and committed so that a build needs no compiler for those files. After changing one,
-//! run `UPDATE_EXPECT=1 cargo test -p grpc-api`.
+//! `generated/` is generated from `proto/` and committed, so that builds need no protobuf compiler. After changing a
+//! `.proto` file, run `UPDATE_EXPECT=1 cargo test -p grpc-api`.
 
 include!("generated/hark.v1.rs");
 
@@ -15,18 +15,18 @@ pub mod reflection {
     include!("generated/grpc.reflection.v1.rs");
 }
 
-/// A `.proto` file, as reflection gives it out.
+/// A `.proto` file, as served by reflection.
 #[derive(Debug)]
 pub struct SchemaFile {
-    /// Its path below `proto/`.
+    /// The path relative to `proto/`.
     pub name: &'static str,
-    /// The full name of its service.
+    /// The fully qualified name of the service.
     pub service: &'static str,
-    /// The full names of its services, methods and messages.
+    /// The fully qualified names of the service, its methods and the messages.
     pub symbols: &'static [&'static str],
-    /// Its `FileDescriptorProto`.
+    /// The encoded `FileDescriptorProto`.
     pub descriptor: &'static [u8],
 }
 
-/// All files. None imports another.
+/// All `.proto` files. None imports another.
 pub const SCHEMA: &[SchemaFile] = &include!("generated/schema.rs");

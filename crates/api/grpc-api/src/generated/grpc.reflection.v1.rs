@@ -69,7 +69,7 @@ pub struct ServiceResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ErrorResponse {
-    /// A status code of gRPC.
+    /// A gRPC status code.
     #[prost(int32, tag = "1")]
     pub error_code: i32,
     #[prost(string, tag = "2")]

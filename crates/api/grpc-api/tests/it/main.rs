@@ -15,10 +15,10 @@ const FILES: [&str; 3] = [
 ];
 
 #[test]
-fn the_generated_code_is_that_of_the_schema() {
-    let (made, committed) = (tempfile::tempdir().unwrap(), Path::new("src/generated"));
-    generate(made.path());
-    for entry in fs::read_dir(made.path()).unwrap().map(Result::unwrap) {
+fn the_generated_code_is_current() {
+    let (generated, committed) = (tempfile::tempdir().unwrap(), Path::new("src/generated"));
+    generate(generated.path());
+    for entry in fs::read_dir(generated.path()).unwrap().map(Result::unwrap) {
         let (bytes, path) = (
             fs::read(entry.path()).unwrap(),
             committed.join(entry.file_name()),
@@ -44,16 +44,16 @@ fn generate(to: &Path) {
     config.out_dir(to).bytes(["."]).compile_fds(files).unwrap();
 }
 
-/// Writes the descriptor of a file, and gives its entry in the table.
+/// Writes a file's descriptor into `to`, and returns the source code of its `SCHEMA` entry.
 fn entry(file: &FileDescriptorProto, to: &Path) -> String {
     let (name, package) = (file.name(), file.package());
     let ([service], []) = (&file.service[..], &file.dependency[..]) else {
         panic!("{name}: reflection expects one service, and no import");
     };
     let mut file = file.clone();
-    // Comments stay, for `grpcurl describe`. Other places in the text are of no use.
-    let places = &mut file.source_code_info.as_mut().unwrap().location;
-    places.retain(|place| place.leading_comments.is_some());
+    // Keep only source locations with comments, which `grpcurl describe` shows.
+    let locations = &mut file.source_code_info.as_mut().unwrap().location;
+    locations.retain(|location| location.leading_comments.is_some());
     fs::write(to.join(format!("{package}.bin")), file.encode_to_vec()).unwrap();
 
     let own = format!("{package}.{}", service.name());
