@@ -1,4 +1,4 @@
-//! Users, tokens and rules.
+//! Users, tokens and access rules.
 
 use std::fmt;
 
@@ -6,12 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::lists::{Acls, Nodes, Tokens, Users, list};
 
-/// The header, once for each warning, in the answer to `POST /admin/acls`. Released clients refuse new fields in its body.
+/// The response header that carries each warning for `POST /admin/acls`. Warnings cannot go in the body, because
+/// released clients reject unknown fields there.
 pub const WARNING_HEADER: &str = "hark-warning";
 
-/// A password or a token in JSON. It is never printed.
+/// A password or token. Its `Debug` output is redacted.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, extend("format" = "password")))]
 pub struct SecretText(pub String);
 
 impl fmt::Debug for SecretText {
@@ -20,136 +23,149 @@ impl fmt::Debug for SecretText {
     }
 }
 
-/// `GET /whoami`: what every client that is let in may know.
+/// The response to `GET /whoami`, available to every admitted client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Whoami"))]
 pub struct WhoamiAnswer {
-    /// Its user; null for an anonymous client, and for one with the token of the data directory.
+    /// The client's user. Null for an anonymous client, and for one that uses the data directory's token.
     pub user: Option<String>,
-    /// Whether it may do everything.
+    /// True if the client has all rights.
     pub admin: bool,
-    /// `off`, `optional` or `required`.
+    /// The login requirement for clients.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["off", "optional", "required"])))]
     pub login: String,
-    /// Identity of the cluster, 32 hexadecimal digits.
+    /// The cluster id, 32 hexadecimal digits.
     pub cluster: Option<String>,
-    /// What time it is, by the clocks of most nodes.
+    /// The current time according to the majority of the nodes' clocks.
     pub time: i64,
-    /// Where clients reach the nodes, as `host:port`.
+    /// The client addresses of the nodes, as `host:port`.
     #[serde(deserialize_with = "list::<Nodes, _, _>")]
     pub servers: Vec<String>,
 }
 
-/// `POST /admin/users`.
+/// The body of `POST /admin/users`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CreateUserRequest {
-    /// Its name.
     pub name: String,
-    /// Without one it logs in with tokens or certificates only.
+    /// The password. Without one, the user can log in only with a token or certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<SecretText>,
-    /// Whether it may do everything.
+    /// True to grant the user all rights.
     #[serde(default)]
     pub admin: bool,
 }
 
-/// `PATCH /admin/users/{user}`: what is left out stays.
+/// The body of `PATCH /admin/users/{user}`. Omitted fields stay unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ChangeUserRequest {
     /// The new password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<SecretText>,
-    /// Whether it may do everything.
+    /// True to grant the user all rights, false to withdraw that status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<bool>,
 }
 
-/// `GET /admin/users`.
+/// The response to `GET /admin/users`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UsersAnswer {
-    /// By name.
+    /// The users that the client may see, sorted by name.
     #[serde(deserialize_with = "list::<Users, _, _>")]
     pub users: Vec<UserAnswer>,
 }
 
-/// One user.
+/// A user account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "User"))]
 pub struct UserAnswer {
-    /// Its name.
     pub name: String,
-    /// Whether it may do everything.
+    /// True if the user has all rights.
     pub admin: bool,
-    /// Whether it can log in with a password.
     pub has_password: bool,
-    /// Oldest first.
+    /// The user's tokens, oldest first.
     #[serde(deserialize_with = "list::<Tokens, _, _>")]
     pub tokens: Vec<TokenAnswer>,
 }
 
-/// `POST /admin/users/{user}/tokens`.
+/// The body of `POST /admin/users/{user}/tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CreateTokenRequest {
-    /// Unique among the user's tokens.
+    /// A name that is unique among the user's tokens.
     pub name: String,
-    /// How long it is valid; `null` without end. The field may not be left out.
+    /// The token's lifetime, or null for a token that never expires. The field is required.
     #[serde(deserialize_with = "Option::deserialize")]
     pub expires_in_ms: Option<u64>,
 }
 
-/// One token.
+/// An access token of a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Token"))]
 pub struct TokenAnswer {
-    /// Its name.
     pub name: String,
-    /// When it was created.
+    /// The creation time.
     pub created: i64,
-    /// From when on it is refused; null if never.
+    /// The expiry time. Null if the token never expires.
     pub expires: Option<i64>,
-    /// The token itself, only in the answer that creates it.
+    /// The secret. Only the response that creates the token contains it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<SecretText>,
 }
 
-/// `GET /admin/acls`.
+/// The response to `GET /admin/acls`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AclsAnswer {
-    /// By principal.
+    /// The rules that the client may see, sorted by principal.
     #[serde(deserialize_with = "list::<Acls, _, _>")]
     pub acls: Vec<Acl>,
 }
 
-/// A rule: the body of `POST /admin/acls`, and the query of `DELETE /admin/acls`.
+/// An access rule: the body of `POST /admin/acls`, and the query of `DELETE /admin/acls`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Acl {
-    /// A user's name, `*` for all users, or `anonymous` for clients without a login.
+    /// A user name, `*` for all users, or `anonymous` for clients that have not logged in.
     pub principal: String,
-    /// Allow, unless set.
     #[serde(default)]
     pub effect: EffectName,
-    /// Such as `read`.
+    /// The operation to allow or deny, such as `read`.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::operations))]
     pub operation: String,
-    /// `topic`, `group`, `cluster` or `transactional-id`.
+    /// The resource type.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["topic", "group", "cluster", "transactional-id"])))]
     pub resource: String,
-    /// Its name, or a prefix and `*`; left out for the cluster.
+    /// The resource name, or a prefix followed by `*`. Omitted for the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }
 
-/// What a rule does.
+/// The effect of an access rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
 pub enum EffectName {
-    /// It allows.
+    /// Permits the operation.
     #[default]
     Allow,
-    /// It forbids, whatever other rules allow.
+    /// Forbids the operation, even if another rule allows it.
     Deny,
 }
 
 impl EffectName {
-    /// As in JSON.
+    /// Returns the name used in JSON.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,70 +1,78 @@
-//! Making and changing topics.
+//! Requests that create and configure topics.
 
 use std::fmt;
 
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// What a topic promises when the network breaks.
+/// The replication mode of a topic, which determines its guarantees during a network partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
 pub enum ModeName {
-    /// Strong: one leader per partition; nothing acknowledged is lost.
+    /// Each partition has one leader, and no acknowledged message is lost.
     #[default]
     Leader,
-    /// Available: every node accepts writes, and all copies converge.
+    /// Every node accepts writes, and the replicas converge.
     Gossip,
 }
 
-/// `POST /admin/topics`. The first four fields may be given in the query instead.
+/// The body of `POST /admin/topics`. All fields except `config` may be sent as query parameters instead.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CreateTopicRequest {
-    /// 1 to 249 of `a-z A-Z 0-9 . _ -`.
+    /// The topic name: 1 to 249 characters from `a-z A-Z 0-9 . _ -`.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub name: String,
-    /// The node's default when left out.
+    /// The number of partitions. If omitted, the node's default applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::partitions))]
     pub partitions: Option<u32>,
-    /// How many copies. `rf` is the same.
+    /// The number of replicas of each partition. `rf` is an alias.
     #[serde(default, alias = "rf", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub replication_factor: Option<u16>,
-    /// The promise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<ModeName>,
-    /// Settings.
     #[serde(default)]
     pub config: TopicConfig,
 }
 
-/// A topic's settings. What is left out or `null` is the default.
+/// A topic's settings. An omitted or null setting has its default value.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(!deny_unknown_fields))]
 pub struct TopicConfig {
-    /// How long records are kept; without limit by default.
+    /// The time for which records are retained. Unlimited by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_ms: Option<u64>,
-    /// How many bytes each partition keeps; without end by default.
+    /// The number of bytes retained in each partition. Unlimited by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_bytes: Option<u64>,
-    /// Size of a segment file.
+    /// The size of a segment file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub segment_bytes: Option<u64>,
-    /// Largest batch taken.
+    /// The maximum size of a batch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_message_bytes: Option<u64>,
-    /// How many copies must be in sync before a message is acknowledged; half of them by default.
+    /// The minimum number of in-sync replicas needed to acknowledge a message. Defaults to half of the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub min_isr: Option<u16>,
-    /// What goes; `delete` by default, which is left out of answers.
+    /// The cleanup policy. `compact` retains only the newest message of each key. Responses omit the default, `delete`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cleanup: Option<CleanupName>,
-    /// Of a gossiped topic, chosen when it is made: what keeps nodes from changing messages that they hand on; `link` by
-    /// default, which is left out of answers.
+    /// For a gossip topic, fixed at creation. With `signed`, the node that accepts a message signs it, so that other
+    /// nodes cannot alter it. Responses omit the default, `link`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub integrity: Option<IntegrityName>,
 }
 
-/// All fields of [`TopicConfig`].
+/// The field names of [`TopicConfig`].
 const SETTINGS: [&str; 7] = [
     "retention_ms",
     "retention_bytes",
@@ -75,7 +83,7 @@ const SETTINGS: [&str; 7] = [
     "integrity",
 ];
 
-/// The settings in an answer. A node of a later release may know more of them; a client leaves those out.
+/// Deserializes the settings in a response, ignoring any that a later release has added.
 pub(crate) fn known_settings<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<TopicConfig, D::Error> {
@@ -104,108 +112,128 @@ impl<'de> Visitor<'de> for KnownSettings {
     }
 }
 
-/// What keeps nodes from changing messages that they hand on.
+/// The protection of gossip messages against changes by the nodes that forward them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
 pub enum IntegrityName {
-    /// Nothing: each connection is protected, and the nodes of a cluster trust each other.
+    /// Only the connections are protected, and the nodes trust each other.
     Link,
-    /// Signatures of the nodes that publish.
+    /// The node that accepts a message signs it.
     Signed,
 }
 
-/// What of a topic goes in time.
+/// The cleanup policy of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
 pub enum CleanupName {
-    /// What retention does not keep.
+    /// Deletes records that exceed the retention limits.
     Delete,
-    /// That, and records that are followed by a newer one with the same key.
+    /// Also deletes records that are superseded by a newer record with the same key.
     Compact,
 }
 
-/// `PATCH /admin/topics/{topic}`: what is left out stays, `null` goes back to the default.
+/// The body of `PATCH /admin/topics/{topic}`. An omitted setting stays unchanged, and null restores its default.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConfigRequest {
-    /// See [`TopicConfig::retention_ms`].
+    /// The time for which records are retained. Unlimited by default.
     #[serde(
         default,
-        deserialize_with = "given",
+        deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub retention_ms: Option<Option<u64>>,
-    /// See [`TopicConfig::retention_bytes`].
+    /// The number of bytes retained in each partition. Unlimited by default.
     #[serde(
         default,
-        deserialize_with = "given",
+        deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub retention_bytes: Option<Option<u64>>,
-    /// See [`TopicConfig::segment_bytes`].
+    /// The size of a segment file.
     #[serde(
         default,
-        deserialize_with = "given",
+        deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub segment_bytes: Option<Option<u64>>,
-    /// See [`TopicConfig::max_message_bytes`].
+    /// The maximum size of a batch.
     #[serde(
         default,
-        deserialize_with = "given",
+        deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub max_message_bytes: Option<Option<u64>>,
-    /// See [`TopicConfig::min_isr`].
+    /// The minimum number of in-sync replicas needed to acknowledge a message. Defaults to half of the replicas.
     #[serde(
         default,
-        deserialize_with = "given",
+        deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub min_isr: Option<Option<u16>>,
-    /// See [`TopicConfig::cleanup`].
+    /// The cleanup policy. `compact` retains only the newest message of each key.
     #[serde(
         default,
-        deserialize_with = "given",
+        deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
     pub cleanup: Option<Option<CleanupName>>,
-    /// How many partitions the topic has from now on. Readers finish the present ones first.
+    /// The new number of partitions. Readers finish the old partitions first, so each key stays in order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub partitions: Option<u32>,
-    /// How many copies; one on each node, up to three, by default. `rf` is the same.
+    /// The number of replicas of each partition. Defaults to one per node, up to three. `rf` is an alias.
     #[serde(
         default,
         alias = "rf",
-        deserialize_with = "given",
+        deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::nullable))]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub replication_factor: Option<Option<u16>>,
 }
 
-/// `POST /admin/topics/{topic}/mode`: the topic continues in another mode, while it is written and read.
+/// The body of `POST /admin/topics/{topic}/mode`, which changes the mode of a topic while it is in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ModeRequest {
-    /// The promise from now on.
+    /// The new mode.
     pub mode: ModeName,
-    /// With `leader`: how many partitions; as many as when nodes led it last, or the node's default, when left out.
+    /// For `leader` mode: the number of partitions. Defaults to the number that the topic last had in that mode, or
+    /// else to the node's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::partitions))]
     pub partitions: Option<u32>,
 }
 
-/// `POST /admin/topics/{topic}/delete-records`.
+/// The body of `POST /admin/topics/{topic}/delete-records`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DeleteRecordsRequest {
-    /// In which partition.
     pub partition: u32,
-    /// The first offset that stays.
+    /// The first offset to retain.
     pub before: u64,
 }
 
-/// A field that is there, even as `null`, is `Some`.
-fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+/// Deserializes a present field as `Some`, so that `null` can be told apart from an omitted field.
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(deserializer).map(Some)

@@ -1,4 +1,4 @@
-//! Topics, groups, the node, and errors.
+//! Responses for errors, topics, subscriptions and node status.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,448 +7,478 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::known_settings;
 use crate::lists::{
-    AllPartitions, AllTopics, Away, ClocksOff, Followers, Homes, InSync, Leaders, Names, Nodes,
-    Placements, Predecessors, Publishers, Replicas, Subscriptions, Warnings, assignment, list,
+    AllPartitions, AllTopics, AssignedReplicas, Followers, InSync, Leaders, Names, Nodes,
+    Placements, Predecessors, Publishers, Replicas, SkewedClocks, Subscriptions,
+    UnavailableEntries, Warnings, assignment, list,
 };
 use crate::{
     ClusterAnswer, ModeName, NodeNameMap, PlacementAnswer, PredecessorAnswer, TopicConfig,
     UnavailableAnswer,
 };
 
-/// Every answer with a status of 400 or more.
+/// The body of every response with a status of 400 or above.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ErrorAnswer {
-    /// What went wrong.
     pub error: ErrorBody,
 }
 
-/// What went wrong.
+/// An error: a stable code, a message and optional details.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ErrorBody {
-    /// Stable; each has a page under `docs/errors`.
+    /// A stable error code, documented under `docs/errors`. Later releases may add codes.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::error_codes))]
     pub code: Cow<'static, str>,
-    /// For people; may change.
+    /// A human-readable explanation. Its wording may change.
     pub message: String,
-    /// The line of NDJSON that was refused, counted from 1.
+    /// The number of the rejected NDJSON line, starting at 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub line: Option<u64>,
-    /// Of NDJSON: that many lines from the first on are on disk; send the others again.
+    /// For NDJSON: the number of leading lines that are on disk. Resend the remaining lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acknowledged: Option<u64>,
-    /// The partition at fault.
+    /// The partition that caused the error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u32>,
-    /// First offset kept there.
+    /// The first retained offset of the partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<u64>,
-    /// One past the last there.
+    /// The end offset of the partition (one past the last record).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<u64>,
-    /// Where reading can continue.
+    /// The offset at which reading can resume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resume_at: Option<u64>,
 }
 
-/// A topic in a list.
+/// One entry in the list of topics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TopicSummary {
-    /// Its name.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub name: String,
-    /// Its identity, 32 hexadecimal digits.
+    /// The topic id, 32 hexadecimal digits.
     pub id: String,
-    /// Its promise.
     pub mode: ModeName,
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: u32,
-    /// How many copies.
+    /// The number of replicas of each partition.
     pub replication_factor: u16,
-    /// The number of records in all partitions whose leaders answer, including those from before a change of
-    /// mode or partitions.
+    /// The number of records in all partitions whose leaders respond, including records from before a change of mode or
+    /// partition count.
     pub records: u64,
-    /// Bytes on disk, of the same partitions.
+    /// The size on disk of the counted records.
     pub bytes: u64,
-    /// Partitions that are not counted, for their nodes do not answer.
+    /// Partitions missing from the totals because their leaders do not respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(deserialize_with = "list::<Away, _, _>")]
+    #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
     pub unavailable: Vec<UnavailableAnswer>,
-    /// When it was created.
+    /// The creation time.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub created: i64,
     /// The ids of the nodes that lead at least one partition.
     #[serde(default, deserialize_with = "list::<Leaders, _, _>")]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     pub leaders: Vec<u16>,
     /// The leader and replicas of each partition.
     #[serde(default, deserialize_with = "list::<Placements, _, _>")]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     pub placement: Vec<PlacementAnswer>,
 }
 
-/// `GET /admin/topics` and `GET /topics`.
+/// The response to `GET /admin/topics` and `GET /topics`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TopicsAnswer {
-    /// By name.
+    /// All topics, sorted by name.
     #[serde(deserialize_with = "list::<AllTopics, _, _>")]
     pub topics: Vec<TopicSummary>,
-    /// The names of the nodes, by id.
     #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
     pub node_names: NodeNameMap,
 }
 
-/// `GET /topic-names`.
+/// The response to `GET /topic-names`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TopicNamesAnswer {
-    /// In order.
+    /// The topic names, sorted.
     #[serde(deserialize_with = "list::<AllTopics, _, _>")]
     pub topics: Vec<String>,
 }
 
-/// One topic.
+/// The description of one topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TopicAnswer {
-    /// Its name.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub name: String,
-    /// Its identity, 32 hexadecimal digits.
+    /// The topic id, 32 hexadecimal digits.
     pub id: String,
-    /// Its promise.
     pub mode: ModeName,
-    /// How many copies.
+    /// The number of replicas of each partition.
     pub replication_factor: u16,
-    /// When it was created.
+    /// The creation time.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub created: i64,
-    /// Its settings as given.
+    /// The settings that were set explicitly.
     #[serde(deserialize_with = "known_settings")]
     pub config: TopicConfig,
-    /// Its settings as they hold, with the node's defaults; a limit that is left out does not exist.
+    /// The settings in effect, including the node's defaults. An omitted limit means unlimited.
     #[serde(deserialize_with = "known_settings")]
     pub effective: TopicConfig,
-    /// Its partitions, by number.
+    /// The partitions, sorted by index.
     #[serde(deserialize_with = "list::<AllPartitions, _, _>")]
     pub partitions: Vec<PartitionAnswer>,
-    /// Partitions whose nodes were asked and do not answer.
+    /// Partitions whose leaders did not respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(deserialize_with = "list::<Away, _, _>")]
+    #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
     pub unavailable: Vec<UnavailableAnswer>,
-    /// Who has published to it in the last day, the last one first; left out when nobody has.
+    /// Clients that published to the topic in the last day, most recent first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Publishers, _, _>")]
     pub publishers: Vec<PublisherAnswer>,
-    /// The number of records in `partitions` and `predecessors`; left out of the answer to a change.
+    /// The total number of records in `partitions` and `predecessors`. Omitted in responses to changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
-    /// Their size on disk; left out with `records`.
+    /// The total size on disk. Present only with `records`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Its parts from before changes of mode or partitions, oldest first; left out with `records`.
+    /// The topic's parts from before each change of mode or partition count, oldest first. Present only with `records`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Predecessors, _, _>")]
     pub predecessors: Vec<PredecessorAnswer>,
-    /// The names of the nodes, by id.
     #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
     pub node_names: NodeNameMap,
 }
 
 /// A client that has published to a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct PublisherAnswer {
-    /// The address that the client has.
+    /// The client's address.
     pub client: String,
-    /// What its program calls itself (`User-Agent`).
+    /// The client's `User-Agent` header.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
-    /// The number of the idempotent producer that it was last.
+    /// The idempotent producer id that the client used most recently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub producer_id: Option<u64>,
-    /// When its last message came.
+    /// The time of the client's latest message.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub last: i64,
-    /// How many messages came from it since its nodes have started.
+    /// The number of messages from this client since the receiving nodes started.
     pub records: u64,
 }
 
-/// A copy that another node than the leader keeps.
+/// The replication progress of one follower.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Follower"))]
 pub struct FollowerAnswer {
-    /// The number of the node.
+    /// The follower's node id.
     pub node: u16,
-    /// How many records it lacks.
+    /// The number of records by which the follower is behind the leader.
     pub lag: u64,
-    /// How long it has lacked some, in milliseconds; null if its leader has never seen it with everything.
+    /// The time since the follower was last caught up. Null if the leader has never seen it caught up.
     pub lag_ms: Option<u64>,
 }
 
-/// One partition.
+/// The state of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Partition"))]
 pub struct PartitionAnswer {
-    /// Its number.
     pub partition: u32,
-    /// The number of the node that leads it; null when none does.
+    /// The leader's node id. Null if the partition has no leader.
     pub leader: Option<u16>,
-    /// Where clients reach that node, as `host:port`; any other node answers for it as well.
+    /// The leader's client address, as `host:port`. Other nodes also serve requests for the partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_http: Option<String>,
-    /// The numbers of the nodes that keep it; the first is its home.
+    /// The ids of the nodes with a replica. The first is the preferred leader.
     #[serde(deserialize_with = "list::<Replicas, _, _>")]
     pub replicas: Vec<u16>,
-    /// Those in step with the leader.
+    /// The node ids of the in-sync replicas.
     #[serde(deserialize_with = "list::<InSync, _, _>")]
     pub isr: Vec<u16>,
-    /// First offset kept; null while the node that leads the partition does not answer.
+    /// The first retained offset. Null while the leader does not respond.
     pub start: Option<u64>,
-    /// One past the last; null with `start`.
+    /// The end offset (one past the last record). Null if `start` is null.
     pub end: Option<u64>,
-    /// How many records there are between, where nodes count them.
+    /// The number of records between `start` and `end`, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
-    /// Bytes on disk; null with `start`.
+    /// The size on disk. Null if `start` is null.
     pub bytes: Option<u64>,
-    /// The epoch of its leader.
+    /// The leader epoch.
     pub epoch: u32,
-    /// The copies on other nodes, if the leader has answered.
+    /// The progress of each follower. Omitted if the leader did not respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Followers, _, _>")]
     pub followers: Vec<FollowerAnswer>,
-    /// What is wrong or under way with the copies, for people.
+    /// A human-readable note on replication problems or changes in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
 
-/// Something is gone.
+/// The response to a successful deletion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DeletedAnswer {
-    /// Its name.
+    /// The name of the deleted object.
     pub deleted: String,
 }
 
-/// `GET /replicas/{topic}`.
+/// The response to `GET /replicas/{topic}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReplicasAnswer {
-    /// Topic.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,
-    /// Its promise.
     pub mode: ModeName,
-    /// By partition.
+    /// The partitions, sorted by index.
     #[serde(deserialize_with = "list::<AllPartitions, _, _>")]
     pub partitions: Vec<ReplicaAnswer>,
-    /// The names of the nodes, by id.
     #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
     pub node_names: NodeNameMap,
 }
 
-/// Where one partition is.
+/// The replicas of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct ReplicaAnswer {
-    /// Partition.
     pub partition: u32,
-    /// The number of the node that leads it; null when none does.
+    /// The leader's node id. Null if the partition has no leader.
     pub leader: Option<u16>,
-    /// Where clients reach that node, as `host:port`; any other node answers for it as well.
+    /// The leader's client address, as `host:port`. Other nodes also serve requests for the partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_http: Option<String>,
-    /// Its epoch.
+    /// The leader epoch.
     pub epoch: u32,
-    /// The numbers of the nodes that keep it; the first is its home.
+    /// The ids of the nodes with a replica. The first is the preferred leader.
     #[serde(deserialize_with = "list::<Replicas, _, _>")]
     pub replicas: Vec<u16>,
-    /// Those in step with the leader.
+    /// The node ids of the in-sync replicas.
     #[serde(deserialize_with = "list::<InSync, _, _>")]
     pub isr: Vec<u16>,
-    /// First offset kept; null while the leader does not answer.
+    /// The first retained offset. Null while the leader does not respond.
     pub start: Option<u64>,
-    /// One past the last committed record; null with `start`.
+    /// The offset after the last committed record. Null if `start` is null.
     pub high_watermark: Option<u64>,
-    /// The copies on other nodes, if the leader has answered.
+    /// The progress of each follower. Omitted if the leader did not respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Followers, _, _>")]
     pub followers: Vec<FollowerAnswer>,
-    /// What is wrong or under way with the copies, for people.
+    /// A human-readable note on replication problems or changes in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
 
-/// `POST /subscribe`.
+/// The response to `POST /subscribe` with a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AssignmentAnswer {
-    /// The group.
     pub group: String,
-    /// The consumer.
     pub consumer: String,
-    /// Which rebalance gave it.
+    /// The group generation, which identifies the rebalance that produced the assignment.
     pub generation: u32,
-    /// The consumer's partitions by topic.
+    /// The consumer's partitions, by topic.
     #[serde(deserialize_with = "assignment")]
     pub assignment: BTreeMap<String, Vec<u32>>,
 }
 
-/// `POST /commit`: the progress is on disk. `POST /unsubscribe`: the consumer has left.
+/// The response to `POST /commit` once the commit is on disk, and to `POST /unsubscribe` with a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CommitAnswer {
-    /// The group.
     pub group: String,
-    /// The consumer, if one was named.
+    /// The consumer, if the request named one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
 }
 
-/// `POST /subscribe` and `POST /unsubscribe` without a group.
+/// The response to `POST /subscribe` and `POST /unsubscribe` without a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SubscriptionAnswer {
-    /// The number of the node.
+    /// The node id.
     pub node: u16,
-    /// Its subscriptions that were made or ended.
+    /// The topics that the node was subscribed to or unsubscribed from.
     #[serde(deserialize_with = "list::<AllTopics, _, _>")]
     pub topics: Vec<String>,
-    /// Whether it is subscribed to them now.
+    /// True if the node is now subscribed to these topics.
     pub subscribed: bool,
-    /// The name of the node; left out if it has none.
+    /// The node's name, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }
 
-/// `GET /subscribers`.
+/// The response to `GET /subscribers`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SubscribersAnswer {
-    /// By name.
+    /// All topics, sorted by name.
     #[serde(deserialize_with = "list::<AllTopics, _, _>")]
     pub topics: Vec<TopicSubscribersAnswer>,
-    /// The names of the nodes, by id.
     #[serde(default, skip_serializing_if = "NodeNameMap::is_empty")]
     pub node_names: NodeNameMap,
 }
 
 /// A topic and its subscribed nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "TopicSubscribers"))]
 pub struct TopicSubscribersAnswer {
-    /// Which topic.
     pub topic: String,
-    /// The numbers of the nodes that are subscribed, by command or because it is read there.
+    /// The ids of the nodes that are subscribed, explicitly or because a client reads the topic there.
     #[serde(deserialize_with = "list::<Nodes, _, _>")]
     pub nodes: Vec<u16>,
-    /// The numbers of the nodes that keep it in any case.
-    #[serde(deserialize_with = "list::<Homes, _, _>")]
+    /// The ids of the topic's assigned replicas, which store it even without a subscription.
+    #[serde(deserialize_with = "list::<AssignedReplicas, _, _>")]
     pub homes: Vec<u16>,
-    /// For each of `nodes`, its name or else its id.
+    /// The name of each entry of `nodes`, or its id if it has no name.
     #[serde(default, deserialize_with = "list::<Names, _, _>")]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     pub names: Vec<String>,
-    /// The mode of the topic; left out if it does not exist yet.
+    /// The topic's mode. Omitted if the topic does not exist yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<ModeName>,
 }
 
-/// `GET /healthz` and `GET /readyz`.
+/// The response to `GET /healthz` and `GET /readyz`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct HealthAnswer {
     /// `ok` or `disk_full`.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["ok", "disk_full"])))]
     pub status: Cow<'static, str>,
 }
 
-/// `GET /status`.
+/// The response to `GET /status`: the state of the node, and its view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct StatusAnswer {
     /// The node's name.
     pub node: String,
-    /// The version it runs.
+    /// The release that the node runs.
     pub version: String,
-    /// Identity of its data directory, 32 hexadecimal digits.
+    /// The id of the node's data directory, 32 hexadecimal digits.
     pub storage_id: String,
-    /// `log` or `sqlite`.
+    /// The storage engine.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["log", "sqlite"])))]
     pub store: String,
-    /// `ok`, `disk_full` or `stopped`.
+    /// The state of the node's storage.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["ok", "disk_full", "stopped"])))]
     pub health: Cow<'static, str>,
-    /// Why it stopped.
+    /// The cause, if `health` is `stopped`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// For what a node that was started again waits before it takes anything; readers are answered.
+    /// The reason why a restarted node does not accept writes yet. It serves reads in the meantime.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
-    /// The topics that it is subscribed to, by command or because they are read there.
+    /// The topics that the node is subscribed to, explicitly or because a client reads them here.
     #[serde(default)]
     #[serde(deserialize_with = "list::<Subscriptions, _, _>")]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     pub subscriptions: Vec<String>,
-    /// What time it is, by the clocks of most nodes. Earlier releases do not say it.
+    /// The current time according to the majority of the nodes' clocks. Omitted by earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub time: Option<i64>,
-    /// Nodes whose clocks are wrong, as far as this one knows.
+    /// Nodes whose clocks are skewed, as far as this node knows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(deserialize_with = "list::<ClocksOff, _, _>")]
+    #[serde(deserialize_with = "list::<SkewedClocks, _, _>")]
     pub clocks_off: Vec<ClockAnswer>,
-    /// Whether clients have to log in: `off`, `optional` or `required`. Earlier releases do not say it.
+    /// The login requirement for clients. Omitted by earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["off", "optional", "required"])))]
     pub login: Option<String>,
-    /// Whether they have to use TLS, in the same words.
+    /// The TLS requirement for clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["off", "optional", "required"])))]
     pub tls: Option<String>,
-    /// The absolute path of the node's `--cluster-dir`; missing if connections between nodes are not protected.
+    /// The absolute path of the node's `--cluster-dir`. Omitted if connections between nodes are not protected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_dir: Option<String>,
-    /// When the node's certificate for clients expires.
+    /// The earliest expiry time among the node's client-facing certificate chain and the client CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<i64>,
-    /// What the operator should know about the protection of the node, for people.
+    /// Human-readable security warnings for the operator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Warnings, _, _>")]
     pub warnings: Vec<String>,
-    /// Since when it runs.
+    /// The time at which the node started.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub started: i64,
-    /// For how long, in milliseconds.
     pub uptime_ms: u64,
-    /// Topics that users created, in the whole cluster.
+    /// The number of user-created topics in the cluster.
     pub topics: u64,
-    /// Their partitions.
+    /// The total number of partitions of those topics.
     pub partitions: u64,
-    /// How many of those this node leads.
+    /// The number of partitions that this node leads.
     pub partitions_led: u64,
-    /// Partitions of the whole cluster that lack copies in sync.
+    /// The number of under-replicated partitions in the cluster.
     #[serde(default)]
     pub partitions_lacking: u64,
-    /// Those that can be neither read nor written now, for the nodes that have them are down.
+    /// The number of partitions that cannot be read or written because their replicas are down.
     #[serde(default)]
     pub partitions_unavailable: u64,
-    /// Groups that this node coordinates.
+    /// The number of groups that this node coordinates.
     pub groups: u64,
-    /// Connections to this door, now.
+    /// The number of open client connections.
     pub connections: u64,
-    /// Since the start, or now.
     pub counters: CountersAnswer,
-    /// The cluster as this node sees it, its fields beside these.
     #[serde(flatten)]
     pub cluster: ClusterAnswer,
 }
 
-/// A clock that is wrong.
+/// The clock skew of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct ClockAnswer {
-    /// The number of its node.
+    /// The node id.
     pub node: u16,
-    /// By how much it is ahead of those of the other nodes; negative if it is behind.
+    /// The amount by which the node's clock is ahead of the other nodes' clocks. Negative if it is behind.
     pub ahead_ms: i64,
 }
 
-/// Counters since the node's start; those named `…ing` or `…flight` are of now.
+/// Totals since the node started. `polls_waiting` and `bytes_in_flight` are current values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct CountersAnswer {
-    /// Records acknowledged.
+    /// Acknowledged records.
     pub records_published: u64,
-    /// Their batches' bytes.
+    /// Bytes of acknowledged batches.
     pub bytes_published: u64,
-    /// Appends refused or failed.
+    /// Appends that were rejected or failed.
     pub publishes_failed: u64,
-    /// Records handed to readers.
+    /// Records delivered to readers.
     pub records_delivered: u64,
-    /// Bytes of batches handed to readers.
+    /// Bytes of batches delivered to readers.
     pub bytes_delivered: u64,
-    /// Reads waiting now.
+    /// Reads that are waiting for records.
     pub polls_waiting: u64,
-    /// Bytes accepted and not yet acknowledged, now.
+    /// Bytes accepted but not yet acknowledged.
     pub bytes_in_flight: u64,
-    /// Commits acknowledged.
+    /// Acknowledged offset commits.
     pub commits: u64,
-    /// Questions that went to other nodes, for what they lead.
+    /// Requests forwarded to partition leaders on other nodes.
     pub calls_sent: u64,
-    /// Of them, those without an answer.
+    /// Forwarded requests that got no response.
     pub calls_failed: u64,
-    /// Questions of other nodes that were answered.
+    /// Requests served for other nodes.
     pub calls_answered: u64,
-    /// Bytes of messages of gossiped topics that came from other nodes.
+    /// Bytes of gossip-topic messages received from other nodes.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     pub bytes_copied: u64,
-    /// The same that were here already: they came in vain.
+    /// Bytes of gossip-topic messages received as duplicates.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     pub bytes_copied_again: u64,
 }

@@ -1,33 +1,37 @@
-//! The map of brokers that a discovery service keeps.
+//! The broker map that the discovery service maintains.
 
 use serde::{Deserialize, Serialize};
 
 use crate::lists::{Brokers, list};
 
-/// A broker as it registers.
+/// A broker's registration with the discovery service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BrokerEntry {
-    /// Its id; none while it has no cluster yet.
+    /// The node id. Omitted until the broker has joined a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u16>,
-    /// Where other nodes reach it, as `host:port`.
+    /// The address for other nodes, as `host:port`.
     pub peer: String,
-    /// Where clients reach it, as `http://host:port`.
+    /// The address for clients, as `http://host:port`.
     pub http: String,
 }
 
-/// All brokers that have registered.
+/// All brokers registered with the discovery service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BrokerMap {
-    /// Grows with every change.
+    /// A counter that increases with every change.
     pub version: u64,
-    /// In the order of their registration.
+    /// The brokers, in registration order.
     #[serde(deserialize_with = "list::<Brokers, _, _>")]
+    #[cfg_attr(feature = "schema", schemars(length(max = model::limits::PEERS_SOUGHT_MAX)))]
     pub brokers: Vec<BrokerEntry>,
-    /// Only in answers of a service that has just started with an empty map, and knows no member of a cluster yet: for
-    /// so long members may still register, and nobody founds a cluster.
+    /// The remaining grace period in which members of an existing cluster may register. New nodes do not found a
+    /// cluster during it. Only sent by a discovery service that has just started with an empty map and knows no cluster
+    /// member yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settles_in_ms: Option<u64>,
 }

@@ -6,99 +6,106 @@ use serde::{Deserialize, Serialize};
 
 use crate::lists::{Neighbours, Nodes, SilentVoters, list};
 
-/// The cluster as one node sees it: a part of `GET /status`, and `GET /admin/nodes`.
+/// One node's view of the cluster: the response to `GET /admin/nodes`, and part of the response to `GET /status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ClusterAnswer {
-    /// The id of the node that answers.
+    /// The id of the responding node.
     pub id: u16,
-    /// Identity of the cluster, 32 hexadecimal digits; missing before the node has joined one.
+    /// The cluster id, 32 hexadecimal digits. Omitted until the node has joined a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// The node that decides; `null` while none is known.
+    /// The controller's node id. Null while no controller is known.
     pub controller: Option<u16>,
-    /// The controller's term.
+    /// The controller's Raft term.
     pub term: u64,
-    /// How far this node follows the catalog.
+    /// The catalog revision that this node has applied.
     pub revision: u64,
-    /// The lowest number that another node could have.
+    /// The lowest id available for a new node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_id: Option<u16>,
-    /// Whether a change of the voters is under way: until it is done, the loss of one node may stop all
-    /// changes of topics and nodes.
+    /// True during a change of the Raft voters. Until it completes, losing one node may block all changes to topics and
+    /// nodes.
     #[serde(default)]
     pub voters_changing: bool,
-    /// Whether a majority of the voters answers; without one, topics and nodes cannot be changed.
-    #[serde(default = "yes")]
+    /// True if a majority of the voters responds. Without a majority, topics and nodes cannot be changed.
+    #[serde(default = "default_has_majority")]
     pub has_majority: bool,
-    /// Voters that do not answer the node, by id.
+    /// The ids of the voters that do not respond to this node.
     #[serde(default)]
     #[serde(deserialize_with = "list::<SilentVoters, _, _>")]
     pub silent_voters: Vec<u16>,
-    /// By id.
+    /// All nodes, sorted by id.
     #[serde(deserialize_with = "list::<Nodes, _, _>")]
     pub nodes: Vec<NodeAnswer>,
 }
 
-/// A node that says nothing of a majority is of an older version, and knows no better.
-const fn yes() -> bool {
+/// Earlier releases omit `has_majority`, so clients assume a majority.
+const fn default_has_majority() -> bool {
     true
 }
 
-/// How full a file system is.
+/// The usage of the file system that holds a node's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DiskAnswer {
-    /// Bytes in use, by whatever files.
+    /// The bytes used by all files, including those of other programs.
     pub used_bytes: u64,
-    /// Bytes that can still be written.
+    /// The bytes still available. Quotas are not taken into account.
     pub free_bytes: u64,
 }
 
 /// One node of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Node"))]
 pub struct NodeAnswer {
-    /// Its number.
     pub id: u16,
-    /// Its name; left out if it has none.
+    /// The node's name, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The id in binary: its position in the hypercube.
+    /// The id in binary, which is the node's position in the hypercube.
     pub corner: String,
-    /// `alive`, `suspect` or `down`.
+    /// The failure detector's view of the node.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["alive", "suspect", "down"])))]
     pub liveness: Cow<'static, str>,
-    /// Since when, as the node that answers saw it.
+    /// The time at which the responding node saw `liveness` change.
     pub since: i64,
-    /// Time to it and back, in microseconds.
+    /// The round-trip time to the node in microseconds, if measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip_us: Option<u64>,
-    /// The release that it runs, such as `0.2.0`; left out where the node that answers has not heard it.
+    /// The release that the node runs, such as `0.2.0`. Omitted if unknown to the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// `ok`, `disk_full` or `stopped`; left out where the node that answers has not heard it.
+    /// The state of the node's storage. Omitted if unknown to the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["ok", "disk_full", "stopped"])))]
     pub health: Option<Cow<'static, str>>,
-    /// How full the file system with its data is; left out where that is not known.
+    /// The node's disk usage, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskAnswer>,
-    /// Whether it is the controller.
+    /// True if this node is the controller.
     pub controller: bool,
-    /// `voter`, `learner` or `none`.
+    /// The node's Raft role.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["voter", "learner", "none"])))]
     pub role: Cow<'static, str>,
-    /// `active` or `draining`.
+    /// `active`, or `draining` if the node's replicas are being moved away and it receives no new ones.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["active", "draining"])))]
     pub state: Cow<'static, str>,
-    /// Whether the controller believes it to be down, and gives it nothing new.
+    /// True if the controller considers the node down, and assigns it no new partitions.
     pub fenced: bool,
-    /// Nodes whose number differs in one binary digit.
+    /// The node's hypercube neighbours, whose ids differ from its id in one bit.
     #[serde(deserialize_with = "list::<Neighbours, _, _>")]
     pub neighbours: Vec<u16>,
-    /// Where other nodes reach it, as `host:port`.
+    /// The address for other nodes, as `host:port`.
     pub peer: String,
-    /// Where clients reach it, as `host:port`.
+    /// The address for clients, as `host:port`.
     pub http: String,
-    /// What breaks together with it.
+    /// The node's failure domain, such as a rack or zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rack: Option<String>,
-    /// Its dense number.
+    /// The node's index in the cluster. Unlike ids, slots are assigned consecutively.
     pub slot: u32,
-    /// How often it was registered.
+    /// The number of times that the node has registered.
     pub incarnation: u64,
 }

@@ -1,96 +1,104 @@
-//! Consumer groups, for people and monitoring.
+//! Descriptions of consumer groups, for operators and monitoring.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::lists::{Away, Commits, Groups, Members, Uncommitted, assignment, list};
+use crate::lists::{Commits, Groups, Members, UnavailableEntries, Uncommitted, assignment, list};
 
-/// `GET /admin/groups`.
+/// The response to `GET /admin/groups`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct GroupsAnswer {
-    /// By name.
+    /// All groups, sorted by name.
     #[serde(deserialize_with = "list::<Groups, _, _>")]
     pub groups: Vec<GroupAnswer>,
-    /// Coordinators that do not answer: their groups are missing.
+    /// Coordinators that did not respond. Their groups are missing from `groups`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(deserialize_with = "list::<Away, _, _>")]
+    #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
     pub unavailable: Vec<SilentCoordinatorAnswer>,
 }
 
-/// A node whose groups are missing.
+/// A group coordinator that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct SilentCoordinatorAnswer {
-    /// Its number; null when no node coordinates these groups at the moment.
+    /// The coordinator's node id. Null if these groups currently have no coordinator.
     pub node: Option<u16>,
-    /// Why, for people.
+    /// A human-readable cause.
     pub reason: String,
 }
 
-/// One group.
+/// The description of one consumer group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Group"))]
 pub struct GroupAnswer {
-    /// Its name.
     pub name: String,
-    /// `empty`, `preparing_rebalance`, `completing_rebalance` or `stable`.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["empty", "preparing_rebalance", "completing_rebalance", "stable"])))]
     pub state: Cow<'static, str>,
-    /// The last completed rebalance.
+    /// The generation of the last completed rebalance.
     pub generation: u32,
-    /// Who is in it.
     #[serde(deserialize_with = "list::<Members, _, _>")]
     pub members: Vec<GroupMemberAnswer>,
-    /// What it has finished.
+    /// The committed offset of each partition.
     #[serde(deserialize_with = "list::<Commits, _, _>")]
     pub commits: Vec<GroupCommitAnswer>,
-    /// Partitions that it reads and never committed; `offset` is where it begins there.
+    /// Partitions that the group reads but has never committed. Their `offset` is the group's start position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Uncommitted, _, _>")]
     pub uncommitted: Vec<GroupCommitAnswer>,
-    /// How many messages it has not finished; null when that is not known of some partition.
+    /// The total number of uncommitted messages. Null if the lag of any partition is unknown.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     pub lag: Option<u64>,
-    /// When it last committed something; left out of lists, and when no node remembers it.
+    /// The time of the last commit. Omitted in lists, and if no node remembers it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub last_commit: Option<i64>,
 }
 
-/// One member.
+/// One member of a consumer group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct GroupMemberAnswer {
-    /// Its id.
     pub member_id: String,
-    /// Its name, if it gave one.
+    /// The consumer name, if the member gave one.
     pub consumer: Option<String>,
-    /// Its partitions by topic.
+    /// The member's partitions, by topic.
     #[serde(deserialize_with = "assignment")]
     pub assignment: BTreeMap<String, Vec<u32>>,
-    /// Address and port that it connects from; left out of lists, and when no node remembers it.
+    /// The member's address and port. Omitted in lists, and if no node remembers it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
-    /// When it last polled or committed; left out with `client`.
+    /// The time of the member's last poll or commit. Present only with `client`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub last_heard: Option<i64>,
-    /// Whether two programs use its name at the same time, and both get its messages; left out of lists.
+    /// True if two programs use this consumer name at once, so that both receive its messages. Omitted in lists.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_shared: bool,
 }
 
-/// How far a group is in one partition.
+/// A group's position in one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct GroupCommitAnswer {
-    /// Topic.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,
-    /// Partition.
     pub partition: u32,
-    /// The next offset the group will read.
+    /// The next offset that the group will read.
     pub offset: u64,
-    /// One past the last message; left out while the partition's leader does not answer.
+    /// The end offset (one past the last message). Omitted while the partition's leader does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<u64>,
-    /// Messages between them; null while the partition's leader does not answer.
+    /// The number of messages between `offset` and `end`. Null while the partition's leader does not respond.
     pub lag: Option<u64>,
-    /// Why that is not known, for people.
+    /// A human-readable explanation of why `lag` is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! A record's headers as JSON.
+//! The JSON form of a record's headers.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,39 +9,39 @@ use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// What a header's value may be, for errors.
+/// The accepted forms of a header value, for use in error messages.
 const VALUE: &str = "a header's value is a string, null, {\"base64\": …} or a list of those";
 
-/// Named annotations of a record: a JSON object from name to value.
+/// A record's headers, serialized as a JSON object from name to value.
 ///
-/// A value is a string, `null`, or `{"base64": "…"}` for bytes that are not UTF-8; a name that
-/// occurs more than once has a list of those. The order of names, and of the values of one name, is
-/// kept; a name given twice in the text is refused. Each name stands here once, however many values it has.
+/// A value is a string, `null`, or `{"base64": "…"}` for bytes that are not UTF-8. A repeated header has a single entry
+/// with a list of values. The order of names, and of each name's values, is preserved. Duplicate JSON keys are
+/// rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Headers(pub Vec<(String, Vec<HeaderValue>)>);
 
-/// One header's value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum HeaderValue {
-    /// UTF-8.
+    /// A value that is valid UTF-8.
     Text(String),
-    /// Other bytes.
+    /// A value that is not valid UTF-8.
     Bytes(Base64),
-    /// No value, which is not the same as an empty one.
+    /// A null value, which is distinct from an empty one.
     Null,
 }
 
-/// Bytes as `{"base64": "…"}`.
+/// Bytes that are not UTF-8, as `{"base64": "…"}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct Base64 {
-    /// Standard alphabet, padded.
+    /// The bytes in the standard base64 alphabet, with padding.
     pub base64: String,
 }
 
 impl Headers {
-    /// Whether there are none.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -84,7 +84,7 @@ impl<'de> Visitor<'de> for HeadersVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Headers, A::Error> {
         let (mut headers, mut names) = (Headers::default(), BTreeSet::new());
-        let mut left = RECORD_HEADERS_MAX;
+        let mut remaining = RECORD_HEADERS_MAX;
         while let Some(name) = map.next_key::<String>()? {
             if names.len() == RECORD_HEADERS_MAX {
                 return Err(too_many());
@@ -94,8 +94,8 @@ impl<'de> Visitor<'de> for HeadersVisitor {
                     "a header is named twice; give it a list of values",
                 ));
             }
-            let values = map.next_value_seed(Values { left })?;
-            left -= values.len();
+            let values = map.next_value_seed(ValuesSeed { remaining })?;
+            remaining -= values.len();
             if !values.is_empty() {
                 headers.0.push((name, values));
             }
@@ -110,16 +110,16 @@ fn too_many<E: Error>() -> E {
     ))
 }
 
-/// What stands behind one name in the text: one value, or a list of them.
-struct Values {
-    /// How many more headers the record may have.
-    left: usize,
+/// A deserializer for the JSON under one header name: a single value or a list of values.
+struct ValuesSeed {
+    /// The number of values that still fit within the record's header limit.
+    remaining: usize,
 }
 
-impl Values {
-    /// Refuses one value more than the record may have, before it takes any memory.
+impl ValuesSeed {
+    /// Fails if adding a value to the `count` values read so far would exceed the header limit.
     fn check<E: Error>(&self, count: usize) -> Result<(), E> {
-        match count < self.left {
+        match count < self.remaining {
             true => Ok(()),
             false => Err(too_many()),
         }
@@ -131,7 +131,7 @@ impl Values {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Values {
+impl<'de> DeserializeSeed<'de> for ValuesSeed {
     type Value = Vec<HeaderValue>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -139,7 +139,7 @@ impl<'de> DeserializeSeed<'de> for Values {
     }
 }
 
-impl<'de> Visitor<'de> for Values {
+impl<'de> Visitor<'de> for ValuesSeed {
     type Value = Vec<HeaderValue>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,4 +1,4 @@
-//! JSON as people and their languages write it, and errors that say what to write instead.
+//! Lenient JSON parsing for requests, with error messages that say how to fix the input.
 
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
@@ -6,15 +6,15 @@ use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 
-/// Largest number up to which every whole number has its own double (2⁵³).
+/// The limit (2⁵³) below which an `f64` represents every integer exactly.
 const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// Most numbers such as `1.0` that are repaired in one text. The text is parsed again for each of them, and no request
-/// has this many numeric fields.
+/// The maximum number of floats such as `1.0` that are rewritten as integers in one input. Each rewrite parses the
+/// input again, and no request has this many numeric fields.
 const REPAIRS_MAX: usize = 16;
 
-/// The words of the parsers, and plain ones.
-const PLAIN: [(&str, &str); 15] = [
+/// Phrases in parser errors, each with its user-friendly replacement.
+const REPLACEMENTS: [(&str, &str); 15] = [
     (
         "invalid digit found in string",
         "write a whole number, 0 or more",
@@ -47,27 +47,26 @@ const PLAIN: [(&str, &str); 15] = [
     ("expected i64", "expected a whole number"),
 ];
 
-/// The longest number that stands in the place of another one: a sign, and the digits of [`WHOLE_MAX`].
+/// The maximum length of a rewritten number: a sign and the digits of [`WHOLE_MAX`].
 const WHOLE_BYTES_MAX: usize = 17;
 
-/// Longest message about a text: it may name a part of that, as large as it is.
+/// The maximum length of an error message. Parser errors quote the input, which can be arbitrarily large.
 const MESSAGE_BYTES_MAX: usize = 1024;
 
-/// Parses JSON that somebody wrote, by hand or by a program. Whole numbers may have a fraction or an exponent, as in
-/// `60000.0`. An error is for a person.
+/// Parses JSON, accepting integers written as floats, such as `60000.0`. Returns a user-friendly message on failure.
 pub fn read_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, String> {
     parse_repairing(text).map_err(|(text, error)| explained(&text, &error))
 }
 
-/// The text again with digits alone where it has a whole number like `60000.0` or `6e4` that the parser did not take
-/// for one. Many languages know only numbers with a fraction, and write them so.
+/// Returns a copy of `text` with the number at `error` rewritten as an integer, if it is an integral float such as
+/// `60000.0` or `6e4`. Many languages have only floating-point numbers, and serialize integers this way.
 pub fn with_whole_number(text: &[u8], error: &serde_json::Error) -> Option<Vec<u8>> {
     let (place, whole) = whole_number(text, error)?;
     let (before, after) = (text.get(..place.start)?, text.get(place.end..)?);
     Some([before, whole.as_bytes(), after].concat())
 }
 
-/// Where such a number stands, and how the parser takes it.
+/// Returns the byte range of the integral float at `error`, and its integer replacement.
 fn whole_number(text: &[u8], error: &serde_json::Error) -> Option<(Range<usize>, String)> {
     let end = position(text, error).filter(|_| error.is_data())?;
     let before = text.get(..end)?;
@@ -84,12 +83,12 @@ fn whole_number(text: &[u8], error: &serde_json::Error) -> Option<(Range<usize>,
     if !is_whole || !number.contains(['.', 'e', 'E']) {
         return None;
     }
-    // Spaces keep the places of what follows, for errors.
+    // Pad with spaces so that later errors still report the original columns.
     Some((place, format!("{value:<length$}")))
 }
 
-/// Parses JSON, and repairs whole numbers.
-/// On failure it gives the text that the error is about. A text is copied only to repair its numbers, and only once.
+/// Parses JSON, rewriting integral floats where an integer is expected. On failure, also returns the text that the
+/// error's position refers to. The input is copied at most once, and only for a rewrite.
 pub fn parse_repairing<T: DeserializeOwned>(
     text: &[u8],
 ) -> Result<T, (Cow<'_, [u8]>, serde_json::Error)> {
@@ -119,33 +118,33 @@ pub fn parse_repairing<T: DeserializeOwned>(
     }
 }
 
-/// The error in plain words, with what to write instead.
+/// Returns a user-friendly message for a parse error in `text`.
 pub fn explained(text: &[u8], error: &serde_json::Error) -> String {
     if let Err(fault) = std::str::from_utf8(text) {
         let place = fault.valid_up_to() + 1;
         return format!("byte {place} is not UTF-8: JSON is saved and sent as UTF-8");
     }
     if error.is_syntax()
-        && let Some(cause) = cause(text, error)
+        && let Some(hint) = syntax_hint(text, error)
     {
-        return format!("{cause} at line {} column {}", error.line(), error.column());
+        return format!("{hint} at line {} column {}", error.line(), error.column());
     }
-    let mut said = Message::default();
-    match write!(said, "{error}") {
-        Ok(()) => plain_words(said.0),
+    let mut message = TruncatedMessage::default();
+    match write!(message, "{error}") {
+        Ok(()) => plain_words(message.0),
         Err(fmt::Error) => {
             let (line, column) = (error.line(), error.column());
-            let said = plain_words(said.0);
-            format!("{said}… at line {line} column {column}")
+            let message = plain_words(message.0);
+            format!("{message}… at line {line} column {column}")
         }
     }
 }
 
-/// The beginning of a message. It takes no memory for more.
+/// A writer that keeps the first [`MESSAGE_BYTES_MAX`] bytes of a message and then fails.
 #[derive(Default)]
-struct Message(String);
+struct TruncatedMessage(String);
 
-impl fmt::Write for Message {
+impl fmt::Write for TruncatedMessage {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let spare = MESSAGE_BYTES_MAX - self.0.len();
         let part = text.get(..text.floor_char_boundary(spare));
@@ -157,12 +156,12 @@ impl fmt::Write for Message {
     }
 }
 
-/// A parser's message in words that a client knows.
+/// Replaces Rust and serde terms in a parser's error message with JSON terms.
 pub fn plain_words(mut message: String) -> String {
-    for (theirs, plain) in PLAIN {
-        message = message.replace(theirs, plain);
+    for (original, plain) in REPLACEMENTS {
+        message = message.replace(original, plain);
     }
-    // The name of a type of ours says nothing to a client.
+    // Rust type names mean nothing to a client.
     match message.split_once("expected struct ") {
         Some((before, rest)) => {
             let after = rest.split_once(' ').map_or("", |(_, after)| after);
@@ -172,8 +171,8 @@ pub fn plain_words(mut message: String) -> String {
     }
 }
 
-/// What people write that is JavaScript or Python, and not JSON.
-fn cause(text: &[u8], error: &serde_json::Error) -> Option<&'static str> {
+/// Returns a hint if the syntax error comes from JavaScript, Python or Markdown notation.
+fn syntax_hint(text: &[u8], error: &serde_json::Error) -> Option<&'static str> {
     let rest = text.get(position(text, error)?.checked_sub(1)?..)?;
     let begins = |words: &[&str]| words.iter().any(|word| rest.starts_with(word.as_bytes()));
     if begins(&["//", "/*", "#"]) {
@@ -191,7 +190,7 @@ fn cause(text: &[u8], error: &serde_json::Error) -> Option<&'static str> {
     }
 }
 
-/// How many bytes come before the place that the error names, the byte there included.
+/// Converts the error's line and column into the offset just past the offending byte.
 fn position(text: &[u8], error: &serde_json::Error) -> Option<usize> {
     let lines = text.split_inclusive(|byte| *byte == b'\n');
     let before: usize = lines
@@ -221,7 +220,7 @@ mod tests {
         assert_eq!(request.config.segment_bytes, Some(1 << 20));
     }
 
-    /// Each repair reads the whole text again, so a long list of such numbers would take hours.
+    /// Each repair parses the whole input again, so without a limit a long list of floats would take hours.
     #[test]
     fn only_a_few_numbers_are_repaired() {
         let brokers = |count| {
@@ -236,21 +235,21 @@ mod tests {
             read(REPAIRS_MAX - 1).unwrap().brokers.len(),
             REPAIRS_MAX - 1
         );
-        let refusal = read(REPAIRS_MAX).unwrap_err();
+        let error = read(REPAIRS_MAX).unwrap_err();
         assert!(
-            refusal.contains("number `1.0`, expected a whole number"),
-            "{refusal}"
+            error.contains("number `1.0`, expected a whole number"),
+            "{error}"
         );
     }
 
     #[test]
-    fn an_error_repeats_only_the_beginning_of_a_text() {
+    fn long_error_messages_are_truncated() {
         for text in ["{\"é\":1}", "{\"name\":\"t\",\n\"rf\":\"é\"}"] {
             let text = text.replace('é', &"é".repeat(MESSAGE_BYTES_MAX));
-            let refusal = read_json::<CreateTopicRequest>(text.as_bytes()).unwrap_err();
-            assert!(refusal.len() < MESSAGE_BYTES_MAX + 50, "{}", refusal.len());
-            let (said, place) = refusal.split_once('…').unwrap();
-            assert!(said.ends_with('é'), "{said}");
+            let error = read_json::<CreateTopicRequest>(text.as_bytes()).unwrap_err();
+            assert!(error.len() < MESSAGE_BYTES_MAX + 50, "{}", error.len());
+            let (message, place) = error.split_once('…').unwrap();
+            assert!(message.ends_with('é'), "{message}");
             assert!(place.starts_with(" at line "), "{place}");
         }
     }
@@ -259,7 +258,7 @@ mod tests {
     fn a_text_is_copied_only_for_a_repair() {
         let parsed = parse_repairing::<CreateTopicRequest>(br#"{"name":1}"#);
         assert!(matches!(parsed, Err((Cow::Borrowed(_), _))));
-        // Numbers that become longer, too.
+        // These numbers grow longer when they are rewritten.
         let text = br#"{"retention_ms":1e15,"retention_bytes":-9e15,"min_isr":1.0}"#;
         let (copy, error) = parse_repairing::<crate::TopicConfig>(text).unwrap_err();
         assert!(matches!(copy, Cow::Owned(_)));
@@ -284,7 +283,8 @@ mod tests {
             "{\"name\":\"t\"",
             "```json\n{}\n```",
         ];
-        let said = topics.map(|text| read_json::<CreateTopicRequest>(text.as_bytes()).unwrap_err());
+        let errors =
+            topics.map(|text| read_json::<CreateTopicRequest>(text.as_bytes()).unwrap_err());
         expect![[r#"
             invalid type: number `1.5`, expected a whole number from 0 to 4294967295 at line 1 column 28
             invalid value: integer `-1`, expected a whole number from 0 to 4294967295 at line 1 column 27
@@ -299,7 +299,7 @@ mod tests {
             JSON writes null, true and false: replace the word at line 1 column 9
             trailing comma at line 1 column 13
             EOF while parsing an object at line 1 column 11
-            JSON stands alone: remove the Markdown around it, at line 1 column 1"#]].assert_eq(&said.join("\n"));
+            JSON stands alone: remove the Markdown around it, at line 1 column 1"#]].assert_eq(&errors.join("\n"));
         let latin = read_json::<CreateTopicRequest>(b"{\"name\":\"\xfc\"}").unwrap_err();
         assert!(latin.starts_with("byte 10 is not UTF-8"), "{latin}");
         let broker = read_json::<BrokerEntry>(br#"{"id":{}}"#).unwrap_err();

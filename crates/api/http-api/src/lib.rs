@@ -1,11 +1,12 @@
-//! The JSON shapes of the HTTP API: what clients send and what they are answered.
+//! The JSON request and response types of the HTTP API, shared by the HTTP door and its clients.
 //!
-//! Both sides use them: the door and the command line. Unknown fields of a request are
-//! refused; unknown fields of an answer should be passed over by clients. Times are milliseconds
-//! since 1970-01-01 UTC, sizes are bytes, offsets are whole numbers.
+//! The server rejects unknown request fields; clients should ignore unknown response fields. Times are milliseconds
+//! since 1970-01-01 UTC, and sizes are bytes.
 //!
-//! Keys, messages and header values are bytes inside Hark and text in JSON. Bytes that are not UTF-8
-//! travel as base64 (standard alphabet, padded) and an `…_encoding` field beside them says so.
+//! Keys, messages and header values are bytes inside Hark and strings in JSON. Bytes that are not UTF-8 are sent as
+//! base64 (standard alphabet, padded), and marked by a `…_encoding` field or, in headers, by a wrapper object.
+//!
+//! The doc comments of these types are published as the descriptions in `openapi.json`.
 
 mod access;
 mod admin;
@@ -20,6 +21,8 @@ mod nodes;
 mod placement;
 mod record_answer;
 mod records;
+#[cfg(feature = "schema")]
+pub mod schema;
 mod text;
 mod unavailable;
 

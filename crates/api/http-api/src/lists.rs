@@ -1,4 +1,4 @@
-//! Lists that are refused at the first entry above their limit, while they are read.
+//! Length limits for lists. Deserialization fails at the first entry over the limit, which bounds memory use.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,11 +11,11 @@ use model::limits::{
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// A field with a list.
+/// A marker type for a JSON field that holds a list of limited length.
 pub trait ListField {
-    /// Its name, for errors.
+    /// The field name, for error messages.
     const NAME: &'static str;
-    /// The most entries that it takes.
+    /// The maximum number of entries.
     const MAX: usize;
 }
 
@@ -32,23 +32,23 @@ macro_rules! list_fields {
     )*};
 }
 
-// What clients and the discovery service send. A group takes fewer topics, and says so itself.
+// Lists in requests from clients and the discovery service. Groups enforce their own, lower limit on topics.
 list_fields! {
     Topics, "topics", TOPICS_MAX;
     Brokers, "brokers", PEERS_SOUGHT_MAX;
     Partitions, "partition", PARTITIONS_PER_TOPIC_MAX as usize;
 }
 
-/// As many as there are numbers of nodes.
+/// The number of possible node ids.
 const NODES: usize = 1 << 16;
 
-// What nodes answer. These limits hold for later releases too, so that an older command understands their answers.
+// Lists in responses. Later releases must stay within these limits, or older clients will reject their responses.
 list_fields! {
     AllTopics, "topics", TOPICS_EVER_MAX;
     Subscriptions, "subscriptions", TOPICS_EVER_MAX;
     Assignment, "assignment", TOPICS_EVER_MAX;
     AllPartitions, "partitions", PARTITIONS_PER_CLUSTER_MAX;
-    Away, "unavailable", PARTITIONS_PER_CLUSTER_MAX;
+    UnavailableEntries, "unavailable", PARTITIONS_PER_CLUSTER_MAX;
     Commits, "commits", PARTITIONS_PER_CLUSTER_MAX;
     Uncommitted, "uncommitted", PARTITIONS_PER_CLUSTER_MAX;
     Batches, "batches", PARTITIONS_PER_CLUSTER_MAX;
@@ -66,16 +66,16 @@ list_fields! {
     Names, "names", NODES;
     Placements, "placement", PARTITIONS_PER_CLUSTER_MAX;
     Predecessors, "predecessors", TOPICS_EVER_MAX;
-    Homes, "homes", NODES;
+    AssignedReplicas, "homes", NODES;
     Neighbours, "neighbours", NODES;
     Replicas, "replicas", NODES;
     InSync, "isr", NODES;
     Followers, "followers", NODES;
     SilentVoters, "silent_voters", NODES;
-    ClocksOff, "clocks_off", NODES;
+    SkewedClocks, "clocks_off", NODES;
 }
 
-/// What a list is told that has more entries.
+/// Returns the error message for a list that exceeds its limit.
 pub fn too_many<F: ListField>() -> String {
     format!(
         "'{}' has more than {} entries (the limit is fixed)",
@@ -84,7 +84,7 @@ pub fn too_many<F: ListField>() -> String {
     )
 }
 
-/// For `deserialize_with`: reads the list of a field.
+/// Deserializes a list of at most `F::MAX` entries. For use with `deserialize_with`.
 pub(crate) fn list<'de, F: ListField, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<T>, D::Error> {
@@ -115,21 +115,21 @@ impl<'de, F: ListField, T: Deserialize<'de>> Visitor<'de> for ListVisitor<F, T> 
     }
 }
 
-/// The same for the partitions of a consumer, by topic.
+/// Deserializes a consumer's partitions by topic, limiting both the topics and each list of partitions.
 pub(crate) fn assignment<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, Vec<u32>>, D::Error> {
     deserializer.deserialize_map(AssignmentVisitor)
 }
 
-/// The same where only members of a group have any.
-pub(crate) fn assignment_if_any<'de, D: Deserializer<'de>>(
+/// Deserializes an [`assignment`] that may be null.
+pub(crate) fn optional_assignment<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<BTreeMap<String, Vec<u32>>>, D::Error> {
     #[derive(Deserialize)]
-    struct Given(#[serde(deserialize_with = "assignment")] BTreeMap<String, Vec<u32>>);
-    let given = Option::deserialize(deserializer)?;
-    Ok(given.map(|Given(assignment)| assignment))
+    struct Assigned(#[serde(deserialize_with = "assignment")] BTreeMap<String, Vec<u32>>);
+    let assigned = Option::deserialize(deserializer)?;
+    Ok(assigned.map(|Assigned(assignment)| assignment))
 }
 
 struct AssignmentVisitor;
@@ -143,9 +143,9 @@ impl<'de> Visitor<'de> for AssignmentVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         #[derive(Deserialize)]
-        struct OfTopic(#[serde(deserialize_with = "list::<AllPartitions, _, _>")] Vec<u32>);
+        struct TopicPartitions(#[serde(deserialize_with = "list::<AllPartitions, _, _>")] Vec<u32>);
         let mut assignment = BTreeMap::new();
-        while let Some((topic, OfTopic(partitions))) = map.next_entry()? {
+        while let Some((topic, TopicPartitions(partitions))) = map.next_entry()? {
             if assignment.len() == Assignment::MAX {
                 return Err(A::Error::custom(too_many::<Assignment>()));
             }

@@ -1,4 +1,4 @@
-//! References to nodes in requests, and names of nodes in answers.
+//! References to nodes in requests, and node names in responses.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,13 +8,11 @@ use model::NodeId;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Longest name of a node.
-const NAME_BYTES_MAX: usize = 64;
+pub(crate) const NAME_BYTES_MAX: usize = 64;
 
 /// A node in a request: a number or a string in JSON. The server resolves names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeRef {
-    /// An id.
     Id(NodeId),
     /// A name, or other text for the server to interpret.
     Name(String),
@@ -95,13 +93,17 @@ impl Visitor<'_> for NodeRefVisitor {
     }
 }
 
-/// The names of nodes by id. Names that do not identify one node are left out.
+/// Node names by node id. Names that do not identify exactly one node are omitted.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(
+    feature = "schema",
+    schemars(inline, with = "BTreeMap<String, String>")
+)]
 pub struct NodeNameMap(pub BTreeMap<u16, String>);
 
 impl NodeNameMap {
-    /// Returns whether no node has a name.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

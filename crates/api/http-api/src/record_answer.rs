@@ -1,4 +1,4 @@
-//! A record as JSON shows it: text where its bytes are UTF-8, base64 where they are not.
+//! Conversion of records to JSON: UTF-8 bytes become text, and all other bytes become base64.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use model::{Delivered, Header};
 
 use crate::{Base64, Encoding, HeaderValue, Headers, RecordAnswer};
 
-/// A record as it is read.
+/// Converts a delivered record to its JSON form.
 #[must_use]
 pub fn record_answer(delivered: &Delivered) -> RecordAnswer<'_> {
     let Delivered {
@@ -40,22 +40,22 @@ fn text(bytes: Option<&Bytes>) -> (Option<Cow<'_, str>>, Encoding) {
     }
 }
 
-/// Whether bytes are written as text.
+/// Returns whether `bytes` is valid UTF-8, and so needs no base64.
 pub fn is_text(bytes: &Bytes) -> bool {
     std::str::from_utf8(bytes).is_ok()
 }
 
-/// The names in the order of their first values, each with all of its values. A name is looked up, not searched for: one
-/// answer may hold thousands of records with a thousand names each. A name that is not UTF-8 has its bad bytes replaced:
-/// names are text by convention.
+/// Groups header values by name, in order of first appearance. Invalid UTF-8 in a name is replaced, because names are
+/// text by convention. Uses a map instead of a linear search, because one response may hold thousands of records with a
+/// thousand names each.
 pub fn by_name(headers: &[Header]) -> Vec<(Cow<'_, str>, Vec<Option<&Bytes>>)> {
-    let mut places = BTreeMap::new();
+    let mut positions = BTreeMap::new();
     let mut names: Vec<(Cow<'_, str>, Vec<Option<&Bytes>>)> = Vec::new();
     for header in headers {
         let name = String::from_utf8_lossy(&header.name);
         let value = header.value.as_ref();
-        let place = *places.entry(name.clone()).or_insert(names.len());
-        match names.get_mut(place) {
+        let position = *positions.entry(name.clone()).or_insert(names.len());
+        match names.get_mut(position) {
             Some((_, values)) => values.push(value),
             None => names.push((name, vec![value])),
         }
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_stands_once_with_all_its_values() {
+    fn repeated_headers_are_grouped_by_name() {
         let header = |name: &'static str| Header {
             name: name.into(),
             value: None,

@@ -1,4 +1,4 @@
-//! Publishing and reading.
+//! Requests and responses for publishing, reading and committing.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -6,386 +6,400 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::headers::Headers;
-use crate::lists::{AllPartitions, Away, Batches, Gaps, Records, Topics, assignment_if_any, list};
+use crate::lists::{
+    AllPartitions, Batches, Gaps, Records, Topics, UnavailableEntries, list, optional_assignment,
+};
 use crate::text::{owned_text_or_null, text_or_null};
 use crate::{ErrorBody, ModeName, UnavailableAnswer};
 
-/// How bytes are written as JSON text.
+/// The representation of bytes in a JSON string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, extend("default" = "utf8")))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::plain_enum))]
 pub enum Encoding {
-    /// As they are.
+    /// Plain text.
     #[default]
     Utf8,
-    /// Standard alphabet, padded.
+    /// The standard base64 alphabet, with padding.
     Base64,
 }
 
 impl Encoding {
-    /// Whether nothing need be said about it.
     #[must_use]
     pub fn is_utf8(&self) -> bool {
         *self == Self::Utf8
     }
 }
 
-/// `POST /publish`: one message.
+/// The body of `POST /publish`: one message.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PublishRequest {
-    /// Where to; created on first use unless the node was told otherwise.
+    /// The topic. It is created on first use, unless the node disables automatic creation.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,
-    /// The message: a string, or other JSON, which is kept as its text without spaces; `null` marks the key as
-    /// deleted. The field may not be left out.
+    /// A string, or any other JSON, which is stored as text without whitespace. Null is a tombstone: it marks the key
+    /// as deleted.
     #[serde(deserialize_with = "owned_text_or_null")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::any_json))]
     pub message: Option<String>,
-    /// Decides the partition when none is named; equal keys keep their order.
+    /// A string or any other JSON, stored like `message`. It selects the partition if `partition` is omitted, so
+    /// messages with equal keys stay in order.
     #[serde(default, deserialize_with = "owned_text_or_null")]
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::any_json))]
     pub key: Option<String>,
-    /// Annotations.
     #[serde(default, skip_serializing_if = "Headers::is_empty")]
     pub headers: Headers,
-    /// Which partition; by key, or spread, when left out.
+    /// The target partition. If omitted, the key selects it; messages without a key are spread.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u32>,
-    /// When the message was made; the node's own time when left out.
+    /// The message's creation time. Defaults to the node's current time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub timestamp: Option<i64>,
-    /// How `message` is written.
+    /// The encoding of `message`. `base64` uses the standard alphabet, with padding.
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub message_encoding: Encoding,
-    /// How `key` is written.
+    /// The encoding of `key`. `base64` uses the standard alphabet, with padding.
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub key_encoding: Encoding,
 }
 
-/// One line of NDJSON to `POST /topics/{topic}/records`, and what a WebSocket client sends: the
-/// fields of [`PublishRequest`], the topic only if it is that of the path.
+/// One NDJSON line for `POST /topics/{topic}/records`, or one frame from a WebSocket client. The fields mean the same
+/// as in [`PublishRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PublishLine<'a> {
-    /// See [`PublishRequest::topic`]; another topic than that of the path is refused.
+    /// The topic. If present, it must equal the topic in the path.
     #[serde(default, borrow, skip_serializing_if = "Option::is_none")]
     pub topic: Option<Cow<'a, str>>,
-    /// See [`PublishRequest::message`].
+    /// A string or any other JSON. Null marks the key as deleted.
     #[serde(borrow, deserialize_with = "text_or_null")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::any_json))]
     pub message: Option<Cow<'a, str>>,
-    /// See [`PublishRequest::key`].
+    /// A string or any other JSON.
     #[serde(default, borrow, deserialize_with = "text_or_null")]
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::any_json))]
     pub key: Option<Cow<'a, str>>,
-    /// See [`PublishRequest::headers`].
     #[serde(default, skip_serializing_if = "Headers::is_empty")]
     pub headers: Headers,
-    /// See [`PublishRequest::partition`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u32>,
-    /// See [`PublishRequest::timestamp`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub timestamp: Option<i64>,
-    /// See [`PublishRequest::message_encoding`].
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub message_encoding: Encoding,
-    /// See [`PublishRequest::key_encoding`].
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub key_encoding: Encoding,
 }
 
-/// The acknowledgement of one message: it is on disk.
+/// The acknowledgement that one message is on disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Receipt {
-    /// Topic.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,
-    /// Partition it went to.
     pub partition: u32,
-    /// Its offset there.
     pub offset: u64,
-    /// Its timestamp.
+    /// The message's timestamp, in milliseconds since 1970-01-01 UTC.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub timestamp: i64,
-    /// The topic's promise.
     pub mode: ModeName,
-    /// The epoch of the leader that took it.
+    /// The epoch of the leader that accepted the message.
     pub epoch: u32,
-    /// On how many disks it is.
+    /// The number of replicas that have the message on disk.
     pub copies: u16,
-    /// Whether it was there already.
+    /// True if this was a retry of a batch that is already stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
 }
 
-/// `POST /producers`: the identity of an idempotent producer.
+/// The response to `POST /producers`: the identity of an idempotent producer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ProducerAnswer {
-    /// Never given out twice.
+    /// A producer id that is never issued twice.
     pub producer_id: u64,
-    /// Its incarnation, to be written into every batch beside the id.
+    /// The producer epoch. Write it into every batch with the id.
     pub epoch: u16,
-    /// The topic asked for.
+    /// The topic's metadata, if the request named a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<ProducerTopic>,
 }
 
-/// What a publisher of batches must know of a topic.
+/// The topic metadata that a producer needs to build batches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ProducerTopic {
-    /// Its name.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub name: String,
-    /// Its identity, 32 hexadecimal digits. Given with every batch it makes sure that a retry never
-    /// goes into another topic of the same name.
+    /// The topic id. Send it with every batch, so that a retry cannot reach a recreated topic of the same name.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_id))]
     pub id: String,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: u32,
-    /// The largest batch it takes.
+    /// The maximum size of a batch.
     pub max_message_bytes: u64,
-    /// Its promise. Nodes of earlier releases do not say.
+    /// The topic's mode. Omitted by earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<ModeName>,
-    /// Whether this request created it.
+    /// True if this request created the topic.
     #[serde(default)]
     pub is_new: bool,
 }
 
-/// The acknowledgement of a batch: all of it is on disk.
+/// The acknowledgement that a whole batch is on disk. `offset` is the offset of the first record, and `timestamp` is
+/// the newest timestamp in the batch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BatchReceipt {
-    /// That of the first record; the timestamp is the newest of the batch.
     #[serde(flatten)]
     pub receipt: Receipt,
-    /// Offset of the last record.
+    /// The offset of the last record.
     pub last_offset: u64,
 }
 
-/// The acknowledgement of many messages: all of them are on disk.
+/// The acknowledgement of many messages. They are all on disk, unless `acks` was 0.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BulkReceipt {
-    /// Topic.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,
-    /// How many messages.
+    /// The number of messages.
     pub count: u64,
-    /// Where they are, by partition.
+    /// The offsets of the messages in each partition.
     #[serde(deserialize_with = "list::<AllPartitions, _, _>")]
     pub partitions: Vec<PartitionReceipt>,
 }
 
-/// One partition's part of a [`BulkReceipt`]. Other publishers' messages may lie between.
+/// One partition's share of a [`BulkReceipt`]. The offset range may include other publishers' messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PartitionReceipt {
-    /// Partition.
     pub partition: u32,
-    /// How many messages it took.
+    /// The number of messages appended to this partition.
     pub count: u64,
-    /// Offset of the first.
     pub first_offset: u64,
-    /// Offset of the last.
     pub last_offset: u64,
 }
 
-/// A message as it is read.
+/// A message as delivered to a reader. A key or message that is not UTF-8 is encoded as base64.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Record"))]
 pub struct RecordAnswer<'a> {
-    /// Partition.
     pub partition: u32,
-    /// Offset.
     pub offset: u64,
-    /// When it was made or taken.
+    /// The time that the publisher set, or else the time at which the node accepted the message.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub timestamp: i64,
-    /// Its key.
     pub key: Option<Cow<'a, str>>,
-    /// The message; `null` marks the key as deleted.
+    /// The message. Null marks the key as deleted.
     pub message: Option<Cow<'a, str>>,
-    /// Annotations.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     pub headers: Headers,
-    /// How `key` is written.
+    /// The encoding of `key`. `base64` uses the standard alphabet, with padding.
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub key_encoding: Encoding,
-    /// How `message` is written.
+    /// The encoding of `message`. `base64` uses the standard alphabet, with padding.
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub message_encoding: Encoding,
 }
 
-/// Offsets `from..to` that can no longer be read. Told once.
+/// A range of offsets, `from..to`, that can no longer be read. Each gap is reported once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Gap"))]
 pub struct GapAnswer {
-    /// Partition.
     pub partition: u32,
-    /// First missing offset.
+    /// The first missing offset.
     pub from: u64,
-    /// Where reading continues.
+    /// The offset at which reading resumes.
     pub to: u64,
     /// `deleted` (by retention or on request) or `damaged`.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["deleted", "damaged"])))]
     pub reason: Cow<'static, str>,
 }
 
-/// `GET /poll`.
+/// The response to `GET /poll` and `POST /poll`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PollAnswer<'a> {
-    /// In order within each partition; empty when the wait ended first.
+    /// The records, in offset order within each partition. Empty if the poll timed out.
     #[serde(deserialize_with = "list::<Records, _, _>")]
     pub records: Vec<RecordAnswer<'a>>,
-    /// What was lost on the way.
+    /// Offset ranges that were skipped because they can no longer be read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Gaps, _, _>")]
     pub gaps: Vec<GapAnswer>,
-    /// Partitions whose messages this answer lacks; they come once their nodes are back.
+    /// Partitions that cannot be read now. Their messages are delivered once their nodes are back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(deserialize_with = "list::<Away, _, _>")]
+    #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
     pub unavailable: Vec<UnavailableAnswer>,
-    /// Give it back to get what comes next; in a group it also commits what this answer held.
+    /// The position after this response. Pass it to the next poll. In a group, that also commits these records.
     pub cursor: String,
-    /// Which rebalance gave the assignment; groups only.
+    /// In a group: the generation, which identifies the rebalance that produced the assignment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<u32>,
-    /// The consumer's partitions by topic; groups only.
+    /// In a group: the consumer's partitions, by topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(deserialize_with = "assignment_if_any")]
+    #[serde(deserialize_with = "optional_assignment")]
     pub assignment: Option<BTreeMap<String, Vec<u32>>>,
 }
 
-/// `GET /topics/{topic}/batches`: the first line of the answer. The batches follow it, in the order of
-/// `batches`.
+/// The first line of the response to `GET /topics/{topic}/batches`. The record batches follow this line, in the order
+/// of `batches`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BatchesAnswer {
-    /// Of each partition that had any; empty when the wait ended first.
+    /// One entry for each partition that has data. Empty if the request timed out.
     #[serde(deserialize_with = "list::<Batches, _, _>")]
     pub batches: Vec<BatchesPart>,
-    /// See [`PollAnswer::gaps`].
+    /// Offset ranges that were skipped because they can no longer be read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Gaps, _, _>")]
     pub gaps: Vec<GapAnswer>,
-    /// See [`PollAnswer::unavailable`].
+    /// Partitions that cannot be read now. Their messages are delivered once their nodes are back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(deserialize_with = "list::<Away, _, _>")]
+    #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
     pub unavailable: Vec<UnavailableAnswer>,
-    /// Give it back to get what comes next.
+    /// The position after this response. Pass it to the next request.
     pub cursor: String,
 }
 
-/// One partition's part of a [`BatchesAnswer`]: whole record batches, one after the other.
+/// One partition's share of a [`BatchesAnswer`]: a run of complete record batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BatchesPart {
-    /// Partition.
     pub partition: u32,
-    /// Records before this offset were delivered before: a batch comes whole.
+    /// The first new offset. Batches are sent whole, so skip any records before this offset.
     pub from: u64,
-    /// Size of its batches together.
+    /// The total size of the partition's batches.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub bytes: u64,
 }
 
-/// `GET /topics/{topic}/last`.
+/// The response to `GET /topics/{topic}/last`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LastAnswer<'a> {
-    /// Topic.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,
-    /// Its newest message; `null` while it is empty.
+    /// The newest message. Null if the topic is empty, or has no message with the requested key.
     pub record: Option<RecordAnswer<'a>>,
 }
 
-/// What a WebSocket client is sent.
+/// A frame sent to a WebSocket client. Receipts and errors arrive in the order of the client's publishes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum SocketFrame<'a> {
-    /// A message.
+    /// A message from the topic.
     Record {
-        /// The message.
         record: RecordAnswer<'a>,
-        /// Where to continue after it; left out inside a large topic's burst.
+        /// The position after this frame. For topics with many partitions, only the last frame of a burst has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cursor: Option<String>,
     },
-    /// Something was lost.
+    /// A range of offsets that can no longer be read.
     Gap {
-        /// What.
         gap: GapAnswer,
-        /// Where to continue after it.
+        /// The position after this frame. For topics with many partitions, only the last frame of a burst has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cursor: Option<String>,
     },
-    /// Which partitions cannot be read now. Sent when that changes; none when all can be read again.
+    /// The partitions that cannot be read now. Sent whenever the set changes; empty once all are readable again.
     Unavailable {
-        /// Each of them.
-        #[serde(deserialize_with = "list::<Away, _, _>")]
+        #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
         unavailable: Vec<UnavailableAnswer>,
     },
-    /// What the client sent is on disk. Receipts and errors come in the order of what was sent.
-    Receipt {
-        /// The acknowledgement.
-        receipt: Receipt,
-    },
-    /// What the client sent was refused, or reading cannot go on.
-    Error {
-        /// Why.
-        error: ErrorBody,
-    },
+    /// The acknowledgement of a message that the client published.
+    Receipt { receipt: Receipt },
+    /// A rejected publish, or an error that ends reading.
+    Error { error: ErrorBody },
 }
 
-/// `POST /subscribe`: join a group, or change what a member reads. Without a group, subscribe a node.
+/// The body of `POST /subscribe`. With `group` and `consumer`, joins a group or changes the member's topics. Without
+/// them, subscribes a node to topics of either mode.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SubscribeRequest {
-    /// The group; created when first named.
+    /// The group. It is created on first use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// The consumer's name, unique in its group.
+    /// The consumer name, unique in its group. A consumer that rejoins under the same name resumes its membership.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
-    /// Without a group: the id or name of the node; the one that is asked when left out.
+    /// Without a group: the id or name of the node to subscribe. Defaults to the node that receives the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<crate::NodeRef>,
-    /// One topic; this or `topics`.
+    /// A single topic. Set either this or `topics`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: Option<String>,
-    /// Several topics; this or `topic`.
+    /// Several topics. Set either this or `topic`.
     #[serde(default, deserialize_with = "list::<Topics, _, _>")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topics: Vec<String>,
-    /// How long the consumer may be silent.
+    /// The time without a request after which the consumer is removed from the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::session))]
     pub session_timeout_ms: Option<u64>,
 }
 
-/// `POST /unsubscribe`: leave a group. Without one, unsubscribe a node.
+/// The body of `POST /unsubscribe`. With `group` and `consumer`, leaves a group. Without them, unsubscribes a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UnsubscribeRequest {
-    /// The group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// The consumer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
-    /// Without a group: the id or name of the node; the one that is asked when left out.
+    /// Without a group: the id or name of the node to unsubscribe. Defaults to the node that receives the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<crate::NodeRef>,
-    /// Without a group: one topic; this or `topics`.
+    /// Without a group: a single topic. Set either this or `topics`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: Option<String>,
-    /// Without a group: several topics; this or `topic`.
+    /// Without a group: several topics. Set either this or `topic`.
     #[serde(default, deserialize_with = "list::<Topics, _, _>")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topics: Vec<String>,
 }
 
-/// `POST /commit`: record progress.
+/// The body of `POST /commit`, which commits a group's offsets.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CommitRequest {
-    /// The group.
     pub group: String,
-    /// The consumer; may be left out only while the group has no members.
+    /// The consumer name. It may be omitted only while the group has no members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
-    /// The cursor of the answer that was finished.
+    /// The cursor of the last response that the consumer has finished processing.
     pub cursor: String,
 }
 
-/// `POST /admin/groups/{group}/reset`: move an empty group's progress.
+/// The body of `POST /admin/groups/{group}/reset`, which resets the offsets of a group without members.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ResetRequest {
-    /// On which topic.
+    #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,
-    /// Where to: `earliest`, `latest`, an offset, `@milliseconds` or an RFC 3339 time.
+    /// The new position: `earliest`, `latest`, an offset, `@milliseconds` or an RFC 3339 time.
     pub from: String,
 }

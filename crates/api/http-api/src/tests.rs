@@ -5,7 +5,7 @@ fn line(text: &str) -> Result<PublishLine<'_>, String> {
 }
 
 #[test]
-fn a_line_takes_what_a_publish_takes() {
+fn a_line_accepts_the_same_fields_as_a_publish() {
     let text = r#"{"topic":"t","message":"m","key":"k","headers":{"a":"1"},"partition":2,
         "timestamp":3,"message_encoding":"utf8","key_encoding":"base64"}"#;
     let whole: PublishRequest = serde_json::from_str(text).unwrap();
@@ -62,7 +62,7 @@ fn a_message_may_be_any_json_and_keeps_its_text() {
 }
 
 #[test]
-fn a_message_is_never_left_out() {
+fn invalid_lines_are_rejected() {
     assert_eq!(line(r#"{"message":null,"key":"k"}"#).unwrap().message, None);
     let cases = [
         (r#"{"key":"k"}"#, "missing field `message`"),
@@ -106,7 +106,7 @@ fn headers_keep_order_and_repeats() {
 }
 
 #[test]
-fn as_many_headers_as_a_record_may_have_keep_their_order() {
+fn the_maximum_number_of_headers_keeps_its_order() {
     let names = (0..model::limits::RECORD_HEADERS_MAX).rev();
     let entries: Vec<String> = names.map(|n| format!("\"{n}\":\"{n}\"")).collect();
     let text = format!("{{{}}}", entries.join(","));
@@ -121,7 +121,7 @@ fn headers_are_bounded() {
     let most = format!("{{\"a\":[{}],\"b\":null}}", list(max - 1));
     let headers: Headers = serde_json::from_str(&most).unwrap();
     assert_eq!(serde_json::to_string(&headers).unwrap(), most);
-    // The text after the value too many is not even read.
+    // The input is cut off: parsing must fail at the first excess value, before it reaches the end.
     for more in [
         format!("{{\"a\":[{},null", list(max)),
         format!("{{\"a\":[{}],\"b\":null", list(max)),
@@ -132,7 +132,7 @@ fn headers_are_bounded() {
 }
 
 #[test]
-fn a_change_tells_absent_from_null() {
+fn a_config_change_distinguishes_absent_from_null() {
     let change: ConfigRequest =
         serde_json::from_str(r#"{"retention_ms":null,"segment_bytes":7}"#).unwrap();
     assert_eq!(change.retention_ms, Some(None));
@@ -144,9 +144,9 @@ fn a_change_tells_absent_from_null() {
     );
 }
 
-/// As a node of a later release may answer.
+/// A node of a later release may send fields that this release does not know.
 #[test]
-fn settings_that_a_client_does_not_know_are_left_out() {
+fn unknown_settings_in_a_response_are_ignored() {
     let all = TopicConfig {
         retention_ms: Some(1),
         retention_bytes: Some(2),
@@ -183,7 +183,7 @@ fn settings_that_a_client_does_not_know_are_left_out() {
 }
 
 #[test]
-fn a_socket_frame_reads_back() {
+fn socket_frames_round_trip() {
     let frames = [
         r#"{"receipt":{"topic":"t","partition":0,"offset":1,"timestamp":2,"mode":"leader","epoch":0,"copies":1}}"#,
         r#"{"gap":{"partition":0,"from":1,"to":2,"reason":"deleted"},"cursor":"c"}"#,
@@ -195,9 +195,9 @@ fn a_socket_frame_reads_back() {
     }
 }
 
-/// A list of the field, in a request that has one entry too many: the refusal names both.
+/// The error for a list with one entry too many names the limit.
 #[test]
-fn lists_end_at_their_limit() {
+fn request_lists_are_bounded() {
     fn refusal<T: serde::de::DeserializeOwned>(begin: &str, entry: &str, count: usize) -> String {
         let list = vec![entry; count].join(",");
         let read = serde_json::from_str::<T>(&format!("{{{begin}:[{list}]}}"));
@@ -234,9 +234,9 @@ fn lists_end_at_their_limit() {
     }
 }
 
-/// A command reads answers of nodes.
+/// The limits protect clients that parse responses.
 #[test]
-fn lists_in_answers_end_at_their_limit() {
+fn response_lists_are_bounded() {
     let read = |count: usize| {
         let numbers = vec!["1"; count].join(",");
         let text = format!(r#"{{"topic":"t","nodes":[],"homes":[{numbers}]}}"#);
@@ -250,9 +250,9 @@ fn lists_in_answers_end_at_their_limit() {
     );
 }
 
-/// A name without values is no header, and takes memory all the same.
+/// A name with an empty list adds no header but still uses memory, so it counts toward the limit.
 #[test]
-fn a_record_has_few_names_of_headers() {
+fn header_names_are_bounded() {
     let headers = |count: usize| {
         let names = (0..count).map(|name| format!(r#""{name}":[]"#));
         let names = names.collect::<Vec<_>>().join(",");

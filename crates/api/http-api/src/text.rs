@@ -1,4 +1,4 @@
-//! Messages and keys of a request: texts, or any other JSON.
+//! Deserializers for keys and messages, which may be strings or any other JSON.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,24 +10,25 @@ use serde_json::value::RawValue;
 
 use crate::lists::{ListField, too_many};
 
-/// Whole numbers from here on reach us only as doubles, which have lost digits (2⁶³).
+/// The magnitude (2⁶³) from which a float is rejected, because it may be a large integer that has lost digits.
 const EXACT_MAX: f64 = 9_223_372_036_854_775_808.0;
 
-/// A string, other JSON as its text without spaces, or `null`. Borrows a string that holds no escapes.
+/// Deserializes a string as itself, `null` as `None`, and any other JSON as its text without whitespace. Borrows a
+/// string that has no escapes.
 pub(crate) fn text_or_null<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Cow<'de, str>>, D::Error> {
     deserializer.deserialize_any(AnyJson::<Message>(PhantomData))
 }
 
-/// See [`text_or_null`].
+/// Deserializes like `text_or_null`, into an owned string.
 pub fn owned_text_or_null<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
     text_or_null(deserializer).map(|text| text.map(Cow::into_owned))
 }
 
-/// The same for a field whose lists have a limit.
+/// Deserializes like [`owned_text_or_null`], but rejects a list of more than `F::MAX` entries.
 pub fn list_text_or_null<'de, F: ListField, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
@@ -35,7 +36,7 @@ pub fn list_text_or_null<'de, F: ListField, D: Deserializer<'de>>(
     Ok(text.map(Cow::into_owned))
 }
 
-/// JSON that is a message: its size is the only limit.
+/// The marker for messages, whose lists are limited only by the message size.
 struct Message;
 
 impl ListField for Message {
@@ -86,7 +87,7 @@ impl<'de, F: ListField> Visitor<'de> for AnyJson<F> {
                 "this number is too large to be kept exactly: put it in quotes",
             ));
         }
-        // As JSON has it: with its fraction.
+        // `Debug` keeps the `.0` that `Display` would drop.
         Ok(Some(Cow::Owned(format!("{value:?}"))))
     }
 
@@ -116,7 +117,7 @@ impl<'de, F: ListField> Visitor<'de> for AnyJson<F> {
     }
 }
 
-/// Adds a part of a list or an object, behind a comma unless it is the first.
+/// Appends a list element or object key, preceded by a comma unless it is the first.
 fn push_entry(text: &mut String, entry: &RawValue) {
     if text.len() > 1 {
         text.push(',');
@@ -124,7 +125,7 @@ fn push_entry(text: &mut String, entry: &RawValue) {
     push_compact(text, entry.get());
 }
 
-/// Adds JSON without the white space between its parts. Numbers and escapes stay as they are written.
+/// Appends `json` without the whitespace between tokens. Numbers and escapes are copied unchanged.
 fn push_compact(text: &mut String, json: &str) {
     let (mut in_string, mut is_escaped) = (false, false);
     text.extend(json.chars().filter(|character| {

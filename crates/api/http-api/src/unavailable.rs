@@ -1,14 +1,15 @@
-//! What an answer lacks because a node is away.
+//! Reports of partitions that are missing from a response because a node is unreachable.
 
 use serde::{Deserialize, Serialize};
 
-/// A partition that could not be read or counted. Nothing is lost: what it holds comes once it is back.
+/// A partition that could not be read or counted. Its records are not lost, and are delivered once it is back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Unavailable"))]
 pub struct UnavailableAnswer {
-    /// Its number.
     pub partition: u32,
-    /// The number of the node that leads it; null when none does.
+    /// The leader's node id. Null if the partition has no leader.
     pub node: Option<u16>,
-    /// Why, for people.
+    /// A human-readable cause.
     pub reason: String,
 }
