@@ -65,8 +65,9 @@ pub(crate) async fn change_user(
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DeleteUserQuery {
-    /// Whether the cluster may be left without users.
+    /// True to allow deleting the last user, after which every client has all rights.
     #[serde(default)]
     last: bool,
 }
@@ -102,7 +103,9 @@ pub(crate) async fn add_token(
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct TokenQuery {
+    /// The token name.
     name: String,
 }
 

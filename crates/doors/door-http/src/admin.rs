@@ -23,10 +23,17 @@ use crate::reply::{self, Reply};
 /// A topic to create, given in the query.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CreateQuery {
+    /// The topic name. If it is set, the request must not have a body.
+    #[cfg_attr(test, schemars(transform = http_api::schema::topic_name))]
     name: Option<String>,
+    /// The number of partitions.
+    #[cfg_attr(test, schemars(range(min = 1)))]
     partitions: Option<u32>,
+    /// The number of replicas of each partition. `replication_factor` is an alias.
     #[serde(alias = "replication_factor")]
+    #[cfg_attr(test, schemars(range(min = 1)))]
     rf: Option<u16>,
     mode: Option<ModeName>,
 }
@@ -149,7 +156,10 @@ pub(crate) async fn delete_records(
 /// Of which key the newest message is wanted; of all of them when left out.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LastQuery {
+    /// Restricts the search to this key. The topic is scanned backwards until the key is found. A null message means
+    /// that the key was deleted.
     key: Option<String>,
 }
 

@@ -26,7 +26,10 @@ const OCTETS: &str = "application/octet-stream";
 /// The parameters of a new producer.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ProducerQuery {
+    /// The topic that the producer will publish to.
+    #[cfg_attr(test, schemars(transform = http_api::schema::topic_name))]
     topic: Option<String>,
 }
 
@@ -50,8 +53,13 @@ pub(crate) async fn producers(door: Door, Query(query): Query<ProducerQuery>) ->
 /// The parameters of a batch.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct BatchQuery {
+    /// The target partition.
     partition: u32,
+    /// The expected topic id, so that a retry cannot reach a recreated topic of the same name. If it is set, a missing
+    /// topic is not created.
+    #[cfg_attr(test, schemars(transform = http_api::schema::topic_id))]
     topic_id: Option<String>,
     #[serde(default)]
     acks: AcksName,

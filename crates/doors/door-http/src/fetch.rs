@@ -23,12 +23,19 @@ const OCTETS: &str = "application/octet-stream";
 /// The parameters of a read of batches.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct FetchQuery {
+    /// The cursor of an earlier response, to continue after it.
     cursor: Option<String>,
+    /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
+    /// 3339 time or `@milliseconds` since 1970. A bare number is an offset.
     #[serde(default, deserialize_with = "owned_text_or_null")]
     from: Option<String>,
+    /// The partitions to read, separated by commas. Defaults to all.
     #[serde(default, deserialize_with = "list_text_or_null::<Partitions, _>")]
     partition: Option<String>,
+    /// The maximum time to wait for a record. Values above 300000 count as 300000.
+    #[cfg_attr(test, schemars(transform = http_api::schema::poll_timeout))]
     timeout_ms: Option<u64>,
 }
 

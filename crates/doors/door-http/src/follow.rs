@@ -12,13 +12,21 @@ use crate::poll::{Order, partitions, read_options, start};
 /// The parameters of a stream.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct FollowQuery {
+    /// The cursor of an earlier response, to continue after it.
     pub(crate) cursor: Option<String>,
+    /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
+    /// 3339 time or `@milliseconds` since 1970. A bare number is an offset.
     #[serde(default, deserialize_with = "owned_text_or_null")]
     pub(crate) from: Option<String>,
+    /// The partitions to read, separated by commas. Defaults to all.
     #[serde(default, deserialize_with = "list_text_or_null::<Partitions, _>")]
     pub(crate) partition: Option<String>,
+    /// The id or name of a node whose replicas to read from, up to the offset that it knows to be committed.
     pub(crate) prefer: Option<NodeRef>,
+    /// `partition` keeps only the order within each partition. `hlc` orders by timestamp across partitions and nodes,
+    /// and delays the newest records by 250 ms to wait for earlier ones.
     pub(crate) order: Option<Order>,
 }
 

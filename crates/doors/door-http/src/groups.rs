@@ -119,7 +119,11 @@ pub(crate) struct Group(String);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct GroupQuery {
+    /// The group name, if the path has `-` in its place. Needed for the names `.` and `..`, which clients and proxies
+    /// normalize in a path.
+    #[cfg_attr(test, schemars(transform = http_api::schema::group_name))]
     group: Option<String>,
 }
 

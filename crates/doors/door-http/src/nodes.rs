@@ -11,7 +11,9 @@ use crate::reply::{self, Reply};
 /// Whether records that nobody else holds may go with a node.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LossQuery {
+    /// True to accept the loss of records that only this node holds.
     #[serde(default)]
     lose_partitions: bool,
 }

@@ -25,28 +25,56 @@ use crate::reply::{self, Reply};
 /// The parameters of a poll.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct PollQuery {
+    /// The topic to read.
+    #[cfg_attr(test, schemars(transform = http_api::schema::topic_name))]
     topic: String,
+    /// The cursor of an earlier response, to continue after it.
     cursor: Option<String>,
+    /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
+    /// 3339 time or `@milliseconds` since 1970. A bare number is an offset.
     #[serde(default, deserialize_with = "owned_text_or_null")]
     from: Option<String>,
+    /// The partitions to read, separated by commas. Defaults to all.
     #[serde(default, deserialize_with = "list_text_or_null::<Partitions, _>")]
     partition: Option<String>,
+    /// The maximum number of records. Values above 10000 count as 10000.
+    #[cfg_attr(test, schemars(transform = http_api::schema::poll_records))]
     max: Option<usize>,
+    /// The maximum time to wait for a record. Values above 300000 count as 300000.
+    #[cfg_attr(test, schemars(transform = http_api::schema::poll_timeout))]
     timeout_ms: Option<u64>,
+    /// The consumer group to read in.
     group: Option<String>,
+    /// The consumer name. Required with `group`.
     consumer: Option<String>,
+    /// The time without a poll after which the consumer is removed from the group.
+    #[cfg_attr(test, schemars(transform = http_api::schema::session))]
     session_timeout_ms: Option<u64>,
+    /// True to commit the records as they are returned, for at-most-once delivery.
+    #[cfg_attr(test, schemars(extend("default" = false)))]
     auto_commit: Option<bool>,
+    /// In a group: if false, `cursor` only sets the read position and commits nothing.
+    #[cfg_attr(test, schemars(extend("default" = true)))]
     commit: Option<bool>,
+    /// In a group: a cursor to read after, instead of the committed offsets. It lets a member read ahead while `cursor`
+    /// commits only the finished records. A reassigned partition stays in the response's cursor until the member has
+    /// committed up to that position.
     after: Option<String>,
+    /// The id or name of a node whose replicas to read from, up to the offset that it knows to be committed.
     prefer: Option<NodeRef>,
+    /// `partition` keeps only the order within each partition. `hlc` orders by timestamp across partitions and nodes,
+    /// and delays the newest records by 250 ms to wait for earlier ones.
     order: Option<Order>,
 }
 
 /// In which order records of several partitions come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(inline, extend("default" = "partition")))]
+#[cfg_attr(test, schemars(transform = http_api::schema::plain_enum))]
 pub(crate) enum Order {
     /// Those of each partition in their order, and all partitions in turn.
     Partition,

@@ -37,6 +37,9 @@ const NDJSON: [&str; 4] = [
 /// When a publish is answered, as `0`, `1` or `local`, `all`, `copies=N`.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(try_from = "String")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(inline, with = "String"))]
+#[cfg_attr(test, schemars(transform = http_api::schema::acks))]
 pub(crate) struct AcksName(Acks);
 
 impl TryFrom<String> for AcksName {
@@ -56,6 +59,7 @@ impl From<AcksName> for Acks {
 /// The parameters of a publish of one message.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct PublishQuery {
     #[serde(default)]
     acks: AcksName,
@@ -77,8 +81,11 @@ pub(crate) async fn publish(
 /// The parameters of a raw publish.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct RecordsQuery {
+    /// The key of a raw message. Not allowed with NDJSON.
     key: Option<String>,
+    /// The target partition. For NDJSON, the default for lines that name none.
     partition: Option<u32>,
     #[serde(default)]
     acks: AcksName,

@@ -24,7 +24,9 @@ const OPENAPI: &str = include_str!("../openapi.json");
 /// What a node must be besides ready.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ReadyQuery {
+    /// True to also require that this node's replicas are in sync, for partitions whose leaders are up.
     #[serde(default)]
     in_sync: bool,
 }
