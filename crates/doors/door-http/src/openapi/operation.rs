@@ -1,0 +1,143 @@
+//! The builder for one OpenAPI operation.
+
+use http_api::schema::{group_name, node_name, topic_name};
+use schemars::{JsonSchema, json_schema};
+use serde_json::{Value, json};
+
+use super::schemas::{query_parameters, reference};
+
+pub(super) const JSON: &str = "application/json";
+
+pub(super) struct Operation {
+    pub(super) method: &'static str,
+    pub(super) path: &'static str,
+    pub(super) json: Value,
+}
+
+/// Starts an operation for a route such as `GET /topics/{topic}/last`, with its path parameters and error response.
+pub(super) fn op(route: &'static str, id: &str, summary: &str) -> Operation {
+    let (method, path) = route.split_once(' ').unwrap();
+    let errors = json!({"default": {"$ref": "#/components/responses/Error"}});
+    let json = json!({"operationId": id, "summary": summary, "responses": errors});
+    let variables = path
+        .split('/')
+        .filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
+    let operation = Operation { method, path, json };
+    variables
+        .map(path_parameter)
+        .fold(operation, Operation::parameter)
+}
+
+fn path_parameter(name: &str) -> Value {
+    let mut schema = json_schema!({"type": "string"});
+    let mut description = format!("The {name} name.");
+    match name {
+        "topic" => topic_name(&mut schema),
+        "group" => group_name(&mut schema),
+        "node" => {
+            node_name(&mut schema);
+            description = "The node's name, or its id in decimal or in binary after `0b`.".into();
+        }
+        _ => {}
+    }
+    json!({"name": name, "in": "path", "required": true, "description": description, "schema": schema})
+}
+
+/// Returns the security requirements: no login, any of the usual schemes, or one of `extra_schemes`.
+pub(super) fn logins(extra_schemes: &[&str]) -> Value {
+    let schemes = ["password", "token", "certificate"]
+        .iter()
+        .chain(extra_schemes);
+    let requirements = schemes.map(|scheme| json!({*scheme: []}));
+    std::iter::once(json!({})).chain(requirements).collect()
+}
+
+impl Operation {
+    pub(super) fn describe(mut self, sentences: &[&str]) -> Self {
+        self.json["description"] = sentences.join(" ").into();
+        self
+    }
+
+    pub(super) fn security(mut self, requirements: Value) -> Self {
+        self.json["security"] = requirements;
+        self
+    }
+
+    pub(super) fn query<T: JsonSchema>(self) -> Self {
+        let parameters = query_parameters::<T>();
+        parameters.into_iter().fold(self, Self::parameter)
+    }
+
+    /// Inserts an optional request header before the parameter `before`.
+    pub(super) fn request_header(mut self, name: &str, before: &str, description: &str) -> Self {
+        let schema = reference::<String>();
+        let header =
+            json!({"name": name, "in": "header", "description": description, "schema": schema});
+        let parameters = self.json["parameters"].as_array_mut().unwrap();
+        let position = parameters.iter().position(|it| it["name"] == before);
+        parameters.insert(position.unwrap(), header);
+        self
+    }
+
+    fn parameter(mut self, parameter: Value) -> Self {
+        match &mut self.json["parameters"] {
+            Value::Array(parameters) => parameters.push(parameter),
+            missing => *missing = json!([parameter]),
+        }
+        self
+    }
+
+    /// Sets a required JSON request body.
+    pub(super) fn body<T: JsonSchema>(self) -> Self {
+        self.body_as(JSON, reference::<T>())
+    }
+
+    /// Adds a content type to the request body, and makes the body required.
+    pub(super) fn body_as(mut self, content_type: &str, schema: Value) -> Self {
+        self.json["requestBody"]["required"] = true.into();
+        self.json["requestBody"]["content"][content_type]["schema"] = schema;
+        self
+    }
+
+    pub(super) fn body_is_optional(mut self) -> Self {
+        self.json["requestBody"]["required"] = false.into();
+        self
+    }
+
+    /// Sets the JSON response for status 200.
+    pub(super) fn ok<T: JsonSchema>(self, description: &str) -> Self {
+        self.status::<T>(200, description)
+    }
+
+    /// Sets the JSON response for status 200 to one of two types.
+    pub(super) fn ok_either<A: JsonSchema, B: JsonSchema>(self, description: &str) -> Self {
+        let schema = json!({"oneOf": [reference::<A>(), reference::<B>()]});
+        self.response(200, description, &[(JSON, schema)])
+    }
+
+    pub(super) fn status<T: JsonSchema>(self, status: u16, description: &str) -> Self {
+        self.response(status, description, &[(JSON, reference::<T>())])
+    }
+
+    /// Sets a response with a schema for each content type.
+    pub(super) fn response(
+        mut self,
+        status: u16,
+        description: &str,
+        content: &[(&str, Value)],
+    ) -> Self {
+        let response = &mut self.json["responses"][status.to_string()];
+        response["description"] = description.into();
+        for (content_type, schema) in content {
+            response["content"][content_type]["schema"] = schema.clone();
+        }
+        self
+    }
+
+    /// Adds a header to the response for status 200.
+    pub(super) fn response_header(mut self, name: &str, description: &str) -> Self {
+        let header = json!({"description": description, "schema": reference::<String>()});
+        self.json["responses"]["200"]["headers"][name] = header;
+        self
+    }
+}
