@@ -22,6 +22,8 @@ mod input;
 mod log_in;
 mod metrics;
 mod nodes;
+#[cfg(test)]
+mod openapi;
 mod origin;
 mod origins;
 mod paced;
