@@ -22,6 +22,7 @@ mod offset;
 mod producer;
 mod random;
 mod record;
+mod start;
 mod time;
 mod topic;
 
@@ -34,5 +35,6 @@ pub use offset::{LeaderEpoch, Offset};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::{Entropy, Rng, mix};
 pub use record::{Delivered, Header, Record};
+pub use start::{STARTS, StartAt, parse_start};
 pub use time::{Clock, Instant, Timestamp, Uptime};
 pub use topic::{Mode, PREDECESSOR_PREFIX, PartitionId, PartitionIndex, TopicName, TopicNameError};
