@@ -20,7 +20,6 @@ mod nodes;
 mod placement;
 mod record_answer;
 mod records;
-mod start;
 mod text;
 mod unavailable;
 
@@ -33,11 +32,11 @@ pub use groups::*;
 pub use headers::*;
 pub use json::*;
 pub use lists::{Partitions, too_many};
+pub use model::{STARTS, StartAt, parse_start};
 pub use nodes::*;
 pub use placement::*;
 pub use record_answer::*;
 pub use records::*;
-pub use start::*;
 pub use text::{list_text_or_null, owned_text_or_null};
 pub use unavailable::*;
 

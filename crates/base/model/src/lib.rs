@@ -23,6 +23,7 @@ mod offset;
 mod producer;
 mod random;
 mod record;
+mod start;
 mod time;
 mod topic;
 
@@ -35,5 +36,6 @@ pub use offset::{LeaderEpoch, Offset};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::{Entropy, Rng, mix};
 pub use record::{Delivered, Header, Record};
+pub use start::{STARTS, StartAt, parse_start};
 pub use time::{Clock, Instant, Timestamp, Uptime};
 pub use topic::{FORMER_PREFIX, Mode, PartitionId, PartitionIndex, TopicName, TopicNameError};

@@ -1,27 +1,27 @@
-//! Where reading begins, as text: `earliest`, `latest`, an offset, how long ago (`1h`), a date, an RFC 3339 time or
-//! `@milliseconds`. A bare number is always an offset. A date is its midnight in UTC, as times are UTC wherever Hark
-//! shows them.
+//! Parser for the start position of a read: `earliest`, `latest`, an offset, a relative time (`1h`), a date, an
+//! RFC 3339 time or `@milliseconds`. A bare number is always an offset. A date means midnight UTC.
 
-use model::{Offset, Timestamp};
+use ::time::{Date, Month};
 
-/// Where reading begins, as far as text can say it.
+use crate::{Offset, Timestamp};
+
+/// The start position of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartAt {
-    /// The first record kept.
+    /// The oldest retained record.
     Earliest,
     /// The next record published.
     Latest,
-    /// This offset.
     Offset(Offset),
     /// The first record at or after this time.
     Time(Timestamp),
 }
 
-/// What [`parse_start`] takes, for error messages.
+/// The forms that [`parse_start`] accepts, for use in error messages.
 pub const STARTS: &str = "earliest, latest, an offset, how long ago (30m, 1h, 7d), a date (2026-01-31, from midnight \
                           UTC), a time (2026-01-31T12:00:00Z) or @milliseconds since 1970";
 
-/// Lengths of time as people write them, in milliseconds.
+/// Duration suffixes and their lengths in milliseconds.
 const UNITS: [(&str, i64); 5] = [
     ("ms", 1),
     ("s", 1_000),
@@ -30,8 +30,8 @@ const UNITS: [(&str, i64); 5] = [
     ("d", 86_400_000),
 ];
 
-/// Reads where to begin; `None` for anything but [`STARTS`]. The place of a `+` may hold a space, which is what an
-/// unescaped `+` in a query becomes.
+/// Parses a start position, or returns `None` unless `text` has one of the forms in [`STARTS`]. A space may replace
+/// the `+` of a UTC offset, because URL decoding turns an unescaped `+` into a space.
 #[must_use]
 pub fn parse_start(text: &str, now: Timestamp) -> Option<StartAt> {
     match text {
@@ -47,14 +47,14 @@ pub fn parse_start(text: &str, now: Timestamp) -> Option<StartAt> {
     match digits(text) {
         Some(number) => Offset::new(number).map(StartAt::Offset),
         None => match ago(text) {
-            // There is nothing from before 1970.
+            // Timestamps cannot be negative, so clamp to 1970.
             Some(ago) => time(now.as_millis().saturating_sub(ago).max(0)),
             None => rfc3339(text).and_then(time),
         },
     }
 }
 
-/// Milliseconds of a length of time such as `90s`.
+/// Parses a duration such as `90s` into milliseconds.
 fn ago(text: &str) -> Option<i64> {
     let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
     let number = digits(text.strip_suffix(unit)?)?;
@@ -66,44 +66,47 @@ fn time(millis: i64) -> Option<StartAt> {
     Timestamp::from_millis(millis).map(StartAt::Time)
 }
 
-/// A number of digits only: `parse` alone would take a sign.
+/// Parses an unsigned decimal number. Unlike `str::parse`, rejects a leading `+`.
 fn digits(text: &str) -> Option<u64> {
     let all_digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     if all_digits { text.parse().ok() } else { None }
 }
 
-/// Milliseconds since 1970 of an RFC 3339 time (section 5.6), or of a date alone. Digits of the fraction past the third
-/// are dropped; a leap second counts as the second after it.
+/// Parses an RFC 3339 time (section 5.6) or a bare date into milliseconds since 1970. Truncates the fraction to
+/// milliseconds, and counts a leap second as the following second. The parser of the `time` crate is not used because
+/// it treats leap seconds differently and rejects offsets such as `+0100`.
 fn rfc3339(text: &str) -> Option<i64> {
     let (date, rest) = text.split_at_checked(10)?;
-    let (year, month, day) = match date.split('-').collect::<Vec<_>>()[..] {
-        [y, m, d] => (field(y, 4, 9999)?, field(m, 2, 12)?, field(d, 2, 31)?),
-        _ => return None,
-    };
-    if month == 0 || day == 0 || day > days_of_month(year, month) {
-        return None;
-    }
-    let midnight = days_since_1970(year, month, day) * 86_400;
+    let [year, month, day] = split_in_three(date, '-')?;
+    let month = Month::try_from(u8::try_from(field(month, 2, 12)?).ok()?).ok()?;
+    let year = i32::try_from(field(year, 4, 9999)?).ok()?;
+    let day = u8::try_from(field(day, 2, 31)?).ok()?;
+    let date = Date::from_calendar_date(year, month, day).ok()?;
+    let midnight = date.midnight().assume_utc().unix_timestamp();
     if rest.is_empty() {
         return Some(midnight * 1000);
     }
     let rest = rest.strip_prefix(['T', 't', ' '])?;
     let (clock, rest) = rest.split_at_checked(8)?;
-    let (hour, minute, second) = match clock.split(':').collect::<Vec<_>>()[..] {
-        [h, m, s] => (field(h, 2, 23)?, field(m, 2, 59)?, field(s, 2, 60)?),
-        _ => return None,
-    };
+    let [hour, minute, second] = split_in_three(clock, ':')?;
+    let clock = field(hour, 2, 23)? * 3600 + field(minute, 2, 59)? * 60 + field(second, 2, 60)?;
     let (millis, zone) = fraction(rest)?;
-    let seconds = midnight + hour * 3600 + minute * 60 + second - zone_seconds(zone)?;
+    let seconds = midnight + clock - zone_seconds(zone)?;
     Some(seconds * 1000 + millis)
 }
 
+fn split_in_three(text: &str, separator: char) -> Option<[&str; 3]> {
+    let mut parts = text.splitn(3, separator);
+    Some([parts.next()?, parts.next()?, parts.next()?])
+}
+
+/// Parses exactly `width` digits with a value of at most `max`.
 fn field(text: &str, width: usize, max: i64) -> Option<i64> {
     let value = (text.len() == width).then(|| digits(text)).flatten()?;
     i64::try_from(value).ok().filter(|value| *value <= max)
 }
 
-/// The fraction of a second in milliseconds, and what follows it.
+/// Parses an optional fraction of a second into milliseconds, and returns the remaining text with it.
 fn fraction(text: &str) -> Option<(i64, &str)> {
     let Some(text) = text.strip_prefix('.') else {
         return Some((0, text));
@@ -122,7 +125,7 @@ fn fraction(text: &str) -> Option<(i64, &str)> {
     Some((value(0) * 100 + value(1) * 10 + value(2), rest))
 }
 
-/// Seconds by which local time is ahead of UTC: `+01:00` as in RFC 3339, or `+0100` as `date` writes it.
+/// Parses a UTC offset into seconds: `Z`, `+01:00` (RFC 3339) or `+0100` (as `date` prints it).
 fn zone_seconds(zone: &str) -> Option<i64> {
     if matches!(zone, "Z" | "z") {
         return Some(0);
@@ -140,27 +143,6 @@ fn zone_seconds(zone: &str) -> Option<i64> {
     Some(sign * (field(hours, 2, 23)? * 3600 + field(minutes, 2, 59)? * 60))
 }
 
-const fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-const fn days_of_month(year: i64, month: i64) -> i64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Days of the proleptic Gregorian calendar: whole years with their leap days, then whole months.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let leap_days_before = |y: i64| (y - 1) / 4 - (y - 1) / 100 + (y - 1) / 400;
-    let years = (year - 1970) * 365 + leap_days_before(year.max(1)) - leap_days_before(1970);
-    let months: i64 = (1..month).map(|m| days_of_month(year, m)).sum();
-    years + months + day - 1
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -176,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn places_to_begin() {
+    fn valid_start_positions_are_parsed() {
         let offset = |n| Some(StartAt::Offset(Offset::new(n).unwrap()));
         let cases = [
             ("earliest", Some(StartAt::Earliest)),
@@ -209,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn invalid_start_positions_are_rejected() {
         let bad = [
             "",
             "Earliest",
