@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, Method, StatusCode};
+use model::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
-use crate::refusal::{Refusal, Status};
+use crate::error::{GrpcError, Status};
 
 /// The time at which the client stops waiting for a call, if it has named one.
 #[derive(Debug, Clone, Copy)]
@@ -24,31 +25,40 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
 }
 
 /// Refuses a request that is no gRPC call. The HTTP status keeps other clients from taking the response for a success.
-pub(crate) fn check(method: &Method, headers: &HeaderMap) -> Result<(), (StatusCode, Refusal)> {
-    let refuse = |status, code, why| Err((status, Refusal::new(Status::Internal, code, why)));
+pub(crate) fn check(method: &Method, headers: &HeaderMap) -> Result<(), (StatusCode, GrpcError)> {
+    let refuse = |status, code, why| {
+        Err((
+            status,
+            GrpcError::new(code, why).with_status(Status::Internal),
+        ))
+    };
     if !is_grpc(headers) {
         let why = "the content type of a gRPC call is application/grpc or application/grpc+proto";
         return refuse(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "unsupported_media_type",
+            ErrorCode::UnsupportedMediaType,
             why,
         );
     }
     if method != Method::POST {
         let why = "the HTTP method of a gRPC call is POST";
-        return refuse(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", why);
+        return refuse(
+            StatusCode::METHOD_NOT_ALLOWED,
+            ErrorCode::MethodNotAllowed,
+            why,
+        );
     }
     Ok(())
 }
 
 impl Deadline {
     /// Reads `grpc-timeout`.
-    pub(crate) fn of(headers: &HeaderMap) -> Result<Self, Refusal> {
+    pub(crate) fn of(headers: &HeaderMap) -> Result<Self, GrpcError> {
         let Some(value) = headers.get("grpc-timeout") else {
             return Ok(Self(None));
         };
         let timeout = parse_timeout(value.as_bytes()).ok_or_else(|| {
-            Refusal::malformed("'grpc-timeout' is up to 8 digits and one of H, M, S, m, u and n")
+            GrpcError::malformed("'grpc-timeout' is up to 8 digits and one of H, M, S, m, u and n")
         })?;
         Ok(Self(Instant::now().checked_add(timeout)))
     }
@@ -56,8 +66,8 @@ impl Deadline {
     /// Runs `work`, and cancels it when the deadline passes.
     pub(crate) async fn limit<T>(
         self,
-        work: impl Future<Output = Result<T, Refusal>>,
-    ) -> Result<T, Refusal> {
+        work: impl Future<Output = Result<T, GrpcError>>,
+    ) -> Result<T, GrpcError> {
         let passed = async {
             match self.0 {
                 Some(deadline) => sleep_until(deadline).await,
@@ -68,7 +78,7 @@ impl Deadline {
             biased;
             () = passed => {
                 let why = "the deadline of the call has passed; what it asked for may have been done";
-                Err(Refusal::new(Status::DeadlineExceeded, "outcome_unknown", why))
+                Err(GrpcError::new(ErrorCode::OutcomeUnknown, why).with_status(Status::DeadlineExceeded))
             }
             result = work => result,
         }

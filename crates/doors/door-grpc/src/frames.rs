@@ -6,7 +6,7 @@ use model::limits::{PARTITIONS_PER_TOPIC_MAX, RECORD_HEADERS_MAX};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 
-use crate::refusal::Refusal;
+use crate::error::GrpcError;
 
 pub(crate) const PREFIX_BYTES: usize = 5;
 /// Most fields of a request. Two bytes can be an entry of a list, which takes thirty times as much once it is decoded.
@@ -20,13 +20,13 @@ pub(crate) struct Frame {
 }
 
 /// Takes the next message, once it is whole. One that is longer than `limit` is refused by its prefix.
-pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>, Refusal> {
+pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>, GrpcError> {
     let Some([flag, length @ ..]) = buffer.first_chunk::<PREFIX_BYTES>().copied() else {
         return Ok(None);
     };
     let length = u32::from_be_bytes(length) as usize;
     if flag > 1 {
-        return Err(Refusal::malformed(
+        return Err(GrpcError::malformed(
             "the body is not a gRPC message: its compressed flag is neither 0 nor 1",
         ));
     }
@@ -44,13 +44,13 @@ pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>
 }
 
 /// Decodes a request. Its fields of type `bytes` are slices of the input.
-pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Refusal> {
+pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, GrpcError> {
     if bytes.len() > 2 * FIELDS_MAX && has_too_many_fields(&bytes) {
-        return Err(Refusal::request(format!(
+        return Err(GrpcError::request(format!(
             "a request has at most {FIELDS_MAX} fields"
         )));
     }
-    M::decode(bytes).map_err(Refusal::malformed)
+    M::decode(bytes).map_err(GrpcError::malformed)
 }
 
 /// Appends a message with its prefix.
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_bad_prefix_is_refused_before_its_message_has_come() {
-        let code = |prefix: &[u8]| split(&mut prefix.into(), 9).map_err(|it| it.code);
+        let code = |prefix: &[u8]| split(&mut prefix.into(), 9).map_err(|it| it.code().as_str());
         assert_eq!(code(&[0, 0, 0, 0, 9]), Ok(None));
         assert_eq!(code(&[0, 0, 0, 0, 10]), Err("body_too_large"));
         assert_eq!(code(b"{\"a\":"), Err("invalid_request"));

@@ -7,10 +7,10 @@ use grpc_api::{
     Position, ResetGroupRequest, SilentCoordinator, UnsubscribeRequest,
 };
 
-use crate::refusal::Refusal;
+use crate::error::GrpcError;
 use crate::words;
 
-pub(crate) async fn commit(door: &Door, request: CommitRequest) -> Result<Done, Refusal> {
+pub(crate) async fn commit(door: &Door, request: CommitRequest) -> Result<Done, GrpcError> {
     let commit = Commit {
         cursor: words::cursor(&request.cursor)?,
         consumer: words::given(&request.consumer).map(str::to_owned),
@@ -20,13 +20,19 @@ pub(crate) async fn commit(door: &Door, request: CommitRequest) -> Result<Done, 
     Ok(Done {})
 }
 
-pub(crate) async fn unsubscribe(door: &Door, request: UnsubscribeRequest) -> Result<Done, Refusal> {
+pub(crate) async fn unsubscribe(
+    door: &Door,
+    request: UnsubscribeRequest,
+) -> Result<Done, GrpcError> {
     let UnsubscribeRequest { group, consumer } = request;
     door.client().group_unsubscribe(&group, &consumer).await?;
     Ok(Done {})
 }
 
-pub(crate) async fn list(door: &Door, _: ListGroupsRequest) -> Result<ListGroupsResponse, Refusal> {
+pub(crate) async fn list(
+    door: &Door,
+    _: ListGroupsRequest,
+) -> Result<ListGroupsResponse, GrpcError> {
     let list = door.client().groups().await;
     let silent = list.silent.into_iter().map(|it| SilentCoordinator {
         node: it.node.map(words::node),
@@ -38,11 +44,11 @@ pub(crate) async fn list(door: &Door, _: ListGroupsRequest) -> Result<ListGroups
     })
 }
 
-pub(crate) async fn describe(door: &Door, request: GroupRequest) -> Result<Group, Refusal> {
+pub(crate) async fn describe(door: &Door, request: GroupRequest) -> Result<Group, GrpcError> {
     Ok(group(door.client().group(&request.group).await?))
 }
 
-pub(crate) async fn reset(door: &Door, request: ResetGroupRequest) -> Result<Group, Refusal> {
+pub(crate) async fn reset(door: &Door, request: ResetGroupRequest) -> Result<Group, GrpcError> {
     let topic = words::topic_name(&request.topic)?;
     let start = words::start(&request.start, door.client().now())?;
     Ok(group(
@@ -52,7 +58,7 @@ pub(crate) async fn reset(door: &Door, request: ResetGroupRequest) -> Result<Gro
     ))
 }
 
-pub(crate) async fn delete(door: &Door, request: GroupRequest) -> Result<Done, Refusal> {
+pub(crate) async fn delete(door: &Door, request: GroupRequest) -> Result<Done, GrpcError> {
     door.client().delete_group(&request.group).await?;
     Ok(Done {})
 }

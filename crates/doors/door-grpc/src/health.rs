@@ -6,12 +6,13 @@ use door::Door;
 use grpc_api::health::health_check_response::ServingStatus;
 use grpc_api::health::{HealthCheckRequest, HealthCheckResponse};
 use listener::LimitError;
+use model::ErrorCode;
 use tokio::time::Instant;
 
+use crate::error::GrpcError;
 use crate::frames::encode;
 use crate::incoming::Payload;
 use crate::outgoing::{HEARTBEAT, Outgoing};
-use crate::refusal::{Refusal, Status};
 
 /// Largest request: anybody may send one, and keep it open.
 const REQUEST_BYTES_MAX: usize = 1024;
@@ -20,18 +21,21 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) async fn check(
     door: &Door,
     request: HealthCheckRequest,
-) -> Result<HealthCheckResponse, Refusal> {
+) -> Result<HealthCheckResponse, GrpcError> {
     match status(door, &request) {
-        ServingStatus::ServiceUnknown => Err(Refusal::new(
-            Status::NotFound,
-            "not_found",
+        ServingStatus::ServiceUnknown => Err(GrpcError::new(
+            ErrorCode::NotFound,
             "there is no such service",
         )),
         status => Ok(response(status)),
     }
 }
 
-pub(crate) async fn watch(door: Door, payload: Payload, outgoing: Outgoing) -> Result<(), Refusal> {
+pub(crate) async fn watch(
+    door: Door,
+    payload: Payload,
+    outgoing: Outgoing,
+) -> Result<(), GrpcError> {
     let (request, _) = payload.one(door.budget(), REQUEST_BYTES_MAX).await?;
     let (mut last_status, mut sent_at) = (None, Instant::now());
     loop {

@@ -4,16 +4,20 @@ use axum_core::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use hyper::HeaderMap;
-use listener::{BodyReader, Budget, LimitError, gunzip};
+use listener::{Budget, LimitError};
+use listener_http::{BodyReader, gunzip};
 use memory::Hold;
+use model::ErrorCode;
 use model::limits::CURSOR_TEXT_BYTES_MAX;
 use prost::Message;
 
+use crate::error::{GrpcError, Status};
 use crate::frames::{self, PREFIX_BYTES};
-use crate::refusal::{Refusal, Status};
 
 /// Largest request that publishes nothing.
 pub(crate) const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
+const TRUNCATED: &str = "the request ended in the middle of a message";
+const NOT_GZIP: &str = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
 
 /// The body of a call.
 #[derive(Debug)]
@@ -46,24 +50,20 @@ pub(crate) struct Messages {
 }
 
 impl Payload {
-    pub(crate) fn new(headers: &HeaderMap, body: Body) -> Result<Self, Refusal> {
+    pub(crate) fn new(headers: &HeaderMap, body: Body) -> Result<Self, GrpcError> {
         let is_gzip = match headers.get("grpc-encoding").map(|it| it.as_bytes()) {
             None | Some(b"identity") => false,
             Some(b"gzip") => true,
             Some(_) => {
                 let why = "messages are compressed with gzip, or not at all";
-                return Err(Refusal::new(
-                    Status::Unimplemented,
-                    "unsupported_media_type",
-                    why,
-                ));
+                return Err(GrpcError::new(ErrorCode::UnsupportedMediaType, why));
             }
         };
         let wants_heartbeats = match headers.get("hark-heartbeat").map(|it| it.as_bytes()) {
             None => false,
             Some(value) if value.eq_ignore_ascii_case(b"false") => false,
             Some(value) if value.eq_ignore_ascii_case(b"true") => true,
-            Some(_) => return Err(Refusal::request("'hark-heartbeat' is 'true' or 'false'")),
+            Some(_) => return Err(GrpcError::request("'hark-heartbeat' is 'true' or 'false'")),
         };
         Ok(Self {
             body,
@@ -89,15 +89,19 @@ impl Payload {
         self,
         budget: &Budget,
         limit: usize,
-    ) -> Result<(M, Hold), Refusal> {
+    ) -> Result<(M, Hold), GrpcError> {
         let (bytes, memory) = Box::pin(self.one_undecoded(budget, limit)).await?;
         Ok((frames::decode(bytes)?, memory))
     }
 
-    async fn one_undecoded(self, budget: &Budget, limit: usize) -> Result<(Bytes, Hold), Refusal> {
+    async fn one_undecoded(
+        self,
+        budget: &Budget,
+        limit: usize,
+    ) -> Result<(Bytes, Hold), GrpcError> {
         let mut incoming = self.read(budget, limit);
         let why = "this method takes exactly one message";
-        let not_one = || Refusal::new(Status::Unimplemented, "invalid_request", why);
+        let not_one = || GrpcError::request(why).with_status(Status::Unimplemented);
         let Messages { mut all, memory } = incoming.next(1, 0).await?.ok_or_else(not_one)?;
         // Nothing is done for a call that its client does not complete.
         match (all.pop(), incoming.next(1, 0).await?) {
@@ -114,7 +118,7 @@ impl Incoming<'_> {
         &mut self,
         count: usize,
         bytes: usize,
-    ) -> Result<Option<Messages>, Refusal> {
+    ) -> Result<Option<Messages>, GrpcError> {
         loop {
             while self.has_room(bytes) && self.receive().now_or_never().is_some() {}
             let messages = self.take(count, bytes).await?;
@@ -122,8 +126,12 @@ impl Incoming<'_> {
                 _ if !messages.all.is_empty() => return Ok(Some(messages)),
                 None => self.receive().await,
                 Some(Ok(())) if self.buffer.is_empty() => return Ok(None),
-                Some(Err(LimitError::BodyBroken)) => return Err(Refusal::cancelled()),
-                Some(end) => return Err(end.err().unwrap_or(LimitError::BodyBroken).into()),
+                Some(Err(LimitError::BodyBroken)) => return Err(GrpcError::cancelled()),
+                Some(Ok(())) => return Err(GrpcError::new(ErrorCode::BodyIncomplete, TRUNCATED)),
+                Some(Err(LimitError::InvalidGzip)) => {
+                    return Err(GrpcError::new(ErrorCode::BodyIncomplete, NOT_GZIP));
+                }
+                Some(Err(error)) => return Err(error.into()),
             }
         }
     }
@@ -153,7 +161,7 @@ impl Incoming<'_> {
     }
 
     /// Whole messages. A fault after the first is reported by the next call, so that earlier messages are served.
-    async fn take(&mut self, count: usize, bytes: usize) -> Result<Messages, Refusal> {
+    async fn take(&mut self, count: usize, bytes: usize) -> Result<Messages, GrpcError> {
         let (mut taken, mut received, mut size) = (Messages::default(), 0, 0);
         while taken.all.len() < count && (size < bytes || taken.all.is_empty()) {
             let frame = match frames::split(&mut self.buffer, self.limit) {

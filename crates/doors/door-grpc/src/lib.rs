@@ -4,6 +4,7 @@
 //! `outgoing.rs` put messages on HTTP/2, within the memory budgets of the port.
 
 mod call;
+mod error;
 mod frames;
 mod groups;
 mod health;
@@ -11,7 +12,6 @@ mod incoming;
 mod outgoing;
 mod publish;
 mod reflection;
-mod refusal;
 mod serve;
 mod status;
 mod subscribe;

@@ -2,11 +2,12 @@
 
 use std::convert::Infallible;
 use std::future::ready;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum_core::body::Body;
 use bytes::Bytes;
-use door::Door;
+use door::{Door, RequestCounter};
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use http_body_util::{BodyExt as _, StreamBody};
@@ -17,13 +18,13 @@ use listener::{LimitError, UNCOUNTED_BYTES};
 use tokio::sync::mpsc;
 
 use crate::call::Deadline;
-use crate::refusal::{Refusal, status_of, trailers};
+use crate::error::{GrpcError, status_of, trailers};
 
 /// Longest silence of a stream with heartbeats. Proxies end idle streams after about a minute, and pings do not count.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// What a stream does until it ends.
-pub(crate) type Conversation = BoxFuture<'static, Result<(), Refusal>>;
+pub(crate) type Conversation = BoxFuture<'static, Result<(), GrpcError>>;
 
 /// The way to the client of a stream. It takes one message ahead of HTTP/2's window, which is the flow control.
 #[derive(Debug)]
@@ -33,17 +34,17 @@ pub(crate) struct Outgoing {
 }
 
 /// The answer to a call that fails before it has one.
-pub(crate) fn refused(refusal: &Refusal) -> Response<Body> {
+pub(crate) fn refused(refusal: &GrpcError) -> Response<Body> {
     let mut response = response(Body::empty());
     response.headers_mut().extend(trailers(Some(refusal)));
     response
 }
 
 /// The answer that is one encoded message.
-pub(crate) async fn single(door: &Door, message: Bytes) -> Result<Response<Body>, Refusal> {
+pub(crate) async fn single(door: &Door, message: Bytes) -> Result<Response<Body>, GrpcError> {
     let body = match message.len() {
         ..=UNCOUNTED_BYTES => Body::from(message),
-        _ => door.budget().counted(message).await?,
+        _ => Body::from_stream(stream::iter(door.budget().counted(message).await?)),
     };
     // Without its length: that would become a header, which some clients refuse.
     let body = Body::from_stream(body.into_data_stream());
@@ -55,6 +56,7 @@ pub(crate) async fn single(door: &Door, message: Bytes) -> Result<Response<Body>
 /// The answer that is a stream. It runs in its own task, so that it goes on while its client takes nothing.
 pub(crate) fn streamed(
     door: &Door,
+    calls: Arc<RequestCounter>,
     method: &'static str,
     deadline: Deadline,
     begin: impl FnOnce(Outgoing) -> Conversation,
@@ -68,13 +70,12 @@ pub(crate) fn streamed(
         let ended = tokio::select! {
             biased;
             ended = deadline.limit(conversation) => ended,
-            () = frames.closed() => Err(Refusal::cancelled()),
+            () = frames.closed() => Err(GrpcError::cancelled()),
         };
         if let Err(refusal) = &ended {
             refusal.count_if_unauthenticated(&door);
         }
-        door.grpc_calls()
-            .add(method, status_of(ended.as_ref().err()));
+        calls.add(method, status_of(ended.as_ref().err()));
         // The client may be gone.
         let _ = frames
             .send(Frame::trailers(trailers(ended.as_ref().err())))
@@ -86,13 +87,13 @@ pub(crate) fn streamed(
 
 impl Outgoing {
     /// Waits until the client can take a message, so that none is encoded before. May be dropped.
-    pub(crate) async fn ready(&self) -> Result<(), Refusal> {
+    pub(crate) async fn ready(&self) -> Result<(), GrpcError> {
         let room = self.frames.reserve().await;
-        room.map(drop).map_err(|_| Refusal::cancelled())
+        room.map(drop).map_err(|_| GrpcError::cancelled())
     }
 
     /// Sends encoded messages. A large one fails if its client is slow while others need the memory.
-    pub(crate) async fn send(&self, messages: Bytes) -> Result<(), Refusal> {
+    pub(crate) async fn send(&self, messages: Bytes) -> Result<(), GrpcError> {
         if messages.len() <= UNCOUNTED_BYTES {
             return self.send_piece(messages).await;
         }
@@ -103,9 +104,9 @@ impl Outgoing {
         Ok(())
     }
 
-    async fn send_piece(&self, piece: Bytes) -> Result<(), Refusal> {
+    async fn send_piece(&self, piece: Bytes) -> Result<(), GrpcError> {
         let sent = self.frames.send(Frame::data(piece)).await;
-        sent.map_err(|_| Refusal::cancelled())
+        sent.map_err(|_| GrpcError::cancelled())
     }
 }
 

@@ -13,12 +13,12 @@ use door::Door;
 use grpc_api::publish_response::Outcome;
 use grpc_api::{PublishRequest, PublishResponse};
 use listener::LimitError;
-use model::{Header, PartitionIndex, Record, Timestamp, TopicName};
+use model::{ErrorCode, Header, PartitionIndex, Record, Timestamp, TopicName};
 
+use crate::error::{GrpcError, Status};
 use crate::frames;
 use crate::incoming::{Incoming, Messages, Payload};
 use crate::outgoing::{HEARTBEAT, Outgoing};
-use crate::refusal::{Refusal, Status};
 use crate::words::{given, topic_name};
 
 /// A round takes no further message once it has this many, or this many bytes.
@@ -35,7 +35,7 @@ pub(crate) struct Message {
 }
 
 /// `Publish`
-pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, Refusal> {
+pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, GrpcError> {
     let (request, _memory) = payload
         .one::<PublishRequest>(door.budget(), door.limits().body_bytes_max)
         .await?;
@@ -55,7 +55,7 @@ pub(crate) async fn stream(
     door: Door,
     payload: Payload,
     outgoing: Outgoing,
-) -> Result<(), Refusal> {
+) -> Result<(), GrpcError> {
     let _slot = door.readers().slot()?;
     let wants_heartbeats = payload.wants_heartbeats;
     let mut incoming = payload.read(door.budget(), door.limits().body_bytes_max);
@@ -89,7 +89,7 @@ pub(crate) async fn stream(
 }
 
 /// Sends responses without an outcome until that fails. Only on request: other programs match responses to messages by position.
-async fn send_heartbeats(outgoing: &Outgoing) -> Refusal {
+async fn send_heartbeats(outgoing: &Outgoing) -> GrpcError {
     loop {
         tokio::time::sleep(HEARTBEAT).await;
         if let Err(failed) = outgoing
@@ -102,7 +102,10 @@ async fn send_heartbeats(outgoing: &Outgoing) -> Refusal {
 }
 
 /// The encoded responses to a round, and the refusal that ends the stream if a right is lacking.
-async fn publish(door: &Door, Messages { all, mut memory }: Messages) -> (Bytes, Option<Refusal>) {
+async fn publish(
+    door: &Door,
+    Messages { all, mut memory }: Messages,
+) -> (Bytes, Option<GrpcError>) {
     let parse = |bytes| Message::try_from(frames::decode::<PublishRequest>(bytes)?);
     let mut messages: Vec<_> = all.into_iter().map(parse).collect();
     let size = messages.iter().flatten().map(Message::size).sum();
@@ -120,7 +123,7 @@ async fn publish(door: &Door, Messages { all, mut memory }: Messages) -> (Bytes,
                 ) {
                     denied.get_or_insert_with(|| refusal.clone());
                 }
-                let (code, message) = (refusal.code.to_owned(), refusal.message);
+                let (code, message) = (refusal.code().to_string(), refusal.message().to_owned());
                 Outcome::Error(grpc_api::Error { code, message })
             }
         });
@@ -135,7 +138,7 @@ fn send<'a>(
     incoming: &'a Incoming<'a>,
     outgoing: &'a Outgoing,
     responses: Bytes,
-) -> impl Future<Output = Result<(), Refusal>> + Send + 'a {
+) -> impl Future<Output = Result<(), GrpcError>> + Send + 'a {
     let is_wanted = incoming.is_wanted();
     async move {
         let stalled = async {
@@ -164,21 +167,22 @@ impl Message {
 }
 
 impl TryFrom<PublishRequest> for Message {
-    type Error = Refusal;
+    type Error = GrpcError;
 
-    fn try_from(request: PublishRequest) -> Result<Self, Refusal> {
+    fn try_from(request: PublishRequest) -> Result<Self, GrpcError> {
         let topic = topic_name(&request.topic)?;
         if request.message.is_none() && request.key.is_none() {
-            return Err(Refusal::request(
+            return Err(GrpcError::request(
                 "'message' is not set, and there is no key to delete",
             ));
         }
         let acks = match given(&request.acks).map(str::parse) {
             None => Acks::Usual,
             Some(Ok(acks)) if acks != Acks::None => acks,
-            Some(_) => return Err(Refusal::request("'acks' is 'all', 'local' or 'copies=N'")),
+            Some(_) => return Err(GrpcError::request("'acks' is 'all', 'local' or 'copies=N'")),
         };
-        let negative = || Refusal::request("a timestamp is not negative: milliseconds since 1970");
+        let negative =
+            || GrpcError::request("a timestamp is not negative: milliseconds since 1970");
         let timestamp = request
             .timestamp
             .map(|it| Timestamp::from_millis(it).ok_or_else(negative));
@@ -214,6 +218,6 @@ fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api::Receipt {
     }
 }
 
-fn no_receipt() -> Refusal {
-    Refusal::new(Status::Internal, "internal_error", "there is no receipt")
+fn no_receipt() -> GrpcError {
+    GrpcError::new(ErrorCode::InternalError, "there is no receipt")
 }

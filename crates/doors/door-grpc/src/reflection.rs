@@ -12,16 +12,20 @@ use grpc_api::{SCHEMA, SchemaFile};
 use listener::LimitError;
 use tokio::time::timeout;
 
+use crate::error::{GrpcError, Status};
 use crate::frames::{decode, encode};
 use crate::incoming::Payload;
 use crate::outgoing::Outgoing;
-use crate::refusal::{Refusal, Status};
 
 /// Largest request: anybody may send one.
 const REQUEST_BYTES_MAX: usize = 1024;
 
 /// Answers until the client ends the stream, or reads no response for as long as a body may pause.
-pub(crate) async fn serve(door: Door, payload: Payload, outgoing: Outgoing) -> Result<(), Refusal> {
+pub(crate) async fn serve(
+    door: Door,
+    payload: Payload,
+    outgoing: Outgoing,
+) -> Result<(), GrpcError> {
     let mut incoming = payload.read(door.budget(), REQUEST_BYTES_MAX);
     loop {
         // Interactive tools keep the stream open between questions.

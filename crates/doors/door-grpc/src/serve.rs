@@ -4,22 +4,25 @@ use std::sync::Arc;
 
 use axum_core::body::Body;
 use bytes::Bytes;
-use door::{Door, Visitor};
+use door::{Door, RequestCounter, Visitor};
 use futures_util::future::BoxFuture;
 use hyper::{HeaderMap, Request, Response, Version};
-use listener::{Connection, Handler, LimitError, StreamingSlot};
+use listener::LimitError;
+use listener_http::client_headers::{forwarded_for, proof, user_agent};
+use listener_http::{Connection, Handler, StreamingSlot};
+use model::ErrorCode;
 
 use crate::call::{Deadline, check, is_grpc};
+use crate::error::{GrpcError, Status, status_of};
 use crate::frames::encode;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{Conversation, Outgoing, refused, single, streamed};
-use crate::refusal::{Refusal, Status, status_of};
 use crate::{groups, health, publish, reflection, status, subscribe, topics};
 
 #[derive(Clone, Copy)]
 enum Method {
     /// Gives one encoded message.
-    Unary(fn(Door, Payload) -> BoxFuture<'static, Result<Bytes, Refusal>>),
+    Unary(fn(Door, Payload) -> BoxFuture<'static, Result<Bytes, GrpcError>>),
     Streaming(fn(Door, Payload, Outgoing) -> Conversation),
 }
 
@@ -43,6 +46,7 @@ macro_rules! streaming {
 
 /// Only the methods of this service need a login.
 const SERVICE: &str = "/hark.v1.Hark/";
+const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 /// The label of calls that match no method.
 const UNMATCHED: &str = "unmatched";
 
@@ -64,7 +68,7 @@ const METHODS: &[(&str, Method)] = &[
     ("/hark.v1.Hark/ResetGroup", unary!(groups::reset)),
     ("/hark.v1.Hark/DeleteGroup", unary!(groups::delete)),
     ("/hark.v1.Hark/Status", unary!(status::status)),
-    ("/grpc.health.v1.Health/Check", unary!(health::check)),
+    (HEALTH_CHECK, unary!(health::check)),
     ("/grpc.health.v1.Health/Watch", streaming!(health::watch)),
     ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", streaming!(reflection::serve)),
     ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", streaming!(reflection::serve)),
@@ -72,11 +76,21 @@ const METHODS: &[(&str, Method)] = &[
 
 /// What answers the calls of gRPC at a door, and leaves all other requests to `others`.
 pub fn handler(door: Door, others: Arc<dyn Handler>) -> Arc<dyn Handler> {
-    Arc::new(Methods { door, others })
+    let calls = door.register_counter(
+        "grpc_calls",
+        "Calls of gRPC that have ended",
+        ["method", "code"],
+    );
+    Arc::new(Methods {
+        door,
+        calls,
+        others,
+    })
 }
 
 struct Methods {
     door: Door,
+    calls: Arc<RequestCounter>,
     others: Arc<dyn Handler>,
 }
 
@@ -98,26 +112,32 @@ impl Handler for Methods {
         let label = found.map_or(UNMATCHED, |(path, _)| path);
         // No browser sends a request that passes this check without a preflight, so hosts and origins are not checked.
         if let Err((status, refusal)) = check(request.method(), request.headers()) {
-            self.door.grpc_calls().add(label, status_of(Some(&refusal)));
+            self.calls.add(label, status_of(Some(&refusal)));
             let mut response = refused(&refusal);
             *response.status_mut() = status;
             return Box::pin(std::future::ready(response));
         }
-        let (door, visitor) = (
+        let (door, calls, headers) = (
             self.door.clone(),
-            self.door.visitor(request.headers(), from),
+            Arc::clone(&self.calls),
+            request.headers(),
+        );
+        let visitor = door.visitor(
+            from,
+            proof(headers),
+            user_agent(headers),
+            forwarded_for(headers),
         );
         Box::pin(async move {
             let answered = match found {
-                Some(&(path, method)) => call(&door, &visitor, path, method, request).await,
-                None => Err(Refusal::new(
-                    Status::Unimplemented,
-                    "not_found",
-                    "there is no such method",
-                )),
+                Some(&(path, method)) => call(&door, &calls, &visitor, path, method, request).await,
+                None => Err(
+                    GrpcError::new(ErrorCode::NotFound, "there is no such method")
+                        .with_status(Status::Unimplemented),
+                ),
             };
             answered.unwrap_or_else(|refusal| {
-                door.grpc_calls().add(label, status_of(Some(&refusal)));
+                calls.add(label, status_of(Some(&refusal)));
                 refused(&refusal)
             })
         })
@@ -129,15 +149,22 @@ impl Handler for Methods {
             false => self.others.refuse(why, headers),
         }
     }
+
+    fn health_paths(&self, version: Version) -> Vec<&'static str> {
+        let mut paths = self.others.health_paths(version);
+        paths.extend((version == Version::HTTP_2).then_some(HEALTH_CHECK));
+        paths
+    }
 }
 
 async fn call(
     door: &Door,
+    calls: &Arc<RequestCounter>,
     visitor: &Visitor,
     path: &'static str,
     method: Method,
     request: Request<Body>,
-) -> Result<Response<Body>, Refusal> {
+) -> Result<Response<Body>, GrpcError> {
     let deadline = Deadline::of(request.headers())?;
     let door = match path.starts_with(SERVICE) {
         true => door.enter(visitor).await?,
@@ -150,14 +177,14 @@ async fn call(
             let answer = deadline.limit(run(door.clone(), payload)).await;
             let answer = answer.inspect_err(|refusal| refusal.count_if_unauthenticated(&door))?;
             let response = single(&door, answer).await?;
-            door.grpc_calls().add(path, status_of(None));
+            calls.add(path, status_of(None));
             Ok(response)
         }
         Method::Streaming(run) => {
             if let Some(slot) = parts.extensions.remove::<StreamingSlot>() {
                 slot.acquire().await?;
             }
-            Ok(streamed(&door, path, deadline, |to| {
+            Ok(streamed(&door, Arc::clone(calls), path, deadline, |to| {
                 run(door.clone(), payload, to)
             }))
         }

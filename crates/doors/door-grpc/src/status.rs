@@ -5,10 +5,10 @@ use broker::{Condition, NodeNames};
 use door::Door;
 use grpc_api::{Node, StatusRequest, StatusResponse};
 
-use crate::refusal::Refusal;
+use crate::error::GrpcError;
 use crate::words;
 
-pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusResponse, Refusal> {
+pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusResponse, GrpcError> {
     let (client, monitor) = (door.client(), door.client().describe_cluster()?);
     let (status, cluster) = (monitor.status(), monitor.overview());
     let names = monitor.node_names();

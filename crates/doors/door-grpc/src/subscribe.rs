@@ -4,17 +4,17 @@ use std::pin::pin;
 use std::time::Duration;
 
 use broker::{Delivered, GapReason, MemberOptions, Operation, Resource, Start};
-use door::{Door, Follower, Item, Member, ReadOptions};
+use door::{Door, Item, Member, ReadOptions, Subscription};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::PartitionIndex;
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
 use tokio::time::Instant;
 
+use crate::error::GrpcError;
 use crate::frames;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{HEARTBEAT, Outgoing};
-use crate::refusal::Refusal;
 use crate::words::{self, given};
 
 /// A response takes no further record once it has this size. A slow client holds few of them, and the rest can be read again.
@@ -29,16 +29,16 @@ pub(crate) async fn subscribe(
     door: Door,
     payload: Payload,
     outgoing: Outgoing,
-) -> Result<(), Refusal> {
+) -> Result<(), GrpcError> {
     let (request, memory) = payload
         .one::<SubscribeRequest>(door.budget(), SMALL_BYTES_MAX)
         .await?;
-    let mut follower = match given(&request.group) {
+    let mut subscription = match given(&request.group) {
         Some(_) => member(&door, request)?,
         None => alone(&door, request).await?,
     };
     drop(memory);
-    let topic = follower.topic().clone();
+    let topic = subscription.topic().clone();
     let may_read = || {
         door.client()
             .check(Operation::Read, Resource::Topic(&topic))
@@ -48,17 +48,17 @@ pub(crate) async fn subscribe(
     // The last response without its records and gaps. Repeated, it is the heartbeat.
     let mut previous = SubscribeResponse::default();
     let mut response_due = Instant::now();
-    let mut records_max = follower
+    let mut records_max = subscription
         .assignment()
         .map_or(usize::MAX, |_| FIRST_RECORDS_MAX);
     loop {
         let is_ready = async {
             let wait = response_due.saturating_duration_since(Instant::now());
-            follower.fill(wait).await?;
+            subscription.fill(wait).await?;
             tokio::select! {
                 biased;
                 ready = outgoing.ready() => ready,
-                lost = follower.keep_membership() => Err(lost.into()),
+                lost = subscription.keep_membership() => Err(lost.into()),
             }
         };
         tokio::select! {
@@ -67,7 +67,7 @@ pub(crate) async fn subscribe(
             denied = &mut denied => return Err(denied.into()),
             ready = is_ready => ready?,
         }
-        let mut response = next_response(&mut follower, &previous, records_max);
+        let mut response = next_response(&mut subscription, &previous, records_max);
         if response == previous && Instant::now() < response_due {
             continue;
         }
@@ -80,26 +80,26 @@ pub(crate) async fn subscribe(
         tokio::select! {
             biased;
             sent = outgoing.send(encoded) => sent?,
-            lost = follower.keep_membership() => return Err(lost.into()),
+            lost = subscription.keep_membership() => return Err(lost.into()),
         }
         response_due = Instant::now() + HEARTBEAT;
     }
 }
 
-async fn alone(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
+async fn alone(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcError> {
     if given(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
-        return Err(Refusal::request(
+        return Err(GrpcError::request(
             "'consumer' and 'session_timeout_ms' need a 'group'",
         ));
     }
     if request.commit.is_some() || request.max_uncommitted.is_some() {
-        return Err(Refusal::request(
+        return Err(GrpcError::request(
             "'commit' and 'max_uncommitted' need a 'group'",
         ));
     }
     let topic = words::topic_name(&request.topic)?;
     let start = match (given(&request.cursor), given(&request.start)) {
-        (Some(_), Some(_)) => return Err(Refusal::request("give 'cursor' or 'start', not both")),
+        (Some(_), Some(_)) => return Err(GrpcError::request("give 'cursor' or 'start', not both")),
         (Some(cursor), None) => Start::Cursor(words::cursor(cursor)?),
         (None, Some(start)) => words::start(start, door.client().now())?,
         (None, None) => Start::Latest,
@@ -107,15 +107,15 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<Follower, Refus
     let by_time = match request.order.as_str() {
         "" | "partition" => false,
         "hlc" => true,
-        _ => return Err(Refusal::request("'order' is 'partition' or 'hlc'")),
+        _ => return Err(GrpcError::request("'order' is 'partition' or 'hlc'")),
     };
     let prefer = words::preferred_node(door, request.prefer, &request.prefer_name)?;
-    let options = ReadOptions::new(prefer, by_time).map_err(Refusal::request)?;
+    let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
     let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
-    Ok(Follower::alone(door, slot, topic, partitions, start, options).await?)
+    Ok(Subscription::alone(door, slot, topic, partitions, start, options).await?)
 }
 
-fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
+fn member(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcError> {
     let of_others = [
         ("cursor", !request.cursor.is_empty()),
         ("partitions", !request.partitions.is_empty()),
@@ -125,10 +125,10 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
         let why = format!(
             "a group assigns the partitions and continues at its commits: leave out '{name}'"
         );
-        return Err(Refusal::request(why));
+        return Err(GrpcError::request(why));
     }
     if request.consumer.is_empty() {
-        return Err(Refusal::request("'group' needs 'consumer'"));
+        return Err(GrpcError::request("'group' needs 'consumer'"));
     }
     let start = given(&request.start).map(|text| words::start(text, door.client().now()));
     let options = MemberOptions {
@@ -138,10 +138,10 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
         max_uncommitted: request.max_uncommitted,
     };
     if options.max_uncommitted == Some(0) {
-        return Err(Refusal::request("'max_uncommitted' is at least 1"));
+        return Err(GrpcError::request("'max_uncommitted' is at least 1"));
     }
     if options.max_uncommitted.is_some() && options.never_commits {
-        return Err(Refusal::request(
+        return Err(GrpcError::request(
             "give 'max_uncommitted' or 'commit: false', not both",
         ));
     }
@@ -155,13 +155,13 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
         group: request.group,
         consumer: request.consumer,
     };
-    Ok(Follower::in_group(door, door.readers().slot()?, member))
+    Ok(Subscription::in_group(door, door.readers().slot()?, member))
 }
 
-fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Refusal> {
+fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, GrpcError> {
     if numbers.len() > PARTITIONS_PER_TOPIC_MAX as usize {
         let why = format!("'partitions' has at most {PARTITIONS_PER_TOPIC_MAX} entries");
-        return Err(Refusal::request(why));
+        return Err(GrpcError::request(why));
     }
     numbers.sort_unstable();
     numbers.dedup();
@@ -170,7 +170,7 @@ fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Refu
 
 /// The next of the items that were read ahead.
 fn next_response(
-    follower: &mut Follower,
+    subscription: &mut Subscription,
     previous: &SubscribeResponse,
     records_max: usize,
 ) -> SubscribeResponse {
@@ -178,10 +178,10 @@ fn next_response(
         unavailable: previous.unavailable.clone(),
         ..SubscribeResponse::default()
     };
-    let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * follower.cursor().positions().len());
+    let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * subscription.cursor().positions().len());
     while room > 0
         && response.records.len() < records_max
-        && let Some(item) = follower.pop()
+        && let Some(item) = subscription.pop()
     {
         match item {
             Item::Record(delivered) => {
@@ -194,8 +194,8 @@ fn next_response(
             }
         }
     }
-    response.cursor = follower.cursor().encode();
-    if let Some(held) = follower.assignment() {
+    response.cursor = subscription.cursor().encode();
+    if let Some(held) = subscription.assignment() {
         response.generation = held.generation;
         response.assignment = words::assignment(&held.partitions);
     }

@@ -17,7 +17,7 @@ pub fn read_messages(body: &[u8], piece_bytes: usize) -> Vec<String> {
         while let Some(frame) = split(&mut buffer, 1 << 20).transpose() {
             match frame {
                 Ok(frame) => read.push(requests(&frame.bytes)),
-                Err(refusal) => return [read, vec![refusal.message]].concat(),
+                Err(refusal) => return [read, vec![refusal.message().to_owned()]].concat(),
             }
         }
     }

@@ -13,13 +13,13 @@ use grpc_api::{
     TopicSummary, Unavailable,
 };
 
-use crate::refusal::Refusal;
+use crate::error::GrpcError;
 use crate::words::{self, given, small, topic_name};
 
 const CLEANUP: [&str; 2] = ["delete", "compact"];
 const INTEGRITY: [&str; 2] = ["link", "signed"];
 
-pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<Topic, Refusal> {
+pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<Topic, GrpcError> {
     let (client, config) = (door.client(), request.config.unwrap_or_default());
     let is_compacted = choice("cleanup", &config.cleanup, CLEANUP)? == Some(true);
     let is_signed = choice("integrity", &config.integrity, INTEGRITY)? == Some(true);
@@ -35,7 +35,10 @@ pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<T
     Ok(topic(door, &client.create_topic(new).await?))
 }
 
-pub(crate) async fn list(door: &Door, _: ListTopicsRequest) -> Result<ListTopicsResponse, Refusal> {
+pub(crate) async fn list(
+    door: &Door,
+    _: ListTopicsRequest,
+) -> Result<ListTopicsResponse, GrpcError> {
     let topics = door.client().topics_detailed().await;
     let topics = topics.iter().map(summary).collect();
     Ok(ListTopicsResponse {
@@ -44,7 +47,7 @@ pub(crate) async fn list(door: &Door, _: ListTopicsRequest) -> Result<ListTopics
     })
 }
 
-pub(crate) async fn describe(door: &Door, request: TopicRequest) -> Result<Topic, Refusal> {
+pub(crate) async fn describe(door: &Door, request: TopicRequest) -> Result<Topic, GrpcError> {
     let name = topic_name(&request.topic)?;
     let described = door.client().topic_detailed(&name).await?;
     let predecessors = described.predecessors.iter().map(|it| Predecessor {
@@ -67,13 +70,13 @@ pub(crate) async fn describe(door: &Door, request: TopicRequest) -> Result<Topic
 pub(crate) async fn configure(
     door: &Door,
     request: ConfigureTopicRequest,
-) -> Result<Topic, Refusal> {
+) -> Result<Topic, GrpcError> {
     let (name, config) = (
         topic_name(&request.topic)?,
         request.config.unwrap_or_default(),
     );
     if given(&config.integrity).is_some() {
-        return Err(Refusal::request(
+        return Err(GrpcError::request(
             "'integrity' is chosen when a topic is created",
         ));
     }
@@ -95,7 +98,10 @@ pub(crate) async fn configure(
     ))
 }
 
-pub(crate) async fn switch_mode(door: &Door, request: SwitchModeRequest) -> Result<Topic, Refusal> {
+pub(crate) async fn switch_mode(
+    door: &Door,
+    request: SwitchModeRequest,
+) -> Result<Topic, GrpcError> {
     let (name, mode) = (topic_name(&request.topic)?, words::mode(&request.mode)?);
     Ok(topic(
         door,
@@ -106,7 +112,7 @@ pub(crate) async fn switch_mode(door: &Door, request: SwitchModeRequest) -> Resu
     ))
 }
 
-pub(crate) async fn delete(door: &Door, request: TopicRequest) -> Result<Done, Refusal> {
+pub(crate) async fn delete(door: &Door, request: TopicRequest) -> Result<Done, GrpcError> {
     door.client()
         .delete_topic(&topic_name(&request.topic)?)
         .await?;
@@ -114,11 +120,11 @@ pub(crate) async fn delete(door: &Door, request: TopicRequest) -> Result<Done, R
 }
 
 /// Whether a field has the second of its two words.
-fn choice(field: &str, text: &str, [off, on]: [&str; 2]) -> Result<Option<bool>, Refusal> {
+fn choice(field: &str, text: &str, [off, on]: [&str; 2]) -> Result<Option<bool>, GrpcError> {
     match given(text) {
-        Some(word) if word != off && word != on => {
-            Err(Refusal::request(format!("'{field}' is '{off}' or '{on}'")))
-        }
+        Some(word) if word != off && word != on => Err(GrpcError::request(format!(
+            "'{field}' is '{off}' or '{on}'"
+        ))),
         word => Ok(word.map(|word| word == on)),
     }
 }
@@ -134,7 +140,7 @@ fn settings(config: &TopicConfig) -> TopicChanges {
     }
 }
 
-fn reset(changes: &mut Reconfiguration, field: &str) -> Result<(), Refusal> {
+fn reset(changes: &mut Reconfiguration, field: &str) -> Result<(), GrpcError> {
     let Reconfiguration {
         copies, settings, ..
     } = changes;
@@ -147,13 +153,13 @@ fn reset(changes: &mut Reconfiguration, field: &str) -> Result<(), Refusal> {
         "replication_factor" => copies.copies.replace(None).is_some(),
         "cleanup" => changes.is_compacted.replace(false).is_some(),
         _ => {
-            return Err(Refusal::request(format!(
+            return Err(GrpcError::request(format!(
                 "'reset' has '{field}', which is no setting"
             )));
         }
     };
     match is_set_too {
-        true => Err(Refusal::request(format!("'{field}' is given twice"))),
+        true => Err(GrpcError::request(format!("'{field}' is given twice"))),
         false => Ok(()),
     }
 }

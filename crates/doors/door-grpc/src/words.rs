@@ -3,41 +3,41 @@
 use broker::Start;
 use door::Door;
 use grpc_api::{Assignment, NodeName};
-use http_api::{NodeRef, STARTS};
-use model::{Mode, NodeId, PartitionIndex, Timestamp, TopicName};
+
+use model::{ErrorCode, Mode, NodeId, PartitionIndex, STARTS, Timestamp, TopicName};
 use wire::cursor::Cursor;
 
-use crate::refusal::Refusal;
+use crate::error::GrpcError;
 
 pub(crate) fn given(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-pub(crate) fn topic_name(text: &str) -> Result<TopicName, Refusal> {
+pub(crate) fn topic_name(text: &str) -> Result<TopicName, GrpcError> {
     text.parse()
-        .map_err(|error| Refusal::invalid("invalid_topic_name", error))
+        .map_err(|error| GrpcError::new(ErrorCode::InvalidTopicName, error))
 }
 
-pub(crate) fn cursor(text: &str) -> Result<Cursor, Refusal> {
+pub(crate) fn cursor(text: &str) -> Result<Cursor, GrpcError> {
     text.parse()
-        .map_err(|error| Refusal::invalid("invalid_cursor", error))
+        .map_err(|error| GrpcError::new(ErrorCode::InvalidCursor, error))
 }
 
-pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, Refusal> {
-    let invalid = || Refusal::invalid("invalid_from", format!("'start' is {STARTS}"));
+pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, GrpcError> {
+    let invalid = || GrpcError::new(ErrorCode::InvalidFrom, format!("'start' is {STARTS}"));
     door::parse_start(text, now).ok_or_else(invalid)
 }
 
 /// Protobuf has no numbers of 16 bits.
-pub(crate) fn small(field: &str, number: Option<u32>) -> Result<Option<u16>, Refusal> {
-    let too_large = |_| Refusal::request(format!("'{field}' is at most {}", u16::MAX));
+pub(crate) fn small(field: &str, number: Option<u32>) -> Result<Option<u16>, GrpcError> {
+    let too_large = |_| GrpcError::request(format!("'{field}' is at most {}", u16::MAX));
     number.map(u16::try_from).transpose().map_err(too_large)
 }
 
-pub(crate) fn mode(text: &str) -> Result<Mode, Refusal> {
+pub(crate) fn mode(text: &str) -> Result<Mode, GrpcError> {
     let mut modes = [Mode::Leader, Mode::Gossip].into_iter();
     let found = modes.find(|mode| mode.as_str() == text);
-    found.ok_or_else(|| Refusal::request("'mode' is 'leader' or 'gossip'"))
+    found.ok_or_else(|| GrpcError::request("'mode' is 'leader' or 'gossip'"))
 }
 
 pub(crate) fn node(id: NodeId) -> u32 {
@@ -61,11 +61,13 @@ pub(crate) fn preferred_node(
     door: &Door,
     id: Option<u32>,
     name: &str,
-) -> Result<Option<NodeId>, Refusal> {
+) -> Result<Option<NodeId>, GrpcError> {
     match (small("prefer", id)?, given(name)) {
-        (Some(_), Some(_)) => Err(Refusal::request("give 'prefer' or 'prefer_name', not both")),
+        (Some(_), Some(_)) => Err(GrpcError::request(
+            "give 'prefer' or 'prefer_name', not both",
+        )),
         (id, None) => Ok(id.map(NodeId)),
-        (None, Some(name)) => Ok(door.resolve_node(Some(&NodeRef::Name(name.to_owned())))?),
+        (None, Some(name)) => Ok(door.resolve_node(Some(name))?),
     }
 }
 

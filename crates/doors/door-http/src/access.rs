@@ -9,10 +9,11 @@ use http_api::{
     EffectName, SecretText, TokenAnswer, UserAnswer, UsersAnswer, WARNING_HEADER, WhoamiAnswer,
 };
 use login::{AclEntry, Effect};
+use model::ErrorCode;
 use serde::Deserialize;
 
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Param, Query};
 use crate::reply::{self, Reply};
 
@@ -39,7 +40,7 @@ pub(crate) async fn users(door: Door, _: NoQuery) -> Reply {
 pub(crate) async fn add_user(
     door: Door,
     _: NoQuery,
-    body: Result<Json<CreateUserRequest>, Refusal>,
+    body: Result<Json<CreateUserRequest>, HttpError>,
 ) -> Reply {
     let fields = "the string 'name', and optionally the string 'password' and the flag 'admin'";
     let Json(request, _memory) = body.map_err(|refusal| unquoted(refusal, fields))?;
@@ -53,7 +54,7 @@ pub(crate) async fn change_user(
     door: Door,
     Param(name): Param,
     _: NoQuery,
-    body: Result<Json<ChangeUserRequest>, Refusal>,
+    body: Result<Json<ChangeUserRequest>, HttpError>,
 ) -> Reply {
     let fields = "the string 'password', the flag 'admin', or both";
     let Json(request, _memory) = body.map_err(|refusal| unquoted(refusal, fields))?;
@@ -142,8 +143,8 @@ pub(crate) async fn remove_rule(door: Door, Query(query): Query<Acl>) -> Reply {
 }
 
 /// Replaces the parser's message about a misplaced value, which may be a password.
-fn unquoted(refusal: Refusal, fields: &str) -> Refusal {
-    match refusal.is(Code::InvalidRequest) {
+fn unquoted(refusal: HttpError, fields: &str) -> HttpError {
+    match refusal.code() == ErrorCode::InvalidRequest {
         true => refusal.with_message(|_| format!("write an object with {fields}")),
         false => refusal,
     }

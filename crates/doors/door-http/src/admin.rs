@@ -7,7 +7,7 @@ use http_api::{
     ModeRequest, ReplicaAnswer, ReplicasAnswer, TopicNamesAnswer, TopicsAnswer, record_answer,
 };
 use listener::UNCOUNTED_BYTES;
-use model::{Offset, PartitionIndex};
+use model::{ErrorCode, Offset, PartitionIndex};
 use serde::Deserialize;
 
 use crate::convert::{
@@ -15,7 +15,7 @@ use crate::convert::{
     topic_answer, topic_details, topic_summary,
 };
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Json, NoQuery, OfFirstRelease, Query, Reader, Topic, refuse_body};
 use crate::paced;
 use crate::reply::{self, Reply};
@@ -54,8 +54,8 @@ pub(crate) async fn create(
             request
         }
         None => {
-            return Err(Refusal::new(
-                Code::InvalidQuery,
+            return Err(HttpError::new(
+                ErrorCode::InvalidQuery,
                 "'name' is missing from the query",
             ));
         }
@@ -136,8 +136,9 @@ pub(crate) async fn delete_records(
     _: NoQuery,
     Json(request, _memory): Json<DeleteRecordsRequest>,
 ) -> Reply {
-    let before = Offset::new(request.before)
-        .ok_or_else(|| Refusal::new(Code::InvalidRequest, "'before' is past every offset"))?;
+    let before = Offset::new(request.before).ok_or_else(|| {
+        HttpError::new(ErrorCode::InvalidRequest, "'before' is past every offset")
+    })?;
     let partition = PartitionIndex(request.partition);
     let left = door
         .client()

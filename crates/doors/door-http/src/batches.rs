@@ -7,15 +7,15 @@
 use axum::extract::Request;
 use broker::{PublishError, check_records};
 use http_api::ProducerAnswer;
-use listener::BodyReader;
+use listener_http::BodyReader;
 use model::limits::BATCH_BYTES_MAX;
-use model::{PartitionIndex, TopicId};
+use model::{ErrorCode, PartitionIndex, TopicId};
 use serde::Deserialize;
 use wire::{Batch, Compression};
 
 use crate::convert::{batch_receipt, producer_topic};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Query, Topic, coding, media_type, topic_name};
 use crate::publish::{AcksName, taken};
 use crate::reply::{self, Reply};
@@ -69,7 +69,7 @@ pub(crate) async fn append(
     let coding = coding(&parts.headers)?;
     if media_type(&parts.headers).is_some_and(|media| media != OCTETS) {
         let message = "a batch is bytes: send 'content-type: application/octet-stream'";
-        return Err(Refusal::new(Code::UnsupportedType, message));
+        return Err(HttpError::new(ErrorCode::UnsupportedMediaType, message));
     }
     drop(parts);
     let id = query.topic_id.as_deref().map(topic_id).transpose()?;
@@ -88,7 +88,7 @@ pub(crate) async fn append(
 }
 
 /// The batch, once its records are known to be readable.
-async fn checked(door: &Door, batch: Batch) -> Result<Batch, Refusal> {
+async fn checked(door: &Door, batch: Batch) -> Result<Batch, HttpError> {
     if batch.header().compression == Compression::None {
         check_records(&batch)?;
         return Ok(batch);
@@ -97,13 +97,13 @@ async fn checked(door: &Door, batch: Batch) -> Result<Batch, Refusal> {
     let checked = door.budget().decompress(check).await;
     let checked = checked.map_err(|error| {
         tracing::error!(%error, "a batch could not be checked");
-        Refusal::new(Code::Internal, "the batch could not be checked")
+        HttpError::new(ErrorCode::InternalError, "the batch could not be checked")
     })?;
     Ok(checked?)
 }
 
-fn topic_id(text: &str) -> Result<TopicId, Refusal> {
+fn topic_id(text: &str) -> Result<TopicId, HttpError> {
     text.parse().map_err(|error: model::TopicIdError| {
-        Refusal::new(Code::InvalidQuery, format!("query: topic_id: {error}"))
+        HttpError::new(ErrorCode::InvalidQuery, format!("query: topic_id: {error}"))
     })
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, FromRequest, Json, Request, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Version};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -17,15 +17,16 @@ use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse, Tls};
+use listener::{LimitError, Limits, Listener, Tls};
+use listener_http::{Connection, Handler, HttpService, Reuse};
 use model::limits::{BROKER_MAP_BYTES_MAX, DISCOVERY_CONNECTIONS_MAX};
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 
-use crate::error::Refusal;
+use crate::error::HttpError;
 use crate::hosts::{HostName, Hosts};
 use crate::input::media_type;
-use crate::origins;
+use crate::{origins, route};
 
 /// Keeps the map.
 pub trait Registry: Send + Sync + 'static {
@@ -101,7 +102,9 @@ pub(crate) async fn serve_short_requests(port: &TcpListener, tls: Option<Tls>, r
     };
     let listener = Listener::new(limits, tls);
     let handler = Arc::new(Plain(TowerToHyperService::new(router)));
-    listener.accept(port, handler, Reuse::SingleRequest).await;
+    listener
+        .accept(port, HttpService::new(handler, Reuse::SingleRequest))
+        .await;
 }
 
 /// A router with nothing around it.
@@ -114,7 +117,11 @@ impl Handler for Plain {
     }
 
     fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response {
-        Refusal::from(why).into_response()
+        HttpError::from(why).into_response()
+    }
+
+    fn health_paths(&self, _: Version) -> Vec<&'static str> {
+        route::HEALTH_PATHS.to_vec()
     }
 }
 

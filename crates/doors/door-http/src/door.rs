@@ -4,11 +4,12 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use axum::http::Extensions;
 use axum::http::request::Parts;
+use axum::http::{Extensions, StatusCode};
+use model::ErrorCode;
 
 use crate::ServerOptions;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::metrics::Lags;
 
 /// What all doors have, and what only this one has, as one request sees it. Cheap to clone.
@@ -22,12 +23,19 @@ pub(crate) struct Door {
 struct Own {
     options: ServerOptions,
     lags: Lags,
+    requests: Arc<::door::RequestCounter>,
 }
 
 impl Door {
     pub(crate) fn new(common: ::door::Door, options: ServerOptions) -> Self {
         let lags = Lags::default();
-        let own = Arc::new(Own { options, lags });
+        let requests =
+            common.register_counter("http_requests", "Requests answered", ["route", "status"]);
+        let own = Arc::new(Own {
+            options,
+            lags,
+            requests,
+        });
         Self { common, own }
     }
 
@@ -38,13 +46,17 @@ impl Door {
     }
 
     /// The door that was attached to a request.
-    pub(crate) fn of(request: &Extensions) -> Result<Self, Refusal> {
+    pub(crate) fn of(request: &Extensions) -> Result<Self, HttpError> {
         let door = request.get().cloned();
-        door.ok_or_else(|| Refusal::new(Code::Internal, "the request has no caller"))
+        door.ok_or_else(|| HttpError::new(ErrorCode::InternalError, "the request has no caller"))
     }
 
     pub(crate) fn options(&self) -> &ServerOptions {
         &self.own.options
+    }
+
+    pub(crate) fn count_request(&self, route: &'static str, status: StatusCode) {
+        self.own.requests.add(route, status.as_u16());
     }
 
     pub(crate) fn lags(&self) -> &Lags {
@@ -61,9 +73,9 @@ impl Deref for Door {
 }
 
 impl FromRequestParts<()> for Door {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
         Self::of(&parts.extensions)
     }
 }

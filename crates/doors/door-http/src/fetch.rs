@@ -7,12 +7,12 @@ use axum::http::{HeaderValue, StatusCode, header};
 use broker::{Batches, Part, Poll};
 use door::ReadOptions;
 use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
-use model::TopicName;
+use model::{ErrorCode, TopicName};
 use serde::Deserialize;
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Params, Reader, Topic};
 use crate::paced::{Item, Paced};
 use crate::poll::{partitions, start, wait_time};
@@ -59,7 +59,8 @@ pub(crate) async fn batches(
     reader.check_kept(&door, &name)?;
     let request = ReadOptions::default().request(&door, poll);
     let read = door.client().read(vec![request]);
-    let mut read = door.wait_for_records(&reader.connection, read).await?;
+    reader.connection.allow_parking();
+    let mut read = door.wait_for_records(read).await?;
     answer(&door, name, read.remove(0)?)
 }
 
@@ -73,7 +74,10 @@ fn answer(door: &Door, topic: TopicName, polled: Batches) -> Reply {
     let bytes: u64 = head.batches.iter().map(|part| part.bytes).sum();
     let mut head = serde_json::to_vec(&head).map_err(|error| {
         tracing::error!(%error, "an answer cannot be written as JSON");
-        Refusal::new(Code::Internal, "the answer cannot be written as JSON")
+        HttpError::new(
+            ErrorCode::InternalError,
+            "the answer cannot be written as JSON",
+        )
     })?;
     head.push(b'\n');
     let length = head.len() as u64 + bytes;

@@ -1,12 +1,12 @@
 //! How SSE and WebSocket begin to follow a topic.
 
-use door::Follower;
+use door::Subscription;
 use http_api::{NodeRef, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
 use serde::Deserialize;
 
 use crate::door::Door;
-use crate::error::Refusal;
+use crate::error::HttpError;
 use crate::poll::{Order, partitions, read_options, start};
 
 /// The parameters of a stream.
@@ -26,10 +26,10 @@ pub(crate) async fn follow(
     door: &Door,
     topic: TopicName,
     query: FollowQuery,
-) -> Result<Follower, Refusal> {
+) -> Result<Subscription, HttpError> {
     let (slot, now) = (door.readers().slot()?, door.client().now());
     let partitions = query.partition.as_deref().map(partitions).transpose()?;
     let start = start(now, query.cursor.as_deref(), query.from.as_deref())?;
     let options = read_options(door, query.prefer.as_ref(), query.order)?;
-    Ok(Follower::alone(door, slot, topic, partitions, start, options).await?)
+    Ok(Subscription::alone(door, slot, topic, partitions, start, options).await?)
 }

@@ -7,12 +7,12 @@ use http_api::{
     AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, NodeRef, ResetRequest,
     SubscribeRequest, UnsubscribeRequest,
 };
-use model::TopicName;
+use model::{ErrorCode, TopicName};
 use serde::Deserialize;
 
 use crate::convert::{assignment, cursor, group_answer, groups_answer};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
 use crate::poll::session_timeout;
 use crate::reply::{self, Reply};
@@ -58,7 +58,7 @@ pub(crate) async fn unsubscribe(
     };
     if request.topic.is_some() || !request.topics.is_empty() {
         let why = "a consumer leaves its group with all topics: leave out 'topic' and 'topics'";
-        return Err(Refusal::new(Code::InvalidRequest, why));
+        return Err(HttpError::new(ErrorCode::InvalidRequest, why));
     }
     door.client().group_unsubscribe(&group, &consumer).await?;
     reply::ok(&CommitAnswer {
@@ -72,7 +72,7 @@ fn member(
     group: Option<String>,
     consumer: Option<String>,
     node: Option<&NodeRef>,
-) -> Result<Option<(String, String)>, Refusal> {
+) -> Result<Option<(String, String)>, HttpError> {
     let why = match (group, consumer) {
         (Some(group), Some(consumer)) if node.is_none() => return Ok(Some((group, consumer))),
         (None, None) => return Ok(None),
@@ -80,16 +80,16 @@ fn member(
         (Some(_), None) => "a group needs a 'consumer'",
         (None, Some(_)) => "a consumer needs a 'group'",
     };
-    Err(Refusal::new(Code::InvalidRequest, why))
+    Err(HttpError::new(ErrorCode::InvalidRequest, why))
 }
 
-fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicName>, Refusal> {
+fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicName>, HttpError> {
     let names = match (topic, topics) {
         (Some(topic), []) => std::slice::from_ref(topic),
         (None, topics) if !topics.is_empty() => topics,
         _ => {
             let why = "give either 'topic' or 'topics'";
-            return Err(Refusal::new(Code::InvalidRequest, why));
+            return Err(HttpError::new(ErrorCode::InvalidRequest, why));
         }
     };
     names.iter().map(|name| topic_name(name)).collect()
@@ -124,16 +124,16 @@ pub(crate) struct GroupQuery {
 }
 
 impl FromRequestParts<()> for Group {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
         let Param(in_path) = Param::from_request_parts(parts, &()).await?;
         let Query(query) = Query::<GroupQuery>::from_request_parts(parts, &()).await?;
         match query.group {
             None => Ok(Self(in_path)),
             Some(name) if in_path == "-" => Ok(Self(name)),
-            Some(_) => Err(Refusal::new(
-                Code::InvalidQuery,
+            Some(_) => Err(HttpError::new(
+                ErrorCode::InvalidQuery,
                 "with 'group' in the query, the path is /admin/groups/-",
             )),
         }

@@ -11,9 +11,10 @@ use std::str::FromStr;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderValue, Version, header};
+use model::ErrorCode;
 use serde::Deserialize;
 
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// The names with a dot that are the node's own.
 #[derive(Debug, Clone)]
@@ -68,11 +69,11 @@ impl Hosts {
 
     /// Refuses a request that calls the node by a foreign name, or leaves open by which. Clients of HTTP/1.0 give no name,
     /// and are no browsers.
-    pub(crate) fn check(&self, request: &Parts) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, request: &Parts) -> Result<(), HttpError> {
         let count = request.headers.get_all(header::HOST).iter().count();
         if count > 1 || count == 0 && request.version > Version::HTTP_10 {
             let message = format!("a request has one 'host' header, and this one has {count}");
-            return Err(Refusal::new(Code::InvalidHost, message));
+            return Err(HttpError::new(ErrorCode::InvalidHost, message));
         }
         let in_headers = request.headers.get_all(header::HOST).iter().map(host_of);
         let in_uri = request.uri.host().map(|host| Some(plain(host)));
@@ -99,14 +100,14 @@ fn is_never_foreign(host: &str) -> bool {
     is_local_name || host.ends_with(".localhost") || host.parse::<IpAddr>().is_ok()
 }
 
-fn foreign(host: &str) -> Refusal {
+fn foreign(host: &str) -> HttpError {
     if host.is_empty() {
-        return Refusal::new(Code::InvalidHost, "the 'host' header is no host name");
+        return HttpError::new(ErrorCode::InvalidHost, "the 'host' header is no host name");
     }
     let why = format!(
         "the node does not know the name '{host}' as its own: use its IP address, or start it with --allow-host {host}"
     );
-    Refusal::new(Code::ForbiddenHost, why)
+    HttpError::new(ErrorCode::ForbiddenHost, why)
 }
 
 /// The host of a `host` header, without its port.

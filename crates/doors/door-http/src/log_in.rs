@@ -3,11 +3,12 @@
 use axum::http::request::Parts;
 use axum::http::{Method, Uri};
 use door::{Door, Visitor};
-use listener::Connection;
+use listener_http::Connection;
+use listener_http::client_headers::{forwarded_for, proof, user_agent};
 use login::Proof;
 
-/// Routes for monitors, which have no login.
-const OPEN: [&str; 2] = ["/healthz", "/readyz"];
+use crate::route::HEALTH_PATHS;
+
 /// Routes for which a page cannot set headers. They take a token in the query (RFC 6750, section 2.3).
 const OF_BROWSERS: [&str; 2] = ["/topics/{topic}/stream", "/topics/{topic}/ws"];
 const PARAMETER: &str = "access_token=";
@@ -20,10 +21,16 @@ pub(crate) fn visitor(
     from: &Connection,
 ) -> Option<Visitor> {
     // A browser asks without its login whether it may send a request. No route takes that method.
-    if OPEN.contains(&route) || request.method == Method::OPTIONS {
+    if HEALTH_PATHS.contains(&route) || request.method == Method::OPTIONS {
         return None;
     }
-    let mut visitor = door.visitor(&request.headers, from);
+    let headers = &request.headers;
+    let mut visitor = door.visitor(
+        from,
+        proof(headers),
+        user_agent(headers),
+        forwarded_for(headers),
+    );
     if OF_BROWSERS.contains(&route)
         && let Some(proof) = take_token(&mut request.uri)
     {

@@ -34,13 +34,15 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
 }
 
 fn clients(page: &mut Page, door: &Door) {
-    page.counter("http_requests", "Requests answered");
-    for ((route, status), count) in door.http_requests().all() {
-        page.labelled(&[("route", &route), ("status", &status)], count);
-    }
-    page.counter("grpc_calls", "Calls of gRPC that have ended");
-    for ((method, code), count) in door.grpc_calls().all() {
-        page.labelled(&[("method", &method), ("code", &code)], count);
+    for counter in door.request_counters() {
+        page.counter(counter.name, counter.help);
+        let [operation_label, status_label] = counter.labels;
+        for ((operation, status), count) in counter.counts() {
+            page.labelled(
+                &[(operation_label, &operation), (status_label, &status)],
+                count,
+            );
+        }
     }
     let help = "Clients that were disconnected because they did not take their answers";
     page.counter("http_clients_cut_off", help)

@@ -5,10 +5,11 @@
 
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
+use model::ErrorCode;
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
 
 use crate::Origin;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// Returns the layer that adds the CORS headers for these origins, and answers preflight requests.
 pub(crate) fn cors(allowed: &[Origin]) -> CorsLayer {
@@ -37,7 +38,7 @@ pub(crate) fn allow(response: &mut Response, asked: &HeaderMap, allowed: &[Origi
 }
 
 /// Refuses what a page of another site sends, unless the page is one of these.
-pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), Refusal> {
+pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), HttpError> {
     let is_foreign = match headers.get(header::ORIGIN) {
         Some(origin) => {
             !is_allowed(origin, allowed) && !is_origin_of(origin, headers.get(header::HOST))
@@ -45,8 +46,8 @@ pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), Refus
         None => is_embedded_elsewhere(headers),
     };
     if is_foreign {
-        return Err(Refusal::new(
-            Code::CrossOrigin,
+        return Err(HttpError::new(
+            ErrorCode::CrossOrigin,
             "pages of other sites may not use this node, unless it is started with --allow-origin ORIGIN",
         ));
     }

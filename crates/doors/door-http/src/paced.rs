@@ -13,19 +13,19 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use broker::{Delivered, FetchError, Part, Poll, ReadRequest, Share, Start};
 use bytes::Bytes;
-use door::{Follower, cost};
+use door::{Subscription, cost};
 use futures_util::stream;
 use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Kept;
 use model::limits::HTTP_ANSWER_SHARE_MIN;
-use model::{PartitionIndex, TopicId, TopicName};
+use model::{ErrorCode, PartitionIndex, TopicId, TopicName};
 use wire::Batch;
 use wire::cursor::Cursor;
 
 use self::places::{Place, Places};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::record_text::{Kinds, RecordText, TextPosition};
 use crate::reply::{self, Reply};
 
@@ -121,11 +121,11 @@ impl Paced {
     /// A large record that was taken from a follower, after this text.
     pub(crate) fn followed(
         door: &Door,
-        follower: &Follower,
+        subscription: &Subscription,
         begin: Vec<u8>,
         record: Delivered,
     ) -> Self {
-        let (name, id) = (follower.topic().clone(), follower.cursor().topic());
+        let (name, id) = (subscription.topic().clone(), subscription.cursor().topic());
         Self::new(door, name, id, begin, [Item::Record(record)].into())
     }
 
@@ -284,7 +284,7 @@ pub(crate) fn poll(
     let Some(end) = rest.strip_prefix(BEGIN) else {
         tracing::error!("an answer cannot be written as JSON");
         let message = "the answer cannot be written as JSON";
-        return Err(Refusal::new(Code::Internal, message));
+        return Err(HttpError::new(ErrorCode::InternalError, message));
     };
     let items = records.into_iter().map(Item::Record).collect();
     let paced = Paced {

@@ -12,12 +12,12 @@ use model::limits::{
     PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX, POLL_TIMEOUT_DEFAULT,
     POLL_TIMEOUT_MAX, SESSION_TIMEOUT_DEFAULT,
 };
-use model::{PartitionIndex, Timestamp, TopicName};
+use model::{ErrorCode, PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
 
 use crate::convert::{assignment, cursor, gap_answer, unavailable};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Params, Reader, parse_from, topic_name};
 use crate::paced;
 use crate::reply::{self, Reply};
@@ -58,7 +58,7 @@ pub(crate) fn read_options(
     door: &Door,
     prefer: Option<&NodeRef>,
     order: Option<Order>,
-) -> Result<ReadOptions, Refusal> {
+) -> Result<ReadOptions, HttpError> {
     let options = ReadOptions::new(door.resolve_node(prefer)?, order == Some(Order::Hlc));
     options.map_err(|why| invalid(why.to_owned()))
 }
@@ -93,7 +93,7 @@ async fn head(door: &Door, topic: &TopicName) -> Reply {
     Ok(reply::head("application/json"))
 }
 
-pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, Refusal> {
+pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, HttpError> {
     let of_groups = [
         ("consumer", query.consumer.is_some()),
         ("session_timeout_ms", query.session_timeout_ms.is_some()),
@@ -116,7 +116,7 @@ pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, Refus
 pub(crate) fn group_poll(
     query: PollQuery,
     now: Timestamp,
-) -> Result<(GroupPoll, MemberOptions), Refusal> {
+) -> Result<(GroupPoll, MemberOptions), HttpError> {
     if query.partition.is_some() {
         return Err(invalid(
             "a group assigns the partitions: leave out 'partition'".into(),
@@ -167,7 +167,8 @@ pub(crate) fn group_poll(
 async fn wait(door: &Door, reader: &Reader, poll: Poll, options: ReadOptions) -> Reply {
     let topic = poll.topic.clone();
     let polled = door.client().poll(options.request(door, poll));
-    let polled = door.wait_for_records(&reader.connection, polled).await??;
+    reader.connection.allow_parking();
+    let polled = door.wait_for_records(polled).await??;
     answer(door, topic, polled, None)
 }
 
@@ -179,9 +180,8 @@ async fn wait_in_group(
 ) -> Reply {
     let topic = poll.topic.clone();
     let answered = door.client().group_poll(poll, options);
-    let answered = door
-        .wait_for_records(&reader.connection, answered)
-        .await??;
+    reader.connection.allow_parking();
+    let answered = door.wait_for_records(answered).await??;
     answer(door, topic, answered.polled, Some(&answered.assignment))
 }
 
@@ -190,7 +190,7 @@ fn answer(
     topic: TopicName,
     mut polled: Polled,
     given: Option<&broker::Assignment>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let large = paced::if_large(&mut polled.records);
     let answer = PollAnswer {
         records: polled.records.iter().map(record_answer).collect(),
@@ -211,7 +211,7 @@ pub(crate) fn start(
     now: Timestamp,
     at: Option<&str>,
     from: Option<&str>,
-) -> Result<Start, Refusal> {
+) -> Result<Start, HttpError> {
     match (at, from) {
         (Some(_), Some(_)) => Err(invalid("give 'cursor' or 'from', not both".into())),
         (Some(text), None) => cursor(text).map(Start::Cursor),
@@ -221,7 +221,7 @@ pub(crate) fn start(
 }
 
 /// Partitions as numbers with commas between, or as the list that JSON has.
-pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, Refusal> {
+pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, HttpError> {
     let inner = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     let text = inner.unwrap_or(text);
     if text
@@ -247,7 +247,7 @@ pub(crate) fn session_timeout(millis: Option<u64>) -> Duration {
     millis.map_or(SESSION_TIMEOUT_DEFAULT, Duration::from_millis)
 }
 
-fn max_records(max: Option<usize>) -> Result<usize, Refusal> {
+fn max_records(max: Option<usize>) -> Result<usize, HttpError> {
     match max {
         Some(0) => Err(invalid("'max' is at least 1".into())),
         max => Ok(max.unwrap_or(POLL_RECORDS_DEFAULT).min(POLL_RECORDS_MAX)),
@@ -260,6 +260,6 @@ pub(crate) fn wait_time(millis: Option<u64>) -> Duration {
         .min(POLL_TIMEOUT_MAX)
 }
 
-fn invalid(message: String) -> Refusal {
-    Refusal::new(Code::InvalidQuery, message)
+fn invalid(message: String) -> HttpError {
+    HttpError::new(ErrorCode::InvalidQuery, message)
 }

@@ -14,14 +14,14 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use broker::{Acks, Publish};
 use http_api::{BulkReceipt, PublishRequest};
-use listener::BodyReader;
+use listener_http::BodyReader;
 use memory::Hold;
-use model::{PartitionIndex, Record, TopicName};
+use model::{ErrorCode, PartitionIndex, Record, TopicName};
 use serde::Deserialize;
 
 use crate::convert::{receipt, request_record};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Json, Query, Topic, coding, media_type, topic_name};
 use crate::reply::{self, Reply};
 
@@ -100,7 +100,7 @@ pub(crate) async fn records(
     if is_many {
         if query.key.is_some() {
             let message = "NDJSON lines carry their own keys: leave out 'key'";
-            return Err(Refusal::new(Code::InvalidQuery, message));
+            return Err(HttpError::new(ErrorCode::InvalidQuery, message));
         }
         let reader = BodyReader::pieces(body, coding, door.budget()).await?;
         return Box::pin(bulk::publish_lines(&door, topic, partition, acks, reader)).await;
@@ -148,7 +148,7 @@ pub(crate) async fn publish_one(
     record: Record,
     mut memory: Hold,
     acks: Acks,
-) -> Result<Option<http_api::Receipt>, Refusal> {
+) -> Result<Option<http_api::Receipt>, HttpError> {
     door.budget().grow(&mut memory, record.size()).await?;
     let publish = Publish {
         topic: topic.clone(),

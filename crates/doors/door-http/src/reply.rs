@@ -7,12 +7,13 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::stream;
+use model::ErrorCode;
 use serde::Serialize;
 
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// What a handler gives back.
-pub(crate) type Reply = Result<Response, Refusal>;
+pub(crate) type Reply = Result<Response, HttpError>;
 
 /// An answer of 200 with this body.
 pub(crate) fn ok(body: &impl Serialize) -> Reply {
@@ -25,7 +26,11 @@ pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
         Ok(bytes) => plain(status, "application/json", bytes),
         Err(error) => {
             tracing::error!(%error, "an answer cannot be written as JSON");
-            Refusal::new(Code::Internal, "the answer cannot be written as JSON").into_response()
+            HttpError::new(
+                ErrorCode::InternalError,
+                "the answer cannot be written as JSON",
+            )
+            .into_response()
         }
     }
 }

@@ -4,9 +4,10 @@ use axum::Router;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Uri, header};
 use axum::routing::{MethodRouter, delete, get, patch, post};
+use model::ErrorCode;
 
 use crate::Origin;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
@@ -98,6 +99,8 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET", "/openapi.json", || get(status::openapi)),
 ];
 
+/// Routes for monitors. They need no login, and are served beyond the connection limit.
+pub(crate) const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 /// The label of requests that match no route.
 const UNMATCHED: &str = "unmatched";
 
@@ -116,8 +119,8 @@ pub(crate) fn router(origins: &[Origin]) -> Router {
     });
     let table = table
         .fallback(async || {
-            Refusal::new(
-                Code::NotFound,
+            HttpError::new(
+                ErrorCode::NotFound,
                 "this path does not exist; GET / lists all paths",
             )
         })
@@ -135,7 +138,7 @@ pub(crate) fn router(origins: &[Origin]) -> Router {
 }
 
 /// The refusal of a method, which names those that this path of the table takes.
-pub(crate) fn not_allowed(method: &Method, path: &str, message: &str) -> Refusal {
+pub(crate) fn not_allowed(method: &Method, path: &str, message: &str) -> HttpError {
     let methods = ROUTES.iter().filter(|route| route.path == path);
     let methods = methods.flat_map(|route| match route.method {
         "GET" => &["GET", "HEAD"][..],
@@ -146,7 +149,7 @@ pub(crate) fn not_allowed(method: &Method, path: &str, message: &str) -> Refusal
     let is_read = reads.contains(&method.as_str());
     let is_refused = |name: &&&str| **name == method.as_str() || is_read && reads.contains(*name);
     let methods: Vec<&str> = methods.filter(|name| !is_refused(name)).copied().collect();
-    let refusal = Refusal::new(Code::MethodNotAllowed, message);
+    let refusal = HttpError::new(ErrorCode::MethodNotAllowed, message);
     match HeaderValue::try_from(methods.join(",")) {
         Ok(methods) => refusal.with_header(header::ALLOW, methods),
         Err(_) => refusal,
@@ -158,7 +161,7 @@ pub(crate) fn check(
     request: &Parts,
     hosts: Option<&Hosts>,
     allowed: &[Origin],
-) -> Result<(), Refusal> {
+) -> Result<(), HttpError> {
     hosts.map_or(Ok(()), |hosts| hosts.check(request))?;
     check_transfer(&request.headers)?;
     check_path(&request.uri)?;

@@ -8,16 +8,19 @@ use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, Version, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::{BoxFuture, ready};
+use futures_util::stream;
 use http_body_util::BodyExt as _;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use listener::{Budget, Connection, Handler, LimitError, UNCOUNTED_BYTES};
+use listener::{Budget, LimitError, UNCOUNTED_BYTES};
+use listener_http::{Connection, Handler};
+use model::ErrorCode;
 
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::event_source::{as_retry_event, takes_only_events};
 use crate::hosts::Hosts;
 use crate::origins::{self, is_by_link};
@@ -99,6 +102,10 @@ impl Handler for Routes {
     fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response {
         refused(why.into(), headers, &self.door.options().origins)
     }
+
+    fn health_paths(&self, _: Version) -> Vec<&'static str> {
+        route::HEALTH_PATHS.to_vec()
+    }
 }
 
 impl Routes {
@@ -126,7 +133,7 @@ impl Routes {
             if response.status() == StatusCode::UNAUTHORIZED {
                 door.count_missing_login();
             }
-            door.http_requests().add(label, response.status().as_u16());
+            door.count_request(label, response.status());
             match takes_only_events {
                 true => as_retry_event(response),
                 false => response,
@@ -134,16 +141,14 @@ impl Routes {
         })
     }
 
-    fn refused(&self, label: &'static str, refusal: Refusal, asked: &HeaderMap) -> Response {
-        self.door
-            .http_requests()
-            .add(label, refusal.status().as_u16());
+    fn refused(&self, label: &'static str, refusal: HttpError, asked: &HeaderMap) -> Response {
+        self.door.count_request(label, refusal.status());
         refused(refusal, asked, &self.door.options().origins)
     }
 }
 
 /// The answer to a request that reaches no route, in a form that browsers can read.
-pub(crate) fn refused(refusal: Refusal, asked: &HeaderMap, origins: &[Origin]) -> Response {
+pub(crate) fn refused(refusal: HttpError, asked: &HeaderMap, origins: &[Origin]) -> Response {
     let mut response = refusal.into_response();
     origins::allow(&mut response, asked, origins);
     match takes_only_events(asked) {
@@ -156,13 +161,13 @@ pub(crate) fn refused(refusal: Refusal, asked: &HeaderMap, origins: &[Origin]) -
 async fn counted(budget: &Budget, response: Response) -> Response {
     let (mut parts, body) = response.into_parts();
     let Ok(whole) = body.collect().await.map(|it| it.to_bytes()) else {
-        return Refusal::new(Code::Internal, "the answer was not made").into_response();
+        return HttpError::new(ErrorCode::InternalError, "the answer was not made").into_response();
     };
     let length = whole.len().into();
     parts.headers.insert(header::CONTENT_LENGTH, length);
     let mut refusal = match budget.counted(whole).await {
-        Ok(body) => return Response::from_parts(parts, body),
-        Err(error) => Refusal::from(error).into_response(),
+        Ok(pieces) => return Response::from_parts(parts, Body::from_stream(stream::iter(pieces))),
+        Err(error) => HttpError::from(error).into_response(),
     };
     // These let a page of another site read the refusal.
     let is_cors =

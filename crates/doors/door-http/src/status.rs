@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use axum::http::header::HOST;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use broker::{Condition, Counters, Health, Obstacle};
+use broker::{Condition, Counters, Health, Obstacle, PublishError};
 use http_api::{ClockAnswer, CountersAnswer, HealthAnswer, StatusAnswer};
-use model::NodeId;
+use model::{ErrorCode, NodeId};
 use serde::Deserialize;
 
 use crate::convert::cluster_answer;
 use crate::door::Door;
-use crate::error::Refusal;
+use crate::error::HttpError;
 use crate::input::{NoQuery, Query};
 use crate::reply::{self, Reply};
 use crate::route::ROUTES;
@@ -85,13 +85,20 @@ pub(crate) async fn healthz(_: NoQuery) -> Reply {
 pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply {
     let status = door.client().readiness();
     match status.obstacle() {
-        Some(Obstacle::StoreFailed(why)) => Err(Refusal::not_ready(why.to_owned())),
-        Some(Obstacle::NotRegistered(what)) => Err(Refusal::not_registered(what)),
-        Some(Obstacle::NoMajority) => Err(Refusal::without_majority()),
+        Some(Obstacle::StoreFailed(why)) => {
+            let stopped = HttpError::from(PublishError::Stopped(why.to_owned()));
+            Err(stopped.with_status(StatusCode::SERVICE_UNAVAILABLE))
+        }
+        Some(Obstacle::NotRegistered(what)) => Err(HttpError::not_registered(what)),
+        Some(Obstacle::NoMajority) => Err(HttpError::new(
+            ErrorCode::ClusterUnavailable,
+            "not ready: no majority of the voters answers this node; see /status",
+        )),
         None if query.in_sync
             && let behind @ 1.. = door.client().copies_behind() =>
         {
-            Err(Refusal::not_in_sync(behind))
+            let why = format!("not ready: copies on this node are not in sync yet: {behind}");
+            Err(HttpError::new(ErrorCode::ClusterUnavailable, why))
         }
         None => reply::ok(&HealthAnswer {
             status: Cow::Borrowed(health(&status.health).0),

@@ -10,15 +10,17 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use broker::GroupError;
 use bytes::Bytes;
-use door::{Follower, Item};
+use door::{Item, Subscription};
 use futures_util::stream;
 use http_api::{SocketFrame, record_answer};
-use listener::{Connection, PIECE_BYTES};
+use listener::PIECE_BYTES;
+use listener_http::Connection;
+use model::ErrorCode;
 use serde::Serialize;
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::event_source::EVENTS;
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, Topic};
@@ -51,13 +53,13 @@ pub(crate) async fn stream(
         reply::head(EVENTS)
     } else {
         reader.check_kept(&door, &topic)?;
-        let follower = follow(&door, topic, query).await?;
+        let subscription = follow(&door, topic, query).await?;
         let client = Client {
             door,
             connection: reader.connection,
             turn: Turn::default(),
         };
-        let begin = Step::Begin(client, follower);
+        let begin = Step::Begin(client, subscription);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
         reply::plain(StatusCode::OK, EVENTS, body)
     };
@@ -70,10 +72,10 @@ pub(crate) async fn stream(
 
 /// Where a stream stands.
 enum Step {
-    Begin(Client, Follower),
-    Follow(Client, Follower),
+    Begin(Client, Subscription),
+    Follow(Client, Subscription),
     /// The client has yet to take a large record.
-    Tell(Box<Paced>, Client, Follower),
+    Tell(Box<Paced>, Client, Subscription),
     End,
 }
 
@@ -87,10 +89,10 @@ struct Client {
 impl Client {
     /// Waits for something to tell; false when it is time for a sign of life. One that has closed its side gets one at once,
     /// which tells whether it is there.
-    async fn wait(&self, follower: &mut Follower) -> Result<bool, GroupError> {
+    async fn wait(&self, subscription: &mut Subscription) -> Result<bool, GroupError> {
         tokio::select! {
             biased;
-            filled = follower.fill(self.door.options().heartbeat) => filled,
+            filled = subscription.fill(self.door.options().heartbeat) => filled,
             () = self.connection.half_closed() => Ok(false),
         }
     }
@@ -100,41 +102,47 @@ impl Client {
 async fn step(mut step: Step) -> Option<(Result<Bytes, Lost>, Step)> {
     loop {
         let (block, next) = match step {
-            Step::Begin(client, follower) => {
-                let head = format!("retry: {RETRY_MS}\nid: {}\n\n", follower.cursor());
-                (Bytes::from(head), Step::Follow(client, follower))
+            Step::Begin(client, subscription) => {
+                let head = format!("retry: {RETRY_MS}\nid: {}\n\n", subscription.cursor());
+                (Bytes::from(head), Step::Follow(client, subscription))
             }
-            Step::Follow(mut client, mut follower) => {
-                let wait = client.wait(&mut follower);
+            Step::Follow(mut client, mut subscription) => {
+                let wait = client.wait(&mut subscription);
                 match client.door.unless_closing(wait).await {
                     Err(_) => return None,
                     Ok(Err(error)) => {
                         let mut block = Vec::new();
-                        event(&mut block, "error", None, &Refusal::from(error).into_body());
+                        event(
+                            &mut block,
+                            "error",
+                            None,
+                            &HttpError::from(error).into_body(),
+                        );
                         (Bytes::from(block), Step::End)
                     }
-                    Ok(Ok(true)) => match next_events(&client.door, &mut follower) {
-                        Events::Small(text) => {
-                            (client.turn.give(text).await, Step::Follow(client, follower))
-                        }
+                    Ok(Ok(true)) => match next_events(&client.door, &mut subscription) {
+                        Events::Small(text) => (
+                            client.turn.give(text).await,
+                            Step::Follow(client, subscription),
+                        ),
                         Events::Large(paced) => {
-                            step = Step::Tell(paced, client, follower);
+                            step = Step::Tell(paced, client, subscription);
                             continue;
                         }
                     },
                     Ok(Ok(false)) => {
                         // The topic may have become another one, from which the client is to continue.
-                        let id = follower.cheap_cursor().map(|id| format!("id: {id}\n"));
+                        let id = subscription.cheap_cursor().map(|id| format!("id: {id}\n"));
                         let block = format!(": heartbeat\n{}\n", id.unwrap_or_default());
-                        (Bytes::from(block), Step::Follow(client, follower))
+                        (Bytes::from(block), Step::Follow(client, subscription))
                     }
                 }
             }
-            Step::Tell(mut paced, client, follower) => match paced.next().await {
-                Some(Ok(block)) => (block, Step::Tell(paced, client, follower)),
+            Step::Tell(mut paced, client, subscription) => match paced.next().await {
+                Some(Ok(block)) => (block, Step::Tell(paced, client, subscription)),
                 Some(Err(lost)) => return Some((Err(lost), Step::End)),
                 None => {
-                    step = Step::Follow(client, follower);
+                    step = Step::Follow(client, subscription);
                     continue;
                 }
             },
@@ -152,15 +160,15 @@ enum Events {
 }
 
 /// About one piece of events. The rest stays with the follower, where it is counted and can be forgotten.
-fn next_events(door: &Door, follower: &mut Follower) -> Events {
+fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
     let mut text = Vec::new();
     while text.len() < PIECE_BYTES
-        && let Some((item, id)) = follower.pop_with_cursor()
+        && let Some((item, id)) = subscription.pop_with_cursor()
     {
         match item {
             Item::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
                 begin_event(&mut text, "", id.as_deref());
-                let paced = Paced::followed(door, follower, text, record);
+                let paced = Paced::followed(door, subscription, text, record);
                 return Events::Large(Box::new(paced.with_end(END_OF_EVENT.to_vec())));
             }
             Item::Record(record) => event(&mut text, "", id.as_deref(), &record_answer(&record)),
@@ -199,12 +207,12 @@ fn begin_event(to: &mut Vec<u8>, name: &str, id: Option<&str>) {
     to.extend_from_slice(b"data: ");
 }
 
-fn last_event_id(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
+fn last_event_id(headers: &HeaderMap) -> Result<Option<String>, HttpError> {
     match headers.get("last-event-id").map(HeaderValue::to_str) {
         None | Some(Ok("")) => Ok(None),
         Some(Ok(id)) => Ok(Some(id.to_owned())),
-        Some(Err(_)) => Err(Refusal::new(
-            Code::InvalidCursor,
+        Some(Err(_)) => Err(HttpError::new(
+            ErrorCode::InvalidCursor,
             "Last-Event-ID is not a cursor",
         )),
     }

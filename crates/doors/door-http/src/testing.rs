@@ -7,7 +7,7 @@ use http_api::{ErrorBody, PublishRequest};
 use model::{PartitionIndex, Timestamp, TopicName};
 use serde::de::DeserializeOwned;
 
-use crate::error::Refusal;
+use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{
     NoQuery, OfFirstRelease, coding, media_type, parse_json, read_query, topic_name,
@@ -60,7 +60,7 @@ pub fn read_messages(
         records,
     };
     let publishes = chunk.records.into_iter().map(publish).collect();
-    (publishes, read.err().map(Refusal::into_body))
+    (publishes, read.err().map(HttpError::into_body))
 }
 
 /// What a WebSocket client has sent, which comes in pieces of this size: its messages, for people, up to the first fault.
@@ -97,7 +97,7 @@ pub fn read_head(uri: &[u8], headers: &[(&[u8], &[u8])]) -> Option<Vec<String>> 
     }
     let (mut parts, ()) = request.into_parts();
     drop(log_in::take_token(&mut parts.uri));
-    let hosts = Hosts::new(&["node-3.example", "*.test"].map(|name| name.parse().unwrap()));
+    let hosts = Hosts::new(&["node-3.example".parse().ok()?, "*.test".parse().ok()?]);
     let allowed = ["https://app.example".parse().ok()?];
     route::check(&parts, Some(&hosts), &allowed).ok()?;
     Some([of_headers(&parts.headers), parameters(&parts.uri)].concat())
@@ -132,7 +132,7 @@ fn parameters(uri: &Uri) -> Vec<String> {
     read.chain(polls(|| read_query(uri))).collect()
 }
 
-fn polls(read: impl Fn() -> Result<poll::PollQuery, Refusal>) -> Vec<String> {
+fn polls(read: impl Fn() -> Result<poll::PollQuery, HttpError>) -> Vec<String> {
     let now = Timestamp::from_millis(1_700_000_000_000).unwrap_or_default();
     let alone = read().and_then(|query| poll::plain_poll(query, now));
     let in_group = read().and_then(|query| poll::group_poll(query, now));
@@ -142,6 +142,6 @@ fn polls(read: impl Fn() -> Result<poll::PollQuery, Refusal>) -> Vec<String> {
         .collect()
 }
 
-fn shown(read: Result<impl std::fmt::Debug, Refusal>) -> Option<String> {
+fn shown(read: Result<impl std::fmt::Debug, HttpError>) -> Option<String> {
     read.ok().map(|read| format!("{read:?}"))
 }

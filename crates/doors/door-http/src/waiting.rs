@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 
 use crate::Origin;
 use crate::discovery::serve_short_requests;
-use crate::error::Refusal;
+use crate::error::HttpError;
 use crate::serve::refused;
 
 /// Answers clients on `listener` for as long as the node waits, which the caller decides: `waits_for` says for what, as in
@@ -20,7 +20,7 @@ pub async fn serve_waiting(
     waits_for: impl Fn() -> String + Clone + Send + Sync + 'static,
 ) {
     let answer = move |asked: HeaderMap| {
-        let response = refused(Refusal::not_registered(&waits_for()), &asked, &origins);
+        let response = refused(HttpError::not_registered(&waits_for()), &asked, &origins);
         async { response }
     };
     serve_short_requests(listener, tls, Router::new().fallback(answer)).await;

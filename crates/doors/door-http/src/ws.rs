@@ -6,6 +6,7 @@
 //! the memory of requests, from their first bytes until they are on disk. While one waits for memory, no other is read
 //! from its client. Large records are sent in parts, so that the rest need not be in memory while a client takes its time.
 
+mod decoder;
 mod frame;
 mod handshake;
 mod publishes;
@@ -17,16 +18,17 @@ use std::time::Duration;
 
 use axum::Extension;
 use broker::{Delivered, GroupError, Operation, Resource};
-use door::{Follower, Item};
+use door::{Item, Subscription};
 use futures_util::future::maybe_done;
 use http_api::{Receipt, SocketFrame, record_answer};
-use listener::{Connection, Keepalive, LimitError};
-use model::TopicName;
+use listener::{Keepalive, LimitError};
+use listener_http::Connection;
+use model::{ErrorCode, TopicName};
 use tokio::time::{Instant, sleep_until};
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Query, Topic};
 use crate::paced::Paced;
@@ -34,8 +36,9 @@ use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::Reply;
 
 #[cfg(feature = "testing")]
-pub(crate) use self::frame::Decoder;
-use self::frame::{Fault, Kind, Message};
+pub(crate) use self::decoder::Decoder;
+use self::decoder::Message;
+use self::frame::{Fault, Kind};
 use self::handshake::Handshake;
 use self::publishes::{Progress, Publishes};
 use self::socket::{End, Socket};
@@ -60,7 +63,7 @@ pub(crate) async fn socket(
     Extension(connection): Extension<Arc<Connection>>,
     handshake: Handshake,
 ) -> Reply {
-    let follower = match (&query.cursor, query.from.as_deref()) {
+    let subscription = match (&query.cursor, query.from.as_deref()) {
         (None, Some(NOWHERE)) => {
             door.client()
                 .check(Operation::Write, Resource::Topic(&topic))?;
@@ -82,7 +85,7 @@ pub(crate) async fn socket(
             door,
             connection,
         };
-        conversation.run(&topic, follower).await;
+        conversation.run(&topic, subscription).await;
     });
     Ok(Handshake::answer(accept))
 }
@@ -110,8 +113,8 @@ struct Over;
 
 impl Conversation {
     /// Serves the socket to its end. A client that only publishes has no follower.
-    async fn run(mut self, topic: &TopicName, mut follower: Option<Follower>) {
-        while let Ok(()) = self.forward_next(topic, &mut follower).await {}
+    async fn run(mut self, topic: &TopicName, mut subscription: Option<Subscription>) {
+        while let Ok(()) = self.forward_next(topic, &mut subscription).await {}
         let Self {
             publishes,
             socket,
@@ -119,7 +122,7 @@ impl Conversation {
             ..
         } = self;
         // Messages that have arrived are published even if their client is gone.
-        drop((socket, follower, connection));
+        drop((socket, subscription, connection));
         publishes.finish().await;
     }
 
@@ -127,13 +130,13 @@ impl Conversation {
     async fn forward_next(
         &mut self,
         topic: &TopicName,
-        follower: &mut Option<Follower>,
+        subscription: &mut Option<Subscription>,
     ) -> Result<(), Over> {
         let door = self.door.clone();
-        let filled = self.handle_during(fill(follower, &door, topic)).await?;
+        let filled = self.handle_during(fill(subscription, &door, topic)).await?;
         if let Err(error) = filled {
-            let (code, why) = match error.fault() {
-                broker::Fault::Login | broker::Fault::Denied => {
+            let (code, why) = match error.code() {
+                ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => {
                     (code::POLICY, "the right has ended")
                 }
                 _ => (code::ERROR, "reading cannot go on"),
@@ -141,8 +144,8 @@ impl Conversation {
             self.feed_error(error.into()).await?;
             return self.close(code, why).await;
         }
-        if let Some(follower) = follower {
-            self.feed_records(follower).await?;
+        if let Some(subscription) = subscription {
+            self.feed_records(subscription).await?;
         }
         self.socket.flush().await.map_err(|_| Over)
     }
@@ -203,7 +206,7 @@ impl Conversation {
             }
             Ok(Message::Binary) => {
                 let message = "binary frames are not supported: send JSON as text";
-                self.feed_error(Refusal::new(Code::UnsupportedType, message))
+                self.feed_error(HttpError::new(ErrorCode::UnsupportedMediaType, message))
                     .await
             }
             Ok(Message::Ping(payload)) => self.feed_frame(Kind::Pong, &payload).await,
@@ -243,21 +246,21 @@ impl Conversation {
         }
     }
 
-    async fn feed_outcome(&mut self, outcome: Result<Receipt, Refusal>) -> Result<(), Over> {
+    async fn feed_outcome(&mut self, outcome: Result<Receipt, HttpError>) -> Result<(), Over> {
         match outcome {
             Ok(receipt) => self.feed(&SocketFrame::Receipt { receipt }).await,
             Err(refusal) => self.feed_error(refusal).await,
         }
     }
 
-    async fn feed_records(&mut self, follower: &mut Follower) -> Result<(), Over> {
+    async fn feed_records(&mut self, subscription: &mut Subscription) -> Result<(), Over> {
         for _ in 0..RECORDS_PER_TURN {
-            let Some((item, cursor)) = follower.pop_with_cursor() else {
+            let Some((item, cursor)) = subscription.pop_with_cursor() else {
                 break;
             };
             let frame = match item {
                 Item::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
-                    self.send_in_parts(follower, record, cursor).await?;
+                    self.send_in_parts(subscription, record, cursor).await?;
                     continue;
                 }
                 Item::Record(ref record) => SocketFrame::Record {
@@ -280,7 +283,7 @@ impl Conversation {
     /// Sends a large record. While its client takes one part, the node may forget the rest and read it again.
     async fn send_in_parts(
         &mut self,
-        follower: &Follower,
+        subscription: &Subscription,
         record: Delivered,
         cursor: Option<String>,
     ) -> Result<(), Over> {
@@ -289,7 +292,7 @@ impl Conversation {
             None => "}".to_owned(),
         };
         let begin = b"{\"record\":".to_vec();
-        let paced = Paced::followed(&self.door, follower, begin, record);
+        let paced = Paced::followed(&self.door, subscription, begin, record);
         let mut paced = paced.with_end(end.into_bytes());
         let mut kind = Kind::Text;
         while let Some(part) = paced.next().await {
@@ -316,7 +319,7 @@ impl Conversation {
             .await
     }
 
-    async fn feed_error(&mut self, refusal: Refusal) -> Result<(), Over> {
+    async fn feed_error(&mut self, refusal: HttpError) -> Result<(), Over> {
         self.feed(&SocketFrame::Error {
             error: refusal.into_body(),
         })
@@ -356,12 +359,12 @@ impl Conversation {
 
 /// Waits until the follower may have items. Fails when the client loses its right to read or, if it only publishes, to write.
 async fn fill(
-    follower: &mut Option<Follower>,
+    subscription: &mut Option<Subscription>,
     door: &Door,
     topic: &TopicName,
 ) -> Result<(), GroupError> {
-    if let Some(follower) = follower {
-        return follower.fill(door.options().heartbeat).await.map(drop);
+    if let Some(subscription) = subscription {
+        return subscription.fill(door.options().heartbeat).await.map(drop);
     }
     let may_write = || {
         door.client()

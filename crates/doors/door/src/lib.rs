@@ -2,10 +2,11 @@
 //!
 //! A door turns a request into a [`Visitor`], and gets a [`Door`] with that client's rights.
 
-mod follow;
+mod counters;
 mod forwarded;
 mod read_options;
-mod tally;
+mod refusal;
+mod subscription;
 mod visitor;
 
 use std::net::SocketAddr;
@@ -14,15 +15,17 @@ use std::sync::{Arc, OnceLock};
 
 use broker::{AccessError, Caller, Client, LoginMode, Principal, Share};
 use futures_util::future::BoxFuture;
-use listener::{Budget, Connection, Handler, LimitError, Limits, Listener, Readers, Reuse, Tls};
+use listener::{Budget, LimitError, Limits, Listener, Readers, Service, Tls};
 use model::Timestamp;
+use parking_lot::Mutex;
 use tls::Report;
 use tokio::net::TcpListener;
 
-pub use follow::{Follower, Item, Member, cost};
+pub use counters::RequestCounter;
 pub use forwarded::{TrustedProxy, forwarded_client};
 pub use read_options::{ReadOptions, parse_start};
-pub use tally::Tally;
+pub use refusal::{Details, Refusal};
+pub use subscription::{Item, Member, Subscription, cost};
 pub use visitor::Visitor;
 
 /// The node as one request sees it. Cheap to clone.
@@ -41,8 +44,7 @@ struct Shared {
     budget: Budget,
     readers: Readers,
     share: Share,
-    http_requests: Tally,
-    grpc_calls: Tally,
+    request_counters: Mutex<Vec<Arc<RequestCounter>>>,
     trusted_proxies: Vec<TrustedProxy>,
     logins_missing: AtomicU64,
 }
@@ -65,8 +67,7 @@ impl Door {
         let shared = Arc::new(Shared {
             readers: Readers::new(listener.limits().connections_max),
             share: Share::of(budget.memory().answers.clone()),
-            http_requests: Tally::default(),
-            grpc_calls: Tally::default(),
+            request_counters: Mutex::default(),
             logins_missing: AtomicU64::new(0),
             trusted_proxies,
             node_certificates: OnceLock::new(),
@@ -93,12 +94,12 @@ impl Door {
     pub async fn serve(
         self,
         port: TcpListener,
-        handler: Arc<dyn Handler>,
+        service: Arc<impl Service>,
         shutdown: impl Future<Output = ()>,
     ) {
         tracing::info!(address = %self.shared.address, "the door for clients is open");
         tokio::select! {
-            () = self.listener().accept(&port, handler, Reuse::KeepAlive) => {}
+            () = self.listener().accept(&port, service) => {}
             () = shutdown => {}
         }
         drop(port);
@@ -168,16 +169,6 @@ impl Door {
         &self.shared.share
     }
 
-    /// Requests of HTTP that were answered, by route and status.
-    pub fn http_requests(&self) -> &Tally {
-        &self.shared.http_requests
-    }
-
-    /// Calls of gRPC that have ended, by method and code.
-    pub fn grpc_calls(&self) -> &Tally {
-        &self.shared.grpc_calls
-    }
-
     /// Whether clients use TLS, as every API says it.
     pub fn tls_mode(&self) -> &'static str {
         Tls::mode(self.listener().tls())
@@ -214,13 +205,8 @@ impl Door {
     }
 
     /// Waits for a read in one of the slots for readers, unless the door closes first.
-    pub async fn wait_for_records<T>(
-        &self,
-        connection: &Connection,
-        read: BoxFuture<'_, T>,
-    ) -> Result<T, LimitError> {
-        self.unless_closing(self.readers().wait(connection, read))
-            .await?
+    pub async fn wait_for_records<T>(&self, read: BoxFuture<'_, T>) -> Result<T, LimitError> {
+        self.unless_closing(self.readers().wait(read)).await?
     }
 
     /// The result of `wait`, or a refusal if the door closes first.

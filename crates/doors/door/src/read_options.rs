@@ -1,8 +1,7 @@
 //! Where a read begins, which copy it reads, and in which order.
 
 use broker::{NodeError, NodeSyntax, Order, Poll, ReadRequest, Start};
-use http_api::{NodeRef, StartAt};
-use model::{NodeId, Timestamp};
+use model::{NodeId, StartAt, Timestamp};
 
 use crate::Door;
 
@@ -37,18 +36,15 @@ impl ReadOptions {
 
 impl Door {
     /// Returns the id of the node that a request refers to, if any.
-    pub fn resolve_node(&self, node: Option<&NodeRef>) -> Result<Option<NodeId>, NodeError> {
-        let resolve = |node: &NodeRef| {
-            self.client()
-                .resolve_node(&node.to_string(), NodeSyntax::Lenient)
-        };
-        node.map(resolve).transpose()
+    pub fn resolve_node(&self, node: Option<impl ToString>) -> Result<Option<NodeId>, NodeError> {
+        let resolve = |node: String| self.client().resolve_node(&node, NodeSyntax::Lenient);
+        node.map(|it| resolve(it.to_string())).transpose()
     }
 }
 
-/// Parses the start of a read: one of [`http_api::STARTS`].
+/// Parses the start of a read: one of [`model::STARTS`].
 pub fn parse_start(text: &str, now: Timestamp) -> Option<Start> {
-    Some(match http_api::parse_start(text, now)? {
+    Some(match model::parse_start(text, now)? {
         StartAt::Earliest => Start::Earliest,
         StartAt::Latest => Start::Latest,
         StartAt::Offset(offset) => Start::Offset(offset),

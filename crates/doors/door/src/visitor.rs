@@ -3,15 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue, USER_AGENT};
 use listener::Connection;
 use login::Proof;
 
 use crate::Door;
 use crate::forwarded::{forwarded_client, is_trusted};
-
-const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
 /// A client whose login is not checked yet.
 #[derive(Debug)]
@@ -23,28 +19,31 @@ pub struct Visitor {
 }
 
 impl Door {
-    /// Returns the client of a request with these headers.
-    pub fn visitor(&self, headers: &HeaderMap, connection: &Connection) -> Visitor {
-        let lines = headers.get_all(X_FORWARDED_FOR).iter();
+    /// Returns the client of a request. `proof` and `agent` come from the request, and `forwarded_for` holds the address lists
+    /// that proxies added to it.
+    pub fn visitor<'a>(
+        &self,
+        connection: &Connection,
+        proof: Option<Proof>,
+        agent: Option<&str>,
+        forwarded_for: impl DoubleEndedIterator<Item = &'a [u8]>,
+    ) -> Visitor {
         let (trusted, peer) = (&self.shared.trusted_proxies, connection.client);
-        let forwarded = forwarded_client(trusted, peer.ip(), lines.map(HeaderValue::as_bytes));
+        let mut forwarded_for = forwarded_for.peekable();
         // The certificate of a proxy's connection must not log in every client that the proxy forwards.
-        let is_proxy = headers.contains_key(X_FORWARDED_FOR) && is_trusted(trusted, peer.ip());
+        let is_proxy = forwarded_for.peek().is_some() && is_trusted(trusted, peer.ip());
         let certificate = connection.certificate.as_ref().filter(|_| !is_proxy);
-        let mut offered = headers.get_all(AUTHORIZATION).iter();
-        let proof = match (offered.next(), offered.next(), certificate) {
-            (Some(_), Some(_), _) => Proof::Malformed("a request has one 'authorization' header"),
-            (Some(header), None, _) => Proof::of_header(header.as_bytes()),
-            (None, _, Some(subject)) => Proof::Certificate {
+        let proof = match (proof, certificate) {
+            (Some(proof), _) => proof,
+            (None, Some(subject)) => Proof::Certificate {
                 user: subject.name.clone().unwrap_or_default(),
                 expires: subject.expires,
             },
-            (None, _, None) => Proof::None,
+            (None, None) => Proof::None,
         };
-        let agent = headers.get(USER_AGENT).and_then(|it| it.to_str().ok());
         Visitor {
             proof,
-            address: forwarded.unwrap_or(peer),
+            address: forwarded_client(trusted, peer.ip(), forwarded_for).unwrap_or(peer),
             agent: agent.map(Arc::from),
         }
     }

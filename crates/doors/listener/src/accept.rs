@@ -7,22 +7,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::Either;
 use model::limits::HTTP_CONNECTIONS_RESERVED;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::serve::{serve, serve_health_check};
-use crate::{Connection, Handler, LimitError, Limits, Tls, http1};
+use crate::transport::Transport;
+use crate::{Connection, LimitError, Limits, Service, Stream, Tls};
 
 /// Pause after an accept that failed for lack of a resource.
 const BACK_OFF: Duration = Duration::from_millis(50);
 /// Connections refused before the loop tries again to get a descriptor.
 const REFUSED_AT_ONCE_MAX: usize = 32;
-/// Longest life of a connection that serves a single request.
-const SINGLE_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the TLS handshake of a connection beyond the limit.
+const OVER_LIMIT_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// "Too many open files", of the process and of the system: the same on every Unix.
 const EMFILE: i32 = 24;
 const ENFILE: i32 = 23;
@@ -41,15 +41,6 @@ struct Shared {
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
     certificates_refused: AtomicU64,
-}
-
-/// How many requests a connection serves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reuse {
-    /// Any number. Clients beyond the limit are refused.
-    KeepAlive,
-    /// One short one. Clients beyond the limit wait, because a slot is free soon.
-    SingleRequest,
 }
 
 /// Why an accept failed.
@@ -78,24 +69,17 @@ impl Listener {
     }
 
     /// Accepts connections until the future is dropped. Each runs in its own task.
-    pub fn accept<'a>(
-        &'a self,
-        port: &'a TcpListener,
-        handler: Arc<dyn Handler>,
-        reuse: Reuse,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let mut spare = spare_descriptor();
-            loop {
-                if reuse == Reuse::SingleRequest {
-                    drop(self.0.slots.acquire().await);
-                }
-                match port.accept().await {
-                    Ok((stream, client)) => self.admit(stream, client, Arc::clone(&handler), reuse),
-                    Err(error) => recover(&error, port, &*handler, &mut spare).await,
-                }
+    pub async fn accept(&self, port: &TcpListener, service: Arc<impl Service>) {
+        let mut spare = spare_descriptor();
+        loop {
+            if service.lifetime_max().is_some() {
+                drop(self.0.slots.acquire().await);
             }
-        })
+            match port.accept().await {
+                Ok((tcp, client)) => self.admit(tcp, client, Arc::clone(&service)),
+                Err(error) => recover(&error, port, &*service, &mut spare).await,
+            }
+        }
     }
 
     /// Tells all connections to finish, and waits for them within the drain timeout.
@@ -115,7 +99,7 @@ impl Listener {
         let _ = self.0.closing.subscribe().wait_for(|it| *it).await;
     }
 
-    pub(crate) fn is_closing(&self) -> bool {
+    pub fn is_closing(&self) -> bool {
         *self.0.closing.borrow()
     }
 
@@ -152,33 +136,88 @@ impl Listener {
         self.0.cut_off.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn admit(
-        &self,
-        stream: TcpStream,
-        client: SocketAddr,
-        handler: Arc<dyn Handler>,
-        reuse: Reuse,
-    ) {
-        let open = |slot| Box::new(Connection::new(self.clone(), client, slot));
+    fn admit(&self, tcp: TcpStream, client: SocketAddr, service: Arc<impl Service>) {
         let full = LimitError::Connections(self.limits().connections_max);
         if let Ok(slot) = Arc::clone(&self.0.slots).try_acquire_owned() {
-            let served = serve(stream, open(slot), handler, reuse);
-            match reuse {
-                Reuse::KeepAlive => drop(tokio::spawn(served)),
-                Reuse::SingleRequest => drop(tokio::spawn(timeout(SINGLE_REQUEST_TIMEOUT, served))),
+            let lifetime = service.lifetime_max();
+            // Boxed, because a task keeps the size of its largest step for as long as the connection lives.
+            let opening =
+                Box::pin(
+                    self.clone()
+                        .open(tcp, client, slot, self.limits().header_timeout),
+                );
+            let served = async move {
+                let Some((stream, connection)) = opening.await else {
+                    return;
+                };
+                dispatch(service, stream, connection).await;
+            };
+            match lifetime {
+                None => drop(tokio::spawn(served)),
+                Some(lifetime) => drop(tokio::spawn(timeout(lifetime, served))),
             }
         } else if let Ok(slot) = Arc::clone(&self.0.reserve).try_acquire_owned() {
-            tokio::spawn(serve_health_check(stream, open(slot), handler, full));
+            let time = OVER_LIMIT_HANDSHAKE_TIMEOUT.min(self.limits().header_timeout);
+            let opening = self.clone().open(tcp, client, slot, time);
+            tokio::spawn(async move {
+                if let Some((stream, connection)) = opening.await {
+                    service.refuse(stream, connection, full).await;
+                }
+            });
         } else {
-            refuse(&stream, &*handler, full);
+            refuse(&tcp, &*service, full);
         }
+    }
+
+    /// Performs the TLS handshake, if the client starts one. Returns `None` if it fails or times out, or the listener closes.
+    async fn open(
+        self,
+        tcp: TcpStream,
+        client: SocketAddr,
+        slot: OwnedSemaphorePermit,
+        handshake_timeout: Duration,
+    ) -> Option<(Stream, Connection)> {
+        // A failure only delays small responses.
+        let _ = tcp.set_nodelay(true);
+        let transport = match self.tls() {
+            None => Transport::Plain(tcp),
+            Some(tls) => tokio::select! {
+                biased;
+                accepted = Box::pin(timeout(handshake_timeout, Transport::accept(tcp, tls, &self))) => accepted.ok()?.ok()?,
+                () = self.closing() => return None,
+            },
+        };
+        let connection = Connection {
+            listener: self.clone(),
+            client,
+            is_encrypted: transport.is_encrypted(),
+            certificate: transport.certificate(),
+            _slot: slot,
+        };
+        Some((Stream::new(transport, self), connection))
+    }
+}
+
+/// Serves a connection, or refuses it if it lacks required TLS. An `async fn` would keep the arguments in the task.
+fn dispatch(
+    service: Arc<impl Service>,
+    stream: Stream,
+    connection: Connection,
+) -> impl Future<Output = ()> {
+    match connection.lacks_required_tls() {
+        true => Either::Left(Box::pin(service.refuse(
+            stream,
+            connection,
+            LimitError::PlainText,
+        ))),
+        false => Either::Right(service.serve(stream, connection)),
     }
 }
 
 async fn recover(
     error: &io::Error,
     port: &TcpListener,
-    handler: &dyn Handler,
+    service: &impl Service,
     spare: &mut Option<File>,
 ) {
     match trouble(error) {
@@ -193,7 +232,7 @@ async fn recover(
         }
         Trouble::Descriptors => {
             tracing::warn!(%error, "no file descriptor left for a connection");
-            if spare.take().is_none() || refuse_queued(port, handler).await == 0 {
+            if spare.take().is_none() || refuse_queued(port, service).await == 0 {
                 sleep(BACK_OFF).await;
             }
             *spare = spare_descriptor();
@@ -207,10 +246,10 @@ fn spare_descriptor() -> Option<File> {
 }
 
 /// Refuses queued connections one after the other, and gives their number.
-async fn refuse_queued(port: &TcpListener, handler: &dyn Handler) -> usize {
+async fn refuse_queued(port: &TcpListener, service: &impl Service) -> usize {
     for count in 0..REFUSED_AT_ONCE_MAX {
         match timeout(BACK_OFF, port.accept()).await {
-            Ok(Ok((stream, _))) => refuse(&stream, handler, LimitError::Descriptors),
+            Ok(Ok((stream, _))) => refuse(&stream, service, LimitError::Descriptors),
             _ => return count,
         }
     }
@@ -218,8 +257,8 @@ async fn refuse_queued(port: &TcpListener, handler: &dyn Handler) -> usize {
 }
 
 /// Best effort, before anything is read. It bypasses the runtime, which does not know yet that the socket is writable.
-fn refuse(stream: &TcpStream, handler: &dyn Handler, why: LimitError) {
-    let _ = SockRef::from(stream).send(&http1::refusal(handler, why, &[]));
+fn refuse(stream: &TcpStream, service: &impl Service, why: LimitError) {
+    let _ = SockRef::from(stream).send(&service.refusal(why));
 }
 
 fn trouble(error: &io::Error) -> Trouble {

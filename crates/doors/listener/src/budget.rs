@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use axum_core::body::Body;
 use bytes::Bytes;
-use futures_util::stream;
+
 use memory::{Full, Hold, Kept, Memory, Upload};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
@@ -119,7 +118,10 @@ impl Budget {
 
     /// A body for a large answer that cannot be read again, such as a list. A client that takes it slowly while others need
     /// the memory is disconnected.
-    pub async fn counted(&self, answer: Bytes) -> Result<Body, LimitError> {
+    pub async fn counted(
+        &self,
+        answer: Bytes,
+    ) -> Result<impl Iterator<Item = io::Result<Bytes>> + use<>, LimitError> {
         let (pool, length) = (&self.memory.answers, answer.len());
         let mut memory = pool.take_now(length);
         if memory.is_none()
@@ -127,8 +129,7 @@ impl Budget {
         {
             memory = pool.take_within(length, ANSWER_TIMEOUT).await.ok();
         }
-        let pieces = self.pieces(answer, memory.ok_or(LimitError::AnswerMemory)?);
-        Ok(Body::from_stream(stream::iter(pieces)))
+        Ok(self.pieces(answer, memory.ok_or(LimitError::AnswerMemory)?))
     }
 
     /// The same in pieces, for an answer whose content was counted until now. It is never refused.
@@ -162,7 +163,8 @@ impl Budget {
         })
     }
 
-    pub(crate) fn exhausted(&self) -> LimitError {
+    /// Returns the error for a request that got no memory in time.
+    pub fn exhausted(&self) -> LimitError {
         LimitError::RequestMemory(self.memory.requests.bytes_max())
     }
 }

@@ -8,8 +8,7 @@ use std::time::Duration;
 use model::limits::http_readers_among;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::connection::Phase;
-use crate::{Connection, LimitError};
+use crate::LimitError;
 
 /// How long a read may take without a slot: enough to answer with records that are there.
 const PROMPT: Duration = Duration::from_millis(100);
@@ -47,14 +46,7 @@ impl Readers {
 
     /// What `read` gives for the current request of a connection, which is parked meanwhile. Without a free slot, it is
     /// refused if it has to wait.
-    pub async fn wait<T>(
-        &self,
-        connection: &Connection,
-        read: impl Future<Output = T>,
-    ) -> Result<T, LimitError> {
-        if connection.phase() == Phase::Serving {
-            connection.enter(Phase::Waiting);
-        }
+    pub async fn wait<T>(&self, read: impl Future<Output = T>) -> Result<T, LimitError> {
         match self.slot() {
             Ok(_slot) => Ok(read.await),
             Err(full) => tokio::time::timeout(PROMPT, pin!(read))

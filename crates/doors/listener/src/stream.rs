@@ -1,107 +1,83 @@
-//! The bytes of a connection, plain or through TLS.
+//! A client's byte stream, plain or TLS, with a write timeout and a lingering close.
+//!
+//! Closing a socket with unread input makes the kernel reset the connection, which can destroy a response in flight. So
+//! shutdown first reads and discards the remaining input for a while.
 
+use std::future::poll_fn;
 use std::io::{self, ErrorKind};
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use tls::{ServerTls, Subject};
-use tokio::io::{AsyncBufRead as _, AsyncRead, AsyncWrite, ReadBuf};
+use model::limits::HTTP_BODY_BYTES_MAX;
+use tokio::io::{AsyncBufRead as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::server::TlsStream;
-use tokio_rustls::{TlsAcceptor, rustls};
+use tokio::time::Sleep;
 
-use crate::Listener;
-use crate::protocol::TLS_HANDSHAKE;
+use crate::transport::Transport;
+use crate::{Listener, Timer};
 
-/// Encrypted bytes that wait for the socket. Progress within them does not count as taking an answer.
-const UNSENT_BYTES_MAX: usize = 32 * 1024;
+/// How long, and how much, a closing connection still listens: many clients read why a body was refused only once they have
+/// sent all of it.
+pub const LINGER: Duration = Duration::from_secs(2);
+const LINGER_BYTES_MAX: usize = 2 * HTTP_BODY_BYTES_MAX;
+const LINGER_READ_BYTES: usize = 4096;
 
-/// TLS on a port.
-#[derive(Debug, Clone)]
-pub struct Tls {
-    /// The certificates.
-    pub server: ServerTls,
-    /// Whether plain connections are refused.
-    pub is_required: bool,
+/// The byte stream of an accepted connection. A write fails once the client has read nothing for the write timeout.
+#[derive(Debug)]
+pub struct Stream {
+    transport: Transport,
+    listener: Listener,
+    write_timer: Timer,
+    linger: Option<Box<Linger>>,
 }
 
-impl Tls {
-    /// Whether the clients of a port use TLS, as every API says it.
-    pub const fn mode(tls: Option<&Self>) -> &'static str {
-        match tls {
-            None => "off",
-            Some(tls) if tls.is_required => "required",
-            Some(_) => "optional",
-        }
-    }
+#[derive(Debug)]
+struct Linger {
+    timer: Pin<Box<Sleep>>,
+    bytes: usize,
 }
-
-pub(crate) enum Stream {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
-}
-
-pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Stream {
-    /// Waits for the first byte, and makes the handshake if that begins one.
-    pub(crate) async fn accept(tcp: TcpStream, tls: &Tls, listener: &Listener) -> io::Result<Self> {
-        let mut first = [0];
-        tcp.peek(&mut first).await?;
-        if first != [TLS_HANDSHAKE] {
-            return Ok(Self::Plain(tcp));
-        }
-        let acceptor = TlsAcceptor::from(tls.server.config());
-        let limit = |it: &mut rustls::ServerConnection| it.set_buffer_limit(Some(UNSENT_BYTES_MAX));
-        match acceptor.accept_with(tcp, limit).into_fallible().await {
-            Ok(stream) => Ok(Self::Tls(Box::new(stream))),
-            Err((error, tcp)) => {
-                log_failed_handshake(&tcp, &error, listener);
-                // Unread input would reset the connection before the client has read the alert.
-                crate::socket::linger(tcp).await;
-                Err(error)
-            }
+    pub(crate) fn new(mut transport: Transport, listener: Listener) -> Self {
+        // Otherwise the kernel buffers megabytes for a slow client. Bytes in flight do not count towards this limit.
+        let unsent = u32::try_from(listener.limits().memory.unsent).unwrap_or(u32::MAX);
+        system::os::NATIVE.limit_unsent(transport.tcp().as_fd(), unsent);
+        Self {
+            transport,
+            listener,
+            write_timer: Timer::default(),
+            linger: None,
         }
     }
 
-    pub(crate) const fn is_encrypted(&self) -> bool {
-        matches!(self, Self::Tls(_))
+    /// Returns the underlying socket, for socket options and pending errors.
+    pub fn tcp(&mut self) -> &TcpStream {
+        self.transport.tcp()
     }
 
-    /// The verified certificate of the client.
-    pub(crate) fn certificate(&self) -> Option<Subject> {
-        match self {
-            Self::Plain(_) => None,
-            Self::Tls(stream) => Subject::of_chain(stream.get_ref().1.peer_certificates()?),
-        }
+    /// Returns whether a write is waiting for the client to read.
+    pub const fn is_write_blocked(&self) -> bool {
+        self.write_timer.is_running()
     }
 
-    pub(crate) fn io(&mut self) -> Pin<&mut dyn Io> {
-        match self {
-            Self::Plain(tcp) => Pin::new(tcp),
-            Self::Tls(stream) => Pin::new(&mut **stream),
-        }
-    }
-
-    pub(crate) fn tcp(&mut self) -> &mut TcpStream {
-        match self {
-            Self::Plain(tcp) => tcp,
-            Self::Tls(stream) => stream.get_mut().0,
-        }
-    }
-
-    /// Whether written bytes wait for a flush.
-    pub(crate) fn has_unsent(&self) -> bool {
-        matches!(self, Self::Tls(stream) if stream.get_ref().1.wants_write())
+    /// Writes without starting the write timeout, for bytes that the caller drops if the socket is full.
+    pub fn poll_write_untimed(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.transport.io().poll_write(cx, bytes)
     }
 
     /// Ready once the client has closed its side. What it has sent before stays where it is, and is read later.
-    pub(crate) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let unread = match self {
-            Self::Plain(tcp) => ready!(tcp.poll_peek(cx, &mut ReadBuf::new(&mut [0]))),
-            Self::Tls(stream) => ready!(Pin::new(&mut **stream).poll_fill_buf(cx)).map(<[u8]>::len),
+    pub fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let unread = match &mut self.transport {
+            Transport::Plain(tcp) => ready!(tcp.poll_peek(cx, &mut ReadBuf::new(&mut [0]))),
+            Transport::Tls(stream) => {
+                ready!(Pin::new(&mut **stream).poll_fill_buf(cx)).map(<[u8]>::len)
+            }
         };
         match unread {
             Ok(1..) => Poll::Pending,
@@ -110,16 +86,110 @@ impl Stream {
             _ => Poll::Ready(Ok(())),
         }
     }
+
+    /// Applies the write timeout to the result of a write.
+    fn with_timeout<T: Default>(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if written.is_ready() {
+            self.write_timer.stop();
+            return written;
+        }
+        let time = self.listener.limits().write_timeout;
+        if !self.write_timer.is_running() {
+            self.write_timer.start(time);
+        }
+        let stalled = ready!(self.write_timer.poll(cx));
+        self.write_timer.stop();
+        let client = self
+            .tcp()
+            .peer_addr()
+            .map(|it| it.to_string())
+            .unwrap_or_default();
+        tracing::info!(%client, seconds = time.as_secs(), "a client that took nothing of its answer is disconnected");
+        self.listener.count_cut_off();
+        Poll::Ready(stalled.map(|()| T::default()))
+    }
 }
 
-fn log_failed_handshake(tcp: &TcpStream, error: &io::Error, listener: &Listener) {
-    let client = tcp.peer_addr().map(|it| it.to_string()).unwrap_or_default();
-    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(rustls::Error::InvalidCertificate(why)) => {
-            listener.count_refused_certificate();
-            let why = format!("it {}", tls::describe(why));
-            tracing::warn!(client, %why, "login failed: the client's certificate is refused");
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.transport.io().poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = self.transport.io().poll_write(cx, buf);
+        self.with_timeout(cx, written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = self.transport.io().poll_write_vectored(cx, bufs);
+        self.with_timeout(cx, written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.transport.has_unsent() {
+            return Poll::Ready(Ok(()));
         }
-        _ => tracing::debug!(client, %error, "a TLS handshake failed"),
+        let flushed = self.transport.io().poll_flush(cx);
+        self.with_timeout(cx, flushed)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        if this.linger.is_none() {
+            let closed = this.transport.io().poll_shutdown(cx);
+            ready!(this.with_timeout(cx, closed))?;
+        }
+        let linger = this.linger.get_or_insert_with(|| Box::new(Linger::new()));
+        linger.poll(cx, this.transport.tcp()).map(Ok)
+    }
+}
+
+/// Closes a connection that has no [`Stream`].
+pub(crate) async fn linger(mut tcp: TcpStream) {
+    let (_, mut linger) = (tcp.shutdown().await, Linger::new());
+    poll_fn(|cx| linger.poll(cx, &mut tcp)).await;
+}
+
+impl Linger {
+    fn new() -> Self {
+        Self {
+            timer: Box::pin(tokio::time::sleep(LINGER)),
+            bytes: 0,
+        }
+    }
+
+    /// Reads and drops what still comes. Errors are an end like any other here.
+    fn poll(&mut self, cx: &mut Context<'_>, tcp: &mut TcpStream) -> Poll<()> {
+        let mut scratch = [0_u8; LINGER_READ_BYTES];
+        while self.bytes < LINGER_BYTES_MAX && self.timer.as_mut().poll(cx).is_pending() {
+            let mut buf = ReadBuf::new(&mut scratch);
+            match ready!(Pin::new(&mut *tcp).poll_read(cx, &mut buf)) {
+                Ok(()) if !buf.filled().is_empty() => self.bytes += buf.filled().len(),
+                _ => break,
+            }
+        }
+        Poll::Ready(())
     }
 }

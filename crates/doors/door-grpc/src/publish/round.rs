@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use broker::{Acks, Client, Publish, PublishError, Published};
+use broker::{Acks, Client, Publish, Published};
 use futures_util::future::join_all;
-use model::{PartitionIndex, Record, TopicName};
+use model::{ErrorCode, PartitionIndex, Record, TopicName};
 
 use super::{Message, no_receipt, receipt};
-use crate::refusal::Refusal;
+use crate::error::GrpcError;
 
-type Outcome = Result<grpc_api::Receipt, Refusal>;
+type Outcome = Result<grpc_api::Receipt, GrpcError>;
 
 /// Messages that can be published at the same time, because no two of its lanes share a partition.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ struct Lane {
 /// One outcome for each message, in their order.
 pub(super) async fn publish(
     client: &Client,
-    messages: Vec<Result<Message, Refusal>>,
+    messages: Vec<Result<Message, GrpcError>>,
 ) -> Vec<Outcome> {
     let mut outcomes = Vec::with_capacity(messages.len());
     let mut wave = Wave::default();
@@ -103,7 +103,12 @@ impl Lane {
             let Published { receipts, refusal } = match client.publish_each(publish, acks).await {
                 Ok(published) => published,
                 // Nothing was written, and the others must not fail with the record that is at fault.
-                Err(PublishError::TooLarge { .. } | PublishError::Invalid(_)) if part.len() > 1 => {
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        ErrorCode::MessageTooLarge | ErrorCode::InvalidBatch
+                    ) && part.len() > 1 =>
+                {
                     let (first, second) = part.split_at(part.len() / 2);
                     parts.extend([second, first]);
                     continue;
@@ -113,7 +118,7 @@ impl Lane {
                     refusal: Some(refusal),
                 },
             };
-            let refusal = refusal.map(Refusal::from);
+            let refusal = refusal.map(GrpcError::from);
             let refused = || refusal.clone().unwrap_or_else(no_receipt);
             let outcome =
                 |it: &Option<_>| it.as_ref().map(|it| receipt(topic, it)).ok_or_else(refused);

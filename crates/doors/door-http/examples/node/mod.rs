@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use broker::seams::{OsEntropy, SystemClock};
 use broker::{Alone, Broker, BrokerOptions, TopicSettings};
+use listener_http::{HttpService, Reuse};
 use model::Mode;
 use seglog::{LogOptions, LogStore, RealDisk};
 use tokio::net::TcpListener;
@@ -37,6 +38,7 @@ pub(crate) async fn start(data: &Path, default_partitions: u32) -> Result<(Broke
     let listener = listener::Listener::new(Default::default(), None);
     let door = door::Door::new("hark".to_owned(), address, client, listener);
     let handler = door_http::handler(door.clone(), Default::default());
-    tokio::spawn(door.serve(port, handler, std::future::pending()));
+    let service = HttpService::new(handler, Reuse::KeepAlive);
+    tokio::spawn(door.serve(port, service, std::future::pending()));
     Ok((broker, address))
 }

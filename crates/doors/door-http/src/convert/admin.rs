@@ -14,14 +14,14 @@ use http_api::{
 use model::{Mode, Timestamp};
 
 use super::cluster::{Addresses, node_names, numbers};
-use crate::error::Refusal;
+use crate::error::HttpError;
 use crate::input::topic_name;
 
 /// The topic to create.
 pub(crate) fn new_topic(
     request: &CreateTopicRequest,
     default_mode: Mode,
-) -> Result<NewTopic, Refusal> {
+) -> Result<NewTopic, HttpError> {
     let config = &request.config;
     let name = topic_name(&request.name)?;
     let kind = TopicKind::of(

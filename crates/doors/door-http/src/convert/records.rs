@@ -11,14 +11,14 @@ use http_api::{
     Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
     Receipt, UnavailableAnswer,
 };
-use model::{Header, Record, Timestamp, TopicName};
+use model::{ErrorCode, Header, Record, Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use super::mode_name;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// The record that a single publish asks for.
-pub(crate) fn request_record(request: PublishRequest) -> Result<Record, Refusal> {
+pub(crate) fn request_record(request: PublishRequest) -> Result<Record, HttpError> {
     let key = request
         .key
         .map(|key| decode("key", Bytes::from(key), request.key_encoding));
@@ -33,7 +33,7 @@ pub(crate) fn request_record(request: PublishRequest) -> Result<Record, Refusal>
 }
 
 /// The record of one line. Text that the line borrowed from `block` becomes a slice of it.
-pub(crate) fn line_record(line: PublishLine<'_>, block: &Bytes) -> Result<Record, Refusal> {
+pub(crate) fn line_record(line: PublishLine<'_>, block: &Bytes) -> Result<Record, HttpError> {
     let field = |name, text: Option<Cow<'_, str>>, encoding| {
         text.map(|text| decode(name, bytes_of(text, block), encoding))
             .transpose()
@@ -55,7 +55,7 @@ fn bytes_of(text: Cow<'_, str>, block: &Bytes) -> Bytes {
     }
 }
 
-fn decode(field: &str, bytes: Bytes, encoding: Encoding) -> Result<Bytes, Refusal> {
+fn decode(field: &str, bytes: Bytes, encoding: Encoding) -> Result<Bytes, HttpError> {
     match encoding {
         Encoding::Utf8 => Ok(bytes),
         Encoding::Base64 => match STANDARD.decode(&bytes) {
@@ -68,7 +68,7 @@ fn decode(field: &str, bytes: Bytes, encoding: Encoding) -> Result<Bytes, Refusa
 }
 
 /// All headers of one name share its bytes.
-fn headers(headers: Headers) -> Result<Vec<Header>, Refusal> {
+fn headers(headers: Headers) -> Result<Vec<Header>, HttpError> {
     let mut all = Vec::new();
     for (name, values) in headers.0 {
         let name = Bytes::from(name);
@@ -87,7 +87,7 @@ fn headers(headers: Headers) -> Result<Vec<Header>, Refusal> {
     Ok(all)
 }
 
-fn timestamp(millis: Option<i64>) -> Result<Option<Timestamp>, Refusal> {
+fn timestamp(millis: Option<i64>) -> Result<Option<Timestamp>, HttpError> {
     let one = |millis| {
         Timestamp::from_millis(millis)
             .ok_or_else(|| invalid("a timestamp is not negative: milliseconds since 1970".into()))
@@ -95,8 +95,8 @@ fn timestamp(millis: Option<i64>) -> Result<Option<Timestamp>, Refusal> {
     millis.map(one).transpose()
 }
 
-fn invalid(message: String) -> Refusal {
-    Refusal::new(Code::InvalidRequest, message)
+fn invalid(message: String) -> HttpError {
+    HttpError::new(ErrorCode::InvalidRequest, message)
 }
 
 /// An acknowledgement.
@@ -166,9 +166,9 @@ pub(super) fn by_topic(
 }
 
 /// The cursor that this text is.
-pub(crate) fn cursor(text: &str) -> Result<Cursor, Refusal> {
+pub(crate) fn cursor(text: &str) -> Result<Cursor, HttpError> {
     text.parse().map_err(|error: wire::cursor::CursorError| {
-        Refusal::new(Code::InvalidCursor, error.to_string())
+        HttpError::new(ErrorCode::InvalidCursor, error.to_string())
     })
 }
 
@@ -179,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    fn line(text: &'static str) -> Result<Record, Refusal> {
+    fn line(text: &'static str) -> Result<Record, HttpError> {
         let block = Bytes::from_static(text.as_bytes());
         let line: PublishLine<'_> = serde_json::from_slice(&block).unwrap();
         line_record(line, &block)

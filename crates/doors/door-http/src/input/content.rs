@@ -1,9 +1,10 @@
 //! What the head of a request says about its body.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
-use listener::Coding;
+use listener_http::Coding;
+use model::ErrorCode;
 
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// The type of the body in lower case, without parameters; `None` when it is not given.
 pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
@@ -20,19 +21,22 @@ pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
 }
 
 /// Refuses transfer codings besides `chunked`: the body would be taken as it was coded.
-pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
     let mut codings = listed(headers, &header::TRANSFER_ENCODING);
     match (codings.next().as_deref(), codings.next()) {
         (None | Some("chunked"), None) => Ok(()),
         _ => {
             let message = "the only transfer coding is 'chunked'; compress with 'content-encoding'";
-            Err(Refusal::new(Code::TransferCoding, message))
+            Err(HttpError::new(
+                ErrorCode::UnsupportedTransferCoding,
+                message,
+            ))
         }
     }
 }
 
 /// How the body is compressed, if it can be read.
-pub(crate) fn coding(headers: &HeaderMap) -> Result<Coding, Refusal> {
+pub(crate) fn coding(headers: &HeaderMap) -> Result<Coding, HttpError> {
     let codings = listed(headers, &header::CONTENT_ENCODING);
     let codings: Vec<String> = codings.filter(|coding| coding != "identity").collect();
     match codings.iter().map(String::as_str).collect::<Vec<_>>()[..] {
@@ -40,7 +44,7 @@ pub(crate) fn coding(headers: &HeaderMap) -> Result<Coding, Refusal> {
         ["gzip" | "x-gzip"] => Ok(Coding::Gzip),
         _ => {
             let message = "a body is compressed with gzip or not at all: see 'content-encoding'";
-            let refusal = Refusal::new(Code::UnsupportedType, message);
+            let refusal = HttpError::new(ErrorCode::UnsupportedMediaType, message);
             let known = HeaderValue::from_static("gzip");
             Err(refusal.with_header(header::ACCEPT_ENCODING, known))
         }

@@ -3,14 +3,15 @@
 use axum::extract::{FromRequest, Request};
 use files::text::{IsUtf16, utf_8_text};
 use http_api::{explained, parse_repairing};
-use listener::BodyReader;
+use listener_http::BodyReader;
 use memory::Hold;
+use model::ErrorCode;
 use model::limits::JSON_DEPTH_MAX;
 use serde::de::DeserializeOwned;
 
 use super::content::{coding, media_type};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// What `curl -d` calls every body that it is not told about.
 const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
@@ -24,15 +25,15 @@ const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
 pub(crate) struct Json<T>(pub(crate) T, pub(crate) Hold);
 
 impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request(request: Request, (): &()) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, (): &()) -> Result<Self, HttpError> {
         let door = &Door::of(request.extensions())?;
         let (parts, body) = request.into_parts();
         let coding = coding(&parts.headers)?;
         if !media_type(&parts.headers).is_none_or(|media| counts_as_json(&media)) {
             let message = "this route reads JSON: send 'content-type: application/json'";
-            return Err(Refusal::new(Code::UnsupportedType, message));
+            return Err(HttpError::new(ErrorCode::UnsupportedMediaType, message));
         }
         drop(parts);
         let limit = door.limits().body_bytes_max;
@@ -50,46 +51,46 @@ fn counts_as_json(media: &str) -> bool {
         || (media.starts_with("application/") && media.ends_with("+json"))
 }
 
-pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
+pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, HttpError> {
     let bytes = json_text(bytes)?;
     if is_too_deep(bytes) {
         let message = format!(
             "the JSON is nested deeper than {JSON_DEPTH_MAX} levels (the limit is fixed); send a message that is JSON as a string"
         );
-        return Err(Refusal::new(Code::JsonTooDeep, message));
+        return Err(HttpError::new(ErrorCode::JsonTooDeep, message));
     }
     refuse_list(bytes)?;
     parse_repairing(bytes).map_err(|(text, error)| json_refusal(&text, &error))
 }
 
 /// Refuses a list where an object belongs: the parser would take its values for the fields, by their order.
-pub(crate) fn refuse_list(text: &[u8]) -> Result<(), Refusal> {
+pub(crate) fn refuse_list(text: &[u8]) -> Result<(), HttpError> {
     match text.trim_ascii_start().first() {
         Some(b'[') => {
             let message = "write an object, {…}, not a list; POST /topics/{topic}/records takes several messages, one on \
                            each line";
-            Err(Refusal::new(Code::InvalidRequest, message))
+            Err(HttpError::new(ErrorCode::InvalidRequest, message))
         }
         _ => Ok(()),
     }
 }
 
 /// A text without the byte order mark that some editors and languages write before it.
-pub(crate) fn json_text(bytes: &[u8]) -> Result<&[u8], Refusal> {
+pub(crate) fn json_text(bytes: &[u8]) -> Result<&[u8], HttpError> {
     utf_8_text(bytes).map_err(|IsUtf16| {
         let message = "this text is UTF-16: send JSON as UTF-8";
-        Refusal::new(Code::InvalidJson, message)
+        HttpError::new(ErrorCode::InvalidJson, message)
     })
 }
 
 /// What is wrong with JSON: the text, or what it says.
-pub(crate) fn json_refusal(text: &[u8], error: &serde_json::Error) -> Refusal {
+pub(crate) fn json_refusal(text: &[u8], error: &serde_json::Error) -> HttpError {
     let code = if error.is_data() {
-        Code::InvalidRequest
+        ErrorCode::InvalidRequest
     } else {
-        Code::InvalidJson
+        ErrorCode::InvalidJson
     };
-    Refusal::new(code, explained(text, error))
+    HttpError::new(code, explained(text, error))
 }
 
 /// Whether brackets nest deeper than [`JSON_DEPTH_MAX`]. The text need not be valid JSON.

@@ -2,23 +2,24 @@
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::Method;
-use listener::BodyReader;
+use listener_http::BodyReader;
+use model::ErrorCode;
 use serde::de::DeserializeOwned;
 
 use super::content::coding;
 use super::json::Json;
 use super::query::Query;
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// The parameters of a request: its query, or the JSON object that a POST has for a body.
 #[derive(Debug)]
 pub(crate) struct Params<T>(pub(crate) T);
 
 impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request(request: Request, (): &()) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, (): &()) -> Result<Self, HttpError> {
         let has_body = !axum::body::HttpBody::is_end_stream(request.body());
         if request.method() != Method::POST || !has_body {
             let (mut parts, _) = request.into_parts();
@@ -35,7 +36,7 @@ impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
 }
 
 /// Refuses a body that says something, for a request whose parameters are in its query.
-pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), Refusal> {
+pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), HttpError> {
     let coding = coding(request.headers())?;
     let limit = door.limits().body_bytes_max;
     let (body, _memory) =
@@ -46,7 +47,7 @@ pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), Ref
     }
 }
 
-fn in_both() -> Refusal {
+fn in_both() -> HttpError {
     let message = "give the parameters in the query or in the body, not in both";
-    Refusal::new(Code::InvalidQuery, message)
+    HttpError::new(ErrorCode::InvalidQuery, message)
 }

@@ -5,31 +5,31 @@ use axum::extract::{FromRequestParts, Path};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use broker::Start;
-use http_api::{STARTS, plain_words};
-use model::{Timestamp, TopicName};
+use http_api::plain_words;
+use model::{ErrorCode, STARTS, Timestamp, TopicName};
 use serde::de::DeserializeOwned;
 
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// The query parameters as a `T`, which refuses those it does not know.
 #[derive(Debug)]
 pub(crate) struct Query<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
         read_query(&parts.uri).map(Self)
     }
 }
 
-pub(crate) fn read_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Refusal> {
+pub(crate) fn read_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, HttpError> {
     let parsed = axum::extract::Query::<T>::try_from_uri(uri);
     parsed.map(|query| query.0).map_err(|rejection| {
         let text = rejection.body_text();
         let why = text.split_once(": ").map_or(text.as_str(), |(_, why)| why);
         let why = plain_words(why.to_owned());
-        Refusal::new(Code::InvalidQuery, format!("query: {why}"))
+        HttpError::new(ErrorCode::InvalidQuery, format!("query: {why}"))
     })
 }
 
@@ -38,9 +38,9 @@ pub(crate) fn read_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Refusal> {
 pub(crate) struct Topic(pub(crate) TopicName);
 
 impl<S: Send + Sync> FromRequestParts<S> for Topic {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let Param(name) = Param::from_request_parts(parts, state).await?;
         topic_name(&name).map(Self)
     }
@@ -51,16 +51,17 @@ impl<S: Send + Sync> FromRequestParts<S> for Topic {
 pub(crate) struct Param(pub(crate) String);
 
 impl<S: Send + Sync> FromRequestParts<S> for Param {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         match Path::<String>::from_request_parts(parts, state).await {
             Ok(Path(text)) => Ok(Self(text)),
-            Err(PathRejection::FailedToDeserializePathParams(_)) => {
-                Err(Refusal::new(Code::InvalidPath, "the path is not UTF-8"))
-            }
-            Err(_) => Err(Refusal::new(
-                Code::Internal,
+            Err(PathRejection::FailedToDeserializePathParams(_)) => Err(HttpError::new(
+                ErrorCode::InvalidPath,
+                "the path is not UTF-8",
+            )),
+            Err(_) => Err(HttpError::new(
+                ErrorCode::InternalError,
                 "the route has no variable part",
             )),
         }
@@ -68,21 +69,21 @@ impl<S: Send + Sync> FromRequestParts<S> for Param {
 }
 
 /// A topic's name.
-pub(crate) fn topic_name(text: &str) -> Result<TopicName, Refusal> {
+pub(crate) fn topic_name(text: &str) -> Result<TopicName, HttpError> {
     text.parse().map_err(|error: model::TopicNameError| {
-        Refusal::new(Code::InvalidTopicName, error.to_string())
+        HttpError::new(ErrorCode::InvalidTopicName, error.to_string())
     })
 }
 
 /// Refuses paths that try to climb, or hide a NUL: no route has use for them.
-pub(crate) fn check_path(uri: &Uri) -> Result<(), Refusal> {
+pub(crate) fn check_path(uri: &Uri) -> Result<(), HttpError> {
     let bad = |part: &str| {
         let plain = part.to_ascii_lowercase().replace("%2e", ".");
         plain == "." || plain == ".." || plain.contains("%00")
     };
     if uri.path().split('/').any(bad) {
-        return Err(Refusal::new(
-            Code::InvalidPath,
+        return Err(HttpError::new(
+            ErrorCode::InvalidPath,
             "the path holds '.', '..' or NUL",
         ));
     }
@@ -91,38 +92,18 @@ pub(crate) fn check_path(uri: &Uri) -> Result<(), Refusal> {
 
 /// Refuses a query whose escapes are not UTF-8. The parser would put a replacement character in
 /// their place: two keys that differ would become one.
-pub(crate) fn check_query(uri: &Uri) -> Result<(), Refusal> {
+pub(crate) fn check_query(uri: &Uri) -> Result<(), HttpError> {
     let query = uri.query().unwrap_or_default();
     if query.contains('%') && String::from_utf8(unescaped(query.as_bytes())).is_err() {
         let message = "the query is not UTF-8; send such a key as base64 in JSON";
-        return Err(Refusal::new(Code::InvalidQuery, message));
+        return Err(HttpError::new(ErrorCode::InvalidQuery, message));
     }
     Ok(())
 }
 
 /// The bytes that percent-encoded text stands for. A `%` without two digits stands for itself.
 fn unescaped(text: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text;
-    while let [first, after @ ..] = rest {
-        let escape = match rest {
-            [b'%', high, low, after @ ..] => digit(*high).zip(digit(*low)).map(|at| (at, after)),
-            _ => None,
-        };
-        let (byte, after) = match escape {
-            Some(((high, low), after)) => (high << 4 | low, after),
-            None => (*first, after),
-        };
-        bytes.push(byte);
-        rest = after;
-    }
-    bytes
-}
-
-fn digit(byte: u8) -> Option<u8> {
-    char::from(byte)
-        .to_digit(16)
-        .and_then(|digit| u8::try_from(digit).ok())
+    percent_encoding::percent_decode(text).collect()
 }
 
 /// The query of a route that takes no parameters.
@@ -131,16 +112,16 @@ fn digit(byte: u8) -> Option<u8> {
 pub(crate) struct NoQuery {}
 
 impl FromRequestParts<()> for NoQuery {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
         read_query(&parts.uri)
     }
 }
 
 /// Reads the parameter `from`.
-pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, Refusal> {
-    let invalid = || Refusal::new(Code::InvalidFrom, format!("'from' is {STARTS}"));
+pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, HttpError> {
+    let invalid = || HttpError::new(ErrorCode::InvalidFrom, format!("'from' is {STARTS}"));
     door::parse_start(text, now).ok_or_else(invalid)
 }
 

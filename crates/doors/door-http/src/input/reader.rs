@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::Method;
 use axum::http::request::Parts;
-use listener::Connection;
-use model::TopicName;
+use listener_http::Connection;
+use model::{ErrorCode, TopicName};
 
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::origins::is_by_link;
 use crate::route::{label, not_allowed};
 
@@ -29,13 +29,13 @@ impl Reader {
     }
 
     /// Refuses a link, for this reason.
-    pub(crate) fn refuse_link(&self, why: &str) -> Result<(), Refusal> {
+    pub(crate) fn refuse_link(&self, why: &str) -> Result<(), HttpError> {
         let refusal = |route| Err(not_allowed(&self.method, route, why));
         self.link_to.map_or(Ok(()), refusal)
     }
 
     /// A link [leaves no trace](crate::quiet), so a node that does not keep the topic would find nothing for it.
-    pub(crate) fn check_kept(&self, door: &Door, topic: &TopicName) -> Result<(), Refusal> {
+    pub(crate) fn check_kept(&self, door: &Door, topic: &TopicName) -> Result<(), HttpError> {
         if self.link_to.is_none() || door.client().can_read_quietly(topic)? {
             return Ok(());
         }
@@ -47,10 +47,10 @@ impl Reader {
 }
 
 impl FromRequestParts<()> for Reader {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
-        let missing = || Refusal::new(Code::Internal, "the request has no connection");
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
+        let missing = || HttpError::new(ErrorCode::InternalError, "the request has no connection");
         Ok(Self {
             connection: parts.extensions.remove().ok_or_else(missing)?,
             method: parts.method.clone(),

@@ -10,14 +10,15 @@ use broker::{Acks, Publish, PublishError, Receipt};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http_api::{BulkReceipt, PartitionReceipt};
-use listener::{BodyReader, LimitError};
-use model::{PartitionIndex, TopicName};
+use listener::LimitError;
+use listener_http::BodyReader;
+use model::{ErrorCode, PartitionIndex, TopicName};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::lines::{Chunk, LineBuffer};
 use super::taken;
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::reply::{self, Reply};
 
 /// A chunk grows to this while the one before it is on its way; then reading waits.
@@ -68,7 +69,7 @@ struct Bulk<'a> {
     /// Has the memory for `pending`, and for what is not parsed yet.
     reader: BodyReader<'a>,
     /// On its way to the disk, on another worker.
-    in_flight: Option<JoinHandle<Result<Done, Refusal>>>,
+    in_flight: Option<JoinHandle<Result<Done, HttpError>>>,
     written: Written,
 }
 
@@ -81,7 +82,7 @@ enum Event {
 }
 
 impl Bulk<'_> {
-    async fn read(&mut self) -> Result<(), Refusal> {
+    async fn read(&mut self) -> Result<(), HttpError> {
         let mut buffer = LineBuffer::default();
         loop {
             match self.next_event().await? {
@@ -105,7 +106,7 @@ impl Bulk<'_> {
     }
 
     /// The next piece of the body or the end of the chunk in flight, whichever comes first.
-    async fn next_event(&mut self) -> Result<Event, Refusal> {
+    async fn next_event(&mut self) -> Result<Event, HttpError> {
         let Some(in_flight) = &mut self.in_flight else {
             return Ok(Event::Piece(self.reader.next().await?));
         };
@@ -119,13 +120,13 @@ impl Bulk<'_> {
         Ok(Event::Written)
     }
 
-    fn check_line(&self, buffer: &LineBuffer) -> Result<(), Refusal> {
+    fn check_line(&self, buffer: &LineBuffer) -> Result<(), HttpError> {
         let max = self.door.limits().body_bytes_max;
         if buffer.unfinished() <= max {
             return Ok(());
         }
         let line = self.pending.next_line() + buffer.whole_lines();
-        Err(Refusal::from(LimitError::BodyTooLarge(max)).at_line(Some(line), 0))
+        Err(HttpError::from(LimitError::BodyTooLarge(max)).at_line(Some(line), 0))
     }
 
     fn start_if_idle(&mut self) {
@@ -141,7 +142,7 @@ impl Bulk<'_> {
         }
     }
 
-    async fn flush(&mut self) -> Result<(), Refusal> {
+    async fn flush(&mut self) -> Result<(), HttpError> {
         match self.in_flight.take() {
             Some(in_flight) => self.written.add(in_flight.await),
             None => Ok(()),
@@ -149,7 +150,7 @@ impl Bulk<'_> {
     }
 
     /// Publishes what is pending, unless the chunk before it failed.
-    async fn finish(&mut self) -> Result<(), Refusal> {
+    async fn finish(&mut self) -> Result<(), HttpError> {
         self.flush().await?;
         if !self.written.has_failed {
             self.start_if_idle();
@@ -166,7 +167,7 @@ struct Done {
     ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
 }
 
-async fn send(door: &Door, topic: &TopicName, acks: Acks, chunk: Chunk) -> Result<Done, Refusal> {
+async fn send(door: &Door, topic: &TopicName, acks: Acks, chunk: Chunk) -> Result<Done, HttpError> {
     let mut done = Done {
         last_line: chunk.next_line() - 1,
         records: chunk.records.values().map(|it| it.len() as u64).sum(),
@@ -191,9 +192,9 @@ async fn send(door: &Door, topic: &TopicName, acks: Acks, chunk: Chunk) -> Resul
 }
 
 /// A record that is too large is named by its line: the largest of the chunk must be one.
-fn refusal(error: PublishError, largest_line: u64) -> Refusal {
-    let line = matches!(error, PublishError::TooLarge { .. }).then_some(largest_line);
-    Refusal::from(error).at_line(line, 0)
+fn refusal(error: PublishError, largest_line: u64) -> HttpError {
+    let line = (error.code() == ErrorCode::MessageTooLarge).then_some(largest_line);
+    HttpError::from(error).at_line(line, 0)
 }
 
 /// What is on disk of the whole request.
@@ -208,10 +209,13 @@ struct Written {
 
 impl Written {
     /// Adds the next chunk, unless it failed.
-    fn add(&mut self, done: Result<Result<Done, Refusal>, JoinError>) -> Result<(), Refusal> {
+    fn add(&mut self, done: Result<Result<Done, HttpError>, JoinError>) -> Result<(), HttpError> {
         let done = done.unwrap_or_else(|error| {
             tracing::error!(%error, "a publish did not end");
-            Err(Refusal::new(Code::Internal, "the publish did not end"))
+            Err(HttpError::new(
+                ErrorCode::InternalError,
+                "the publish did not end",
+            ))
         });
         let done = done.inspect_err(|_| self.has_failed = true)?;
         self.lines = done.last_line;

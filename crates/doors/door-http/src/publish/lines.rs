@@ -6,10 +6,10 @@ use bytes::{Bytes, BytesMut};
 use http_api::{PublishLine, with_whole_number};
 use listener::Blocks;
 use memchr::{memchr, memchr_iter, memrchr};
-use model::{PartitionIndex, Record, TopicName};
+use model::{ErrorCode, PartitionIndex, Record, TopicName};
 
 use crate::convert::line_record;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{json_refusal, json_text, refuse_list};
 
 /// Cuts a stream of bytes into whole lines.
@@ -109,7 +109,7 @@ impl Chunk {
         block: &Bytes,
         topic: &TopicName,
         partition: Option<PartitionIndex>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), HttpError> {
         for line in lines(block) {
             self.add(line, block, topic, partition)
                 .map_err(|refusal| refusal.at_line(Some(self.next_line()), 0))?;
@@ -155,7 +155,7 @@ impl Chunk {
         block: &Bytes,
         topic: &TopicName,
         partition: Option<PartitionIndex>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), HttpError> {
         // Files that were joined may each begin with a mark.
         let line = json_text(line)?.trim_ascii();
         if line.is_empty() {
@@ -190,7 +190,7 @@ pub(crate) fn parse_line(
     line: &[u8],
     block: &Bytes,
     topic: &TopicName,
-) -> Result<(Option<PartitionIndex>, Record), Refusal> {
+) -> Result<(Option<PartitionIndex>, Record), HttpError> {
     refuse_list(line)?;
     let parsed: PublishLine<'_> = match serde_json::from_slice(line) {
         Ok(parsed) => parsed,
@@ -206,11 +206,11 @@ pub(crate) fn parse_line(
 }
 
 /// A line may repeat the topic of the path, and not name another.
-fn check_topic(line: &PublishLine<'_>, topic: &TopicName) -> Result<(), Refusal> {
+fn check_topic(line: &PublishLine<'_>, topic: &TopicName) -> Result<(), HttpError> {
     match &line.topic {
         Some(named) if named != topic.as_str() => {
             let message = "'topic' is not the topic of the path";
-            Err(Refusal::new(Code::InvalidRequest, message))
+            Err(HttpError::new(ErrorCode::InvalidRequest, message))
         }
         _ => Ok(()),
     }

@@ -1,40 +1,16 @@
-//! Frames of a WebSocket as clients send them (RFC 6455, section 5), put together to messages. Pure: bytes in, messages
-//! out. Nothing here believes a length that a client states: memory is taken only for what has come.
+//! The WebSocket frame format (RFC 6455, section 5.2): parsing headers, unmasking and writing.
 
-use bytes::{Buf as _, Bytes, BytesMut};
-use listener::Blocks;
+use bytes::BytesMut;
 
 /// Longest payload of a frame that is no part of a message.
 const CONTROL_BYTES_MAX: u64 = 125;
 
-const CONTINUATION: u8 = 0;
-const TEXT: u8 = 1;
-const BINARY: u8 = 2;
-const CLOSE: u8 = 8;
-const PING: u8 = 9;
-const PONG: u8 = 10;
-
-/// What a client sends.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Message {
-    /// UTF-8.
-    Text(Bytes),
-    Binary,
-    Ping(Bytes),
-    Pong(Bytes),
-    /// With the code, if it gives one.
-    Close(Option<u16>),
-    /// One for which there was no memory.
-    Dropped,
-}
-
-/// What becomes of a message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Content {
-    Text,
-    Binary,
-    Dropped,
-}
+pub(super) const CONTINUATION: u8 = 0;
+pub(super) const TEXT: u8 = 1;
+pub(super) const BINARY: u8 = 2;
+pub(super) const CLOSE: u8 = 8;
+pub(super) const PING: u8 = 9;
+pub(super) const PONG: u8 = 10;
 
 /// What a client may not send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,140 +21,17 @@ pub(crate) enum Fault {
     Protocol(&'static str),
 }
 
-/// Puts messages together.
-#[derive(Debug)]
-pub(crate) struct Decoder {
-    message_bytes_max: usize,
-    /// The frame of which the payload is coming.
-    frame: Option<Frame>,
-    /// The message of which some has come.
-    message: Option<(Content, Blocks)>,
-}
-
 #[derive(Debug, Clone, Copy)]
-struct Frame {
-    is_final: bool,
-    opcode: u8,
-    mask: [u8; 4],
+pub(super) struct Frame {
+    pub(super) is_final: bool,
+    pub(super) opcode: u8,
+    pub(super) mask: [u8; 4],
     /// Bytes of the payload that have yet to come.
-    left: u64,
-}
-
-impl Decoder {
-    pub(crate) const fn new(message_bytes_max: usize) -> Self {
-        Self {
-            message_bytes_max,
-            frame: None,
-            message: None,
-        }
-    }
-
-    /// Bytes in memory for a message that is not whole.
-    pub(crate) fn held(&self) -> usize {
-        self.message.as_ref().map_or(0, |(_, text)| text.held())
-    }
-
-    /// Forgets what has come of the message. The rest of it is passed over.
-    pub(crate) fn drop_message(&mut self) {
-        self.message = self
-            .message
-            .take()
-            .map(|_| (Content::Dropped, Blocks::default()));
-    }
-
-    /// Takes from what has come, up to the end of a message; `None` when more must come first.
-    ///
-    /// # Errors
-    /// The conversation is over then.
-    pub(crate) fn next(&mut self, input: &mut BytesMut) -> Result<Option<Message>, Fault> {
-        loop {
-            let frame = match self.frame {
-                Some(frame) => frame,
-                None => match self.begin(input)? {
-                    Some(frame) => frame,
-                    None => return Ok(None),
-                },
-            };
-            let here =
-                usize::try_from(frame.left).map_or(input.len(), |left| left.min(input.len()));
-            let is_whole = here as u64 == frame.left;
-            if frame.opcode >= CLOSE {
-                if !is_whole {
-                    return Ok(None);
-                }
-                self.frame = None;
-                let mut payload = input.split_to(here);
-                unmask(&mut payload, frame.mask);
-                return control(frame.opcode, payload.freeze()).map(Some);
-            }
-            if is_whole && frame.is_final && self.message.is_none() {
-                // The usual message: one frame, which is not copied.
-                self.frame = None;
-                let mut payload = input.split_to(here);
-                unmask(&mut payload, frame.mask);
-                return data(content(frame.opcode), payload.freeze()).map(Some);
-            }
-            self.gather(frame, here, input);
-            if !is_whole {
-                return Ok(None);
-            }
-            if frame.is_final
-                && let Some((content, message)) = self.message.take()
-            {
-                return data(content, message.into_bytes()).map(Some);
-            }
-        }
-    }
-
-    /// Reads the head of a frame, once all of it has come.
-    fn begin(&mut self, input: &mut BytesMut) -> Result<Option<Frame>, Fault> {
-        let Some((frame, head)) = head(input)? else {
-            return Ok(None);
-        };
-        match (frame.opcode, &self.message) {
-            (CONTINUATION, None) => {
-                return Err(Fault::Protocol("there is no message to go on with"));
-            }
-            (TEXT | BINARY, Some(_)) => {
-                return Err(Fault::Protocol("the message before has no end"));
-            }
-            _ => {}
-        }
-        let so_far = self.message.as_ref().map_or(0, |(_, text)| text.len());
-        let room = self.message_bytes_max.saturating_sub(so_far) as u64;
-        if frame.opcode < CLOSE && frame.left > room {
-            return Err(Fault::TooLarge);
-        }
-        input.advance(head);
-        self.frame = Some(frame);
-        Ok(Some(frame))
-    }
-
-    /// Moves what has come of a message into memory of its own.
-    fn gather(&mut self, frame: Frame, here: usize, input: &mut BytesMut) {
-        let begin = || (content(frame.opcode), Blocks::default());
-        let (content, text) = self.message.get_or_insert_with(begin);
-        let mut mask = frame.mask;
-        if *content != Content::Dropped {
-            text.push(input.get(..here).unwrap_or_default(), |part| {
-                unmask(part, mask);
-                mask.rotate_left(part.len() % 4);
-            });
-        }
-        input.advance(here);
-        let mut mask = frame.mask;
-        mask.rotate_left(here % 4);
-        let left = frame.left - here as u64;
-        self.frame = (left > 0).then_some(Frame {
-            mask,
-            left,
-            ..frame
-        });
-    }
+    pub(super) left: u64,
 }
 
 /// The head of a frame and its length.
-fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, Fault> {
+pub(super) fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, Fault> {
     let Some(([first, second], rest)) = input.split_first_chunk::<2>() else {
         return Ok(None);
     };
@@ -220,43 +73,7 @@ fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, Fault> {
     Ok(Some((frame, input.len() - rest.len())))
 }
 
-fn content(opcode: u8) -> Content {
-    match opcode {
-        TEXT => Content::Text,
-        _ => Content::Binary,
-    }
-}
-
-fn data(content: Content, payload: Bytes) -> Result<Message, Fault> {
-    match content {
-        Content::Text if std::str::from_utf8(&payload).is_err() => Err(Fault::NotUtf8),
-        Content::Text => Ok(Message::Text(payload)),
-        Content::Binary => Ok(Message::Binary),
-        Content::Dropped => Ok(Message::Dropped),
-    }
-}
-
-fn control(opcode: u8, payload: Bytes) -> Result<Message, Fault> {
-    match (opcode, payload.split_first_chunk::<2>()) {
-        (PING, _) => Ok(Message::Ping(payload)),
-        (PONG, _) => Ok(Message::Pong(payload)),
-        (_, Some((code, reason))) => close(u16::from_be_bytes(*code), reason),
-        (_, None) if payload.is_empty() => Ok(Message::Close(None)),
-        (_, None) => Err(Fault::Protocol("a close frame has a code of two bytes")),
-    }
-}
-
-/// Checks a close frame. Only the codes of RFC 6455, section 7.4, and of the IANA registry may be sent: 1004 is reserved,
-/// and 1005, 1006 and 1015 exist only in APIs.
-fn close(code: u16, reason: &[u8]) -> Result<Message, Fault> {
-    if !matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999) {
-        return Err(Fault::Protocol("the close code is invalid"));
-    }
-    std::str::from_utf8(reason).map_err(|_| Fault::NotUtf8)?;
-    Ok(Message::Close(Some(code)))
-}
-
-fn unmask(payload: &mut [u8], mask: [u8; 4]) {
+pub(super) fn unmask(payload: &mut [u8], mask: [u8; 4]) {
     let [a, b, c, d] = mask;
     let wide = u64::from_ne_bytes([a, b, c, d, a, b, c, d]);
     let (words, rest) = payload.as_chunks_mut::<8>();
@@ -303,175 +120,4 @@ pub(crate) fn write(out: &mut BytesMut, kind: Kind, is_final: bool, payload: &[u
         }
     }
     out.extend_from_slice(payload);
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    const MAX: usize = 300_000;
-
-    /// A frame as a client sends it.
-    fn masked(first: u8, mask: [u8; 4], payload: &[u8]) -> Vec<u8> {
-        let mut plain = BytesMut::new();
-        write(&mut plain, Kind::Text, true, payload);
-        let head = plain.len() - payload.len();
-        let mut frame = plain[..head].to_vec();
-        (frame[0], frame[1]) = (first, frame[1] | 0x80);
-        frame.extend(mask);
-        let mut payload = payload.to_vec();
-        unmask(&mut payload, mask);
-        [frame, payload].concat()
-    }
-
-    /// What is read when the bytes come in pieces of these sizes.
-    fn read(bytes: &[u8], sizes: &[usize]) -> (Vec<Message>, Option<Fault>) {
-        let mut decoder = Decoder::new(MAX);
-        let (mut input, mut messages, mut rest) = (BytesMut::new(), Vec::new(), bytes);
-        for size in sizes.iter().cycle() {
-            let (piece, after) = rest.split_at(*size.min(&rest.len()));
-            input.extend_from_slice(piece);
-            rest = after;
-            loop {
-                match decoder.next(&mut input) {
-                    Ok(Some(message)) => messages.push(message),
-                    Ok(None) => break,
-                    Err(fault) => return (messages, Some(fault)),
-                }
-            }
-            if rest.is_empty() {
-                break;
-            }
-        }
-        (messages, None)
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig { cases: 100, ..ProptestConfig::default() })]
-
-        #[test]
-        fn messages_are_the_same_however_they_come(
-            texts in prop::collection::vec(("[a-zé]{0,9}", 0..MAX / 18, 1..5_usize), 1..5),
-            mask in any::<[u8; 4]>(),
-            sizes in prop::collection::vec(1..9_000_usize, 1..5),
-        ) {
-            let (mut bytes, mut expected) = (Vec::new(), Vec::new());
-            for (text, repeat, frames) in texts {
-                let text = text.repeat(repeat).into_bytes();
-                let size = text.len().div_ceil(frames).max(1);
-                let parts: Vec<&[u8]> = if text.is_empty() { vec![&[]] } else { text.chunks(size).collect() };
-                for (at, part) in parts.iter().enumerate() {
-                    let opcode = if at == 0 { TEXT } else { CONTINUATION };
-                    let last = if at + 1 == parts.len() { 0x80 } else { 0 };
-                    bytes.extend(masked(opcode | last, mask, part));
-                    if last == 0 {
-                        // It may stand between the parts of a message.
-                        bytes.extend(masked(0x80 | PING, mask, b"?"));
-                        expected.push(Message::Ping(Bytes::from_static(b"?")));
-                    }
-                }
-                expected.push(Message::Text(text.into()));
-            }
-            let (messages, fault) = read(&bytes, &sizes);
-            prop_assert_eq!(fault, None);
-            prop_assert!(messages == expected);
-        }
-    }
-
-    #[test]
-    fn what_no_client_may_send_is_refused() {
-        let whole = |opcode, payload: &[u8]| masked(0x80 | opcode, [1, 2, 3, 4], payload);
-        let part = |opcode, payload: &[u8]| masked(opcode, [1, 2, 3, 4], payload);
-        let rule = |rule| Fault::Protocol(rule);
-        let rows = [
-            (whole(TEXT, &[b' '; MAX + 1]), Fault::TooLarge),
-            (
-                [part(TEXT, &[b' '; MAX]), whole(CONTINUATION, b" ")].concat(),
-                Fault::TooLarge,
-            ),
-            (whole(TEXT, b"\xff"), Fault::NotUtf8),
-            (whole(CLOSE, b"\x03\xe8\xff"), Fault::NotUtf8),
-            (
-                whole(CLOSE, b"\x03"),
-                rule("a close frame has a code of two bytes"),
-            ),
-            (
-                whole(CONTINUATION, b""),
-                rule("there is no message to go on with"),
-            ),
-            (
-                [part(TEXT, b"a"), whole(TEXT, b"b")].concat(),
-                rule("the message before has no end"),
-            ),
-            (part(PING, b""), rule("a control frame is short and whole")),
-            (
-                whole(PING, &[0; 126]),
-                rule("a control frame is short and whole"),
-            ),
-            (whole(3, b""), rule("a frame has an unknown type")),
-            (
-                whole(0x40 | TEXT, b""),
-                rule("a frame uses an extension that was not agreed on"),
-            ),
-            (vec![0x81, 0], rule("a client masks its frames")),
-        ];
-        for (bytes, fault) in rows {
-            assert_eq!(read(&bytes, &[1_000_000]).1, Some(fault));
-        }
-        // A message of which a part was dropped counts whole.
-        let mut decoder = Decoder::new(MAX);
-        let bytes = [
-            part(TEXT, b"ab"),
-            whole(CONTINUATION, b"c"),
-            whole(TEXT, b"d"),
-        ]
-        .concat();
-        let (begin, rest) = bytes.split_at(7);
-        let mut input = BytesMut::from(begin);
-        assert_eq!(decoder.next(&mut input), Ok(None));
-        decoder.drop_message();
-        input.extend_from_slice(rest);
-        assert_eq!(decoder.next(&mut input), Ok(Some(Message::Dropped)));
-        let next = Message::Text(Bytes::from_static(b"d"));
-        assert_eq!(decoder.next(&mut input), Ok(Some(next)));
-        assert_eq!(
-            read(&whole(CLOSE, b"\x03\xe8bye"), &[1]).0,
-            [Message::Close(Some(1000))]
-        );
-    }
-
-    #[test]
-    fn only_registered_and_private_close_codes_are_valid() {
-        let close = |code: u16| read(&masked(0x80 | CLOSE, [7; 4], &code.to_be_bytes()), &[99]);
-        for code in [1000, 1003, 1007, 1011, 1012, 1014, 3000, 3999, 4000, 4999] {
-            assert_eq!(close(code), (vec![Message::Close(Some(code))], None));
-        }
-        for code in [
-            0, 999, 1004, 1005, 1006, 1015, 1016, 1100, 2000, 2999, 5000, 65535,
-        ] {
-            let invalid = Fault::Protocol("the close code is invalid");
-            assert_eq!(close(code), (vec![], Some(invalid)), "{code}");
-        }
-    }
-
-    #[test]
-    fn a_ping_does_not_count_towards_the_size_of_a_message() {
-        let frames = [
-            masked(TEXT, [7; 4], &[b' '; MAX]),
-            masked(0x80 | PING, [7; 4], b"?"),
-            masked(0x80 | CONTINUATION, [7; 4], b""),
-        ];
-        let (messages, fault) = read(&frames.concat(), &[1000]);
-        assert_eq!((messages.len(), fault), (2, None));
-    }
-
-    #[test]
-    fn a_stated_length_takes_no_memory() {
-        let mut decoder = Decoder::new(usize::MAX);
-        let mut input = BytesMut::from(&[0x81, 0xff, 0, 0, 0, 0xff, 0, 0, 0, 0, 1, 2, 3, 4, 5][..]);
-        assert_eq!(decoder.next(&mut input), Ok(None));
-        assert!(decoder.held() < 10_000, "{}", decoder.held());
-    }
 }

@@ -8,9 +8,10 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::upgrade::OnUpgrade;
+use model::ErrorCode;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
 /// What the standard has a server add to a client's key.
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -41,10 +42,10 @@ impl Handshake {
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Handshake {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
-        let refused = |message: &str| Refusal::new(Code::NotAWebSocket, message);
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
+        let refused = |message: &str| HttpError::new(ErrorCode::WebsocketRequired, message);
         let headers = &parts.headers;
         if !names(headers, &header::CONNECTION, "upgrade")
             || !names(headers, &header::UPGRADE, "websocket")

@@ -9,10 +9,10 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use http_api::Receipt;
 use memory::Hold;
-use model::TopicName;
+use model::{ErrorCode, TopicName};
 
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::json_text;
 use crate::publish::{parse_line, publish_one};
 
@@ -35,12 +35,12 @@ pub(super) struct Publishes {
 /// A message, and the memory for it to come.
 struct Waiting {
     text: Bytes,
-    memory: BoxFuture<'static, Result<Hold, Refusal>>,
+    memory: BoxFuture<'static, Result<Hold, HttpError>>,
 }
 
 /// What became of a message of this size.
 struct Done {
-    outcome: Result<Receipt, Refusal>,
+    outcome: Result<Receipt, HttpError>,
     bytes: usize,
 }
 
@@ -49,7 +49,7 @@ pub(super) enum Progress {
     /// One has its memory, so others can be read.
     Begun,
     /// What the client is to be told of the next one.
-    Done(Result<Receipt, Refusal>),
+    Done(Result<Receipt, HttpError>),
 }
 
 impl Publishes {
@@ -76,7 +76,7 @@ impl Publishes {
     }
 
     /// Refuses a message. Receipts and refusals come in the order of the messages, so this one waits its turn too.
-    pub(super) fn refuse(&mut self, refusal: Refusal) {
+    pub(super) fn refuse(&mut self, refusal: HttpError) {
         let outcome = Err(refusal);
         let refused = Done { outcome, bytes: 0 };
         self.under_way.push_back(Box::pin(ready(refused)));
@@ -102,7 +102,7 @@ impl Publishes {
         while self.next().await.is_some() {}
     }
 
-    fn publish(&mut self, text: Bytes, memory: Result<Hold, Refusal>) {
+    fn publish(&mut self, text: Bytes, memory: Result<Hold, HttpError>) {
         let (door, topic) = (self.door.clone(), self.topic.clone());
         let bytes = text.len();
         self.bytes += bytes;
@@ -115,7 +115,8 @@ impl Publishes {
                 Ok(((partition, record), memory)) => {
                     let acks = Acks::Usual;
                     let published = publish_one(&door, &topic, partition, record, memory, acks);
-                    let without = || Refusal::new(Code::Internal, "there is no receipt");
+                    let without =
+                        || HttpError::new(ErrorCode::InternalError, "there is no receipt");
                     published.await.and_then(|it| it.ok_or_else(without))
                 }
                 Err(refusal) => Err(refusal),
@@ -126,7 +127,7 @@ impl Publishes {
 }
 
 /// Waits for the memory of the waiting message. Without one, this never returns.
-async fn has_memory(waiting: &mut Option<Waiting>) -> (Bytes, Result<Hold, Refusal>) {
+async fn has_memory(waiting: &mut Option<Waiting>) -> (Bytes, Result<Hold, HttpError>) {
     let Some(next) = waiting else {
         return std::future::pending().await;
     };

@@ -8,7 +8,8 @@ use hyper_util::rt::TokioIo;
 use memory::{Full, Upload};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::frame::{self, Decoder, Fault, Kind, Message};
+use super::decoder::{Decoder, Message};
+use super::frame::{self, Fault, Kind};
 use crate::door::Door;
 
 /// Bytes that are read at once, and the same once a large message has begun.

@@ -8,6 +8,7 @@ use broker::seams::{OsEntropy, SystemClock};
 use broker::{Alone, Broker, BrokerOptions, Counters, LoginOptions};
 use door_http::ServerOptions;
 use listener::{Limits, Listener};
+use listener_http::{HttpService, Reuse};
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -106,7 +107,8 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
         Listener::new(setup.limits, None),
     );
     let handler = door_http::handler(door.clone(), setup.options);
-    let server = tokio::spawn(door.serve(listener, handler, until));
+    let service = HttpService::new(handler, Reuse::KeepAlive);
+    let server = tokio::spawn(door.serve(listener, service, until));
     let client = hark_client::plain_http().timeout(PATIENCE).build().unwrap();
     Node {
         address,

@@ -1,125 +1,211 @@
-//! A listener with a handler that echoes the path. The tests of `door-http` cover deadlines and budgets through its routes.
+//! Serves a small binary protocol without HTTP: a request is one byte, and a response is one line.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod http2;
-
+use std::fs::{Permissions, set_permissions};
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum_core::body::Body;
-use futures_util::future::{BoxFuture, join_all};
-use hyper::{HeaderMap, Request, Response};
-use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use listener::{Budget, Connection, LimitError, Limits, Listener, Service, Stream, Tls};
+use rcgen::{CertificateParams, DnType, KeyPair};
+use tls::{Identity, ServerFiles, ServerTls, Trust};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsConnector;
 
-const HTTP1: &[u8] = b"PRINT /this HTTP/1.1\r\nconnection: close\r\n\r\n";
-/// The preface, empty settings, and the head of `GET http://h/this`. The connection ends once it is idle.
-const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\
-    \0\0\x0c\x01\x05\0\0\0\x01\x82\x86\x04\x05/this\x01\x01h";
-const TLS: &[u8] = b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03";
-const ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
+/// Requests the client's address, its encryption and the name in its certificate.
+const WHOAMI: u8 = 1;
+/// Reserves all request memory until the connection ends.
+const RESERVE: u8 = 2;
+/// Requests a response that never ends.
+const FLOOD: u8 = 3;
 
-struct Echo;
+struct Lines(Budget);
 
-impl Handler for Echo {
-    fn answer(
-        &self,
-        request: Request<Body>,
-        _: &Arc<Connection>,
-    ) -> BoxFuture<'static, Response<Body>> {
-        let line = format!("{} {}", request.method(), request.uri());
-        Box::pin(async { Response::new(line.into()) })
-    }
-
-    fn refuse(&self, _: LimitError, _: &HeaderMap) -> Response<Body> {
-        Response::new("refused".into())
-    }
-}
-
-async fn listen(connections_max: usize, reuse: Reuse) -> SocketAddr {
-    let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = port.local_addr().unwrap();
-    let limits = Limits {
-        connections_max,
-        header_timeout: Duration::from_secs(5),
-        idle_timeout: Duration::from_millis(500),
-        ..Limits::default()
-    };
-    let listener = Listener::new(limits, None);
-    tokio::spawn(async move { listener.accept(&port, Arc::new(Echo), reuse).await });
-    address
-}
-
-/// Sends a request in pieces of this size, and reads to the end.
-async fn ask(address: SocketAddr, request: &[u8], piece_bytes: usize) -> Vec<u8> {
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    stream.set_nodelay(true).unwrap();
-    for piece in request.chunks(piece_bytes) {
-        stream.write_all(piece).await.unwrap();
-        tokio::task::yield_now().await;
-    }
-    let mut answer = Vec::new();
-    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut answer));
-    read.await.unwrap().unwrap();
-    answer
-}
-
-fn has(answer: &[u8], text: &[u8]) -> bool {
-    answer.windows(text.len()).any(|part| part == text)
-}
-
-#[tokio::test]
-async fn each_protocol_is_answered_in_its_own_terms() {
-    let address = listen(100, Reuse::KeepAlive).await;
-    for piece in [1, 5, 100] {
-        assert!(ask(address, HTTP1, piece).await.ends_with(b"PRINT /this"));
-        assert!(has(&ask(address, HTTP2, piece).await, b"GET http://h/this"));
-        assert_eq!(ask(address, TLS, piece).await, ALERT);
-    }
-    assert_eq!(ask(address, b"PRI", 1).await, b"", "the header timeout");
-}
-
-/// The handler reads no body. Some clients lose the answer if the stream is reset.
-#[tokio::test]
-async fn an_early_answer_of_http2_lets_the_body_arrive() {
-    const RESET: u8 = 3;
-    let mut stream = TcpStream::connect(listen(100, Reuse::KeepAlive).await)
-        .await
-        .unwrap();
-    let mut unfinished = HTTP2.to_vec();
-    // The flags of the head: its stream does not end with it.
-    unfinished.splice(37..38, [4]);
-    stream.write_all(&unfinished).await.unwrap();
-    let (mut head, mut is_answered) = ([0; 9], false);
-    while stream.read_exact(&mut head).await.is_ok() {
-        let [_, high, low, kind, ..] = head;
-        assert_ne!(kind, RESET);
-        let mut payload = vec![0; u16::from_be_bytes([high, low]).into()];
-        stream.read_exact(&mut payload).await.unwrap();
-        if has(&payload, b"/this") {
-            stream
-                .write_all(b"\0\0\x01\0\x01\0\0\0\x01m")
-                .await
-                .unwrap();
-            is_answered = true;
+impl Service for Lines {
+    async fn serve(self: Arc<Self>, mut stream: Stream, connection: Connection) {
+        let mut reserved = None;
+        loop {
+            let request = tokio::select! {
+                request = stream.read_u8() => request,
+                () = connection.listener.closing() => return finish(stream, "closing").await,
+            };
+            let line = match request {
+                Ok(WHOAMI) => {
+                    let name = connection.certificate.clone().and_then(|it| it.name);
+                    format!(
+                        "{} {} {name:?}\n",
+                        connection.client, connection.is_encrypted
+                    )
+                }
+                Ok(RESERVE) => {
+                    let all = self.0.memory().requests.bytes_max();
+                    format!("{}\n", reserved.insert(self.0.reserve(all).await).is_ok())
+                }
+                Ok(FLOOD) => {
+                    while stream.write_all(&[0; 4096]).await.is_ok() {}
+                    return;
+                }
+                _ => return,
+            };
+            stream.write_all(line.as_bytes()).await.unwrap();
+            stream.flush().await.unwrap();
         }
     }
-    assert!(is_answered);
+
+    async fn refuse(self: Arc<Self>, stream: Stream, _connection: Connection, why: LimitError) {
+        finish(stream, &format!("{why:?}")).await;
+    }
+}
+
+async fn finish(mut stream: Stream, text: &str) {
+    stream.write_all(text.as_bytes()).await.unwrap();
+    stream.shutdown().await.unwrap();
+}
+
+async fn listen(limits: Limits, tls: Option<Tls>) -> (Listener, SocketAddr) {
+    let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (listener, address) = (Listener::new(limits, tls), port.local_addr().unwrap());
+    let (accepting, service) = (listener.clone(), Arc::new(Lines(Budget::new(&listener))));
+    tokio::spawn(async move { accepting.accept(&port, service).await });
+    (listener, address)
+}
+
+async fn connect(address: SocketAddr) -> TcpStream {
+    TcpStream::connect(address).await.unwrap()
+}
+
+async fn call(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: u8) -> String {
+    stream.write_u8(request).await.unwrap();
+    stream.flush().await.unwrap();
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line).await.unwrap();
+    line.trim_end().to_owned()
+}
+
+async fn until_no_connections(listener: &Listener) {
+    let closed = async {
+        while listener.connections() > 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), closed)
+        .await
+        .unwrap();
+}
+
+/// Writes a self-signed certificate and its key.
+fn identity(directory: &Path, name: &str) -> Identity {
+    let pair = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    let [certificate, key] = ["crt", "key"].map(|it| directory.join(format!("{name}.{it}")));
+    std::fs::write(&certificate, params.self_signed(&pair).unwrap().pem()).unwrap();
+    std::fs::write(&key, pair.serialize_pem()).unwrap();
+    set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
+    Identity { certificate, key }
 }
 
 #[tokio::test]
-async fn clients_beyond_the_limit_are_refused_unless_requests_are_short() {
-    let address = listen(1, Reuse::KeepAlive).await;
-    let mut only = TcpStream::connect(address).await.unwrap();
-    only.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
-    assert!(ask(address, HTTP1, 100).await.ends_with(b"refused"));
-    assert_eq!(ask(address, TLS, 100).await, ALERT);
-    assert!(has(&ask(address, HTTP2, 100).await, b"refused"));
+async fn a_service_gets_a_plain_stream_and_the_peer_address() {
+    let (_, address) = listen(Limits::default(), None).await;
+    let mut client = connect(address).await;
+    let expected = format!("{} false None", client.local_addr().unwrap());
+    assert_eq!(call(&mut client, WHOAMI).await, expected);
+}
 
-    let address = listen(1, Reuse::SingleRequest).await;
-    let answers = join_all([1; 4].map(|piece| ask(address, HTTP1, piece))).await;
-    assert!(answers.iter().all(|it| it.ends_with(b"PRINT /this")));
+#[tokio::test]
+async fn a_service_gets_the_client_certificate_and_plain_text_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let [node, ann] = ["localhost", "ann"].map(|name| identity(directory.path(), name));
+    let config = tls::client_config(Trust::File(&node.certificate), Some(&ann)).unwrap();
+    let files = ServerFiles {
+        identity: node,
+        client_authorities: Some(ann.certificate),
+    };
+    let tls = Tls {
+        server: ServerTls::load(files).unwrap(),
+        is_required: true,
+    };
+    let (_, address) = listen(Limits::default(), Some(tls)).await;
+
+    let tcp = connect(address).await;
+    let expected = format!("{} true Some(\"ann\")", tcp.local_addr().unwrap());
+    let handshake =
+        TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), tcp);
+    assert_eq!(call(&mut handshake.await.unwrap(), WHOAMI).await, expected);
+    assert_eq!(call(&mut connect(address).await, WHOAMI).await, "PlainText");
+}
+
+#[tokio::test]
+async fn connections_beyond_the_limit_are_refused_until_a_slot_is_free() {
+    let limits = Limits {
+        connections_max: 1,
+        ..Limits::default()
+    };
+    let (listener, address) = listen(limits, None).await;
+    let mut first = connect(address).await;
+    assert!(call(&mut first, WHOAMI).await.ends_with("None"));
+    assert_eq!(
+        call(&mut connect(address).await, WHOAMI).await,
+        "Connections(1)"
+    );
+    drop(first);
+    until_no_connections(&listener).await;
+    assert!(
+        call(&mut connect(address).await, WHOAMI)
+            .await
+            .ends_with("None")
+    );
+}
+
+#[tokio::test]
+async fn connections_share_the_memory_budget() {
+    let limits = Limits {
+        memory_timeout: Duration::from_millis(50),
+        ..Limits::default()
+    };
+    let (listener, address) = listen(limits, None).await;
+    let mut first = connect(address).await;
+    assert_eq!(call(&mut first, RESERVE).await, "true");
+    assert_eq!(call(&mut connect(address).await, RESERVE).await, "false");
+    drop(first);
+    until_no_connections(&listener).await;
+    assert_eq!(call(&mut connect(address).await, RESERVE).await, "true");
+}
+
+#[tokio::test]
+async fn a_client_that_stops_reading_is_disconnected() {
+    let limits = Limits {
+        write_timeout: Duration::from_millis(100),
+        ..Limits::default()
+    };
+    let (listener, address) = listen(limits, None).await;
+    let mut client = connect(address).await;
+    client.write_u8(FLOOD).await.unwrap();
+    client.read_u8().await.unwrap();
+    until_no_connections(&listener).await;
+    assert_eq!(listener.clients_cut_off(), 1);
+}
+
+#[tokio::test]
+async fn close_notifies_the_service_and_waits_for_its_connections() {
+    let (listener, address) = listen(Limits::default(), None).await;
+    let mut client = connect(address).await;
+    call(&mut client, WHOAMI).await;
+    let closed = async {
+        listener.close().await;
+        listener.connections()
+    };
+    let last_line = async move {
+        let mut text = String::new();
+        client.read_to_string(&mut text).await.unwrap();
+        text
+    };
+    assert_eq!(tokio::join!(closed, last_line), (0, "closing".to_owned()));
 }

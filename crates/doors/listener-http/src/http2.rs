@@ -21,6 +21,7 @@ use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
 use hyper::Request;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
+use listener::{Keepalive, LINGER, Limits, UNCOUNTED_BYTES};
 use model::limits::{HTTP_HEAD_BYTES_MAX, HTTP2_STREAMS_MAX};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
@@ -31,8 +32,8 @@ use self::response::Chunk;
 use self::transport::{FRAMES_PER_TURN, Meter, Transport};
 use self::upload::Upload;
 use crate::connection::Phase;
-use crate::socket::{LINGER, Socket};
-use crate::{Connection, Handler, Keepalive, Limits, Reuse, UNCOUNTED_BYTES};
+use crate::socket::Socket;
+use crate::{Connection, Handler, Reuse};
 
 /// Ping intervals in which a client must answer. A dead client must not stay in its group.
 const PING_TIMEOUT_INTERVALS: u64 = 2;

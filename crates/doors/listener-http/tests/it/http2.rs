@@ -9,7 +9,8 @@ use axum_core::body::Body;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use hyper::{HeaderMap, Request, Response};
-use listener::{Connection, Handler, LimitError, Limits, Listener, Reuse};
+use listener::{LimitError, Limits, Listener};
+use listener_http::{Connection, Handler, HttpService, Reuse};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -80,7 +81,8 @@ async fn listen(mut limits: Limits) -> SocketAddr {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = port.local_addr().unwrap();
     let (listener, routes) = (Listener::new(limits, None), Arc::new(Routes::default()));
-    tokio::spawn(async move { listener.accept(&port, routes, Reuse::KeepAlive).await });
+    let service = HttpService::new(routes, Reuse::KeepAlive);
+    tokio::spawn(async move { listener.accept(&port, service).await });
     address
 }
 

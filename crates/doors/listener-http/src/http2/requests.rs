@@ -4,12 +4,11 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use listener::LimitError;
 use model::limits::HTTP2_STREAMING_CALLS_MAX;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-
-use crate::LimitError;
 
 /// If no streaming call has started for this time, the running ones are taken to last, and waiting ones are refused.
 const TURNOVER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -14,12 +14,11 @@ use bytes::Bytes;
 use h2::{FlowControl, RecvStream};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use hyper::header::{CONTENT_LENGTH, HeaderMap};
+use listener::{LINGER, PIECE_BYTES};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::requests::Ticket;
-use crate::PIECE_BYTES;
-use crate::socket::LINGER;
 
 /// The connection's side of a body. As a future, it receives until the door has dropped the body and the client has
 /// finished sending. Unread data is discarded for a while, because some clients lose the response if their stream is reset.

@@ -28,7 +28,7 @@ const BYTES_BESIDE: usize = 128;
 
 /// A reader's position in a topic.
 #[derive(Debug)]
-pub struct Follower {
+pub struct Subscription {
     door: Door,
     source: Source,
     /// After the last item taken.
@@ -81,7 +81,7 @@ pub enum Item {
     Unavailable(Vec<Unavailable>),
 }
 
-impl Follower {
+impl Subscription {
     /// Finds where to begin, so that nothing published after this returns is missed.
     pub async fn alone(
         door: &Door,

@@ -16,13 +16,14 @@ use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use listener::LimitError;
 use model::limits::HTTP_HEAD_BYTES_MAX;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::connection::Phase;
 use crate::parking::Exchange;
 use crate::socket::Socket;
-use crate::{Connection, Handler, LimitError, Reuse};
+use crate::{Connection, Handler, Reuse};
 
 /// Largest read buffer of a connection: a head must fit, and large bodies come in such pieces.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;

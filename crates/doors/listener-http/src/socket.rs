@@ -11,27 +11,16 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use model::limits::HTTP_BODY_BYTES_MAX;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, Sleep};
+use listener::{Limits, Stream, Timer};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
+use crate::Protocol;
 use crate::connection::{Connection, Phase};
 use crate::half_closed::HalfClosed;
-use crate::stream::Stream;
-use crate::{Limits, Protocol};
-
-/// How long, and how much, a closing connection still listens: many clients read why a body was refused only once they have
-/// sent all of it.
-pub(crate) const LINGER: Duration = Duration::from_secs(2);
-const LINGER_BYTES_MAX: usize = 2 * HTTP_BODY_BYTES_MAX;
-const LINGER_READ_BYTES: usize = 4096;
 
 pub(crate) struct Socket {
     stream: Stream,
@@ -41,51 +30,39 @@ pub(crate) struct Socket {
     /// The phase for which the read timer runs.
     timed: Phase,
     read_timer: Timer,
-    write_timer: Timer,
-    linger: Option<Linger>,
-    half_closed: HalfClosed,
-}
 
-struct Linger {
-    timer: Pin<Box<Sleep>>,
-    bytes: usize,
+    half_closed: HalfClosed,
 }
 
 impl Socket {
     /// Boxed, because the task of a connection would hold several copies.
-    pub(crate) fn new(mut stream: Stream, mut connection: Connection) -> Box<Self> {
-        connection.is_encrypted = stream.is_encrypted();
-        connection.certificate = stream.certificate();
-        // The system would buffer megabytes for a slow client. Bytes in flight do not count.
-        let unsent = u32::try_from(connection.listener.limits().memory.unsent).unwrap_or(u32::MAX);
-        system::os::NATIVE.limit_unsent(stream.tcp().as_fd(), unsent);
+    pub(crate) fn new(stream: Stream, connection: listener::Connection) -> Box<Self> {
         let mut read_timer = Timer::default();
         read_timer.start(connection.listener.limits().header_timeout);
-        let write_timer = Timer::default();
+
         Box::new(Self {
             stream,
-            connection: Arc::new(connection),
+            connection: Arc::new(Connection::new(connection)),
             ahead: Vec::new(),
             timed: Phase::Head,
             read_timer,
-            write_timer,
-            linger: None,
+
             half_closed: HalfClosed::default(),
         })
     }
 
     /// Receives the first bytes until `decide` has an answer; they can still be read afterwards. `None` if the client leaves,
     /// its time for a head runs out, or the listener closes.
-    pub(crate) async fn look_ahead<T>(&mut self, decide: fn(&[u8]) -> Option<T>) -> Option<T> {
+    pub(crate) async fn look_ahead<T>(&mut self, decide: impl Fn(&[u8]) -> Option<T>) -> Option<T> {
         loop {
             if let Some(decision) = decide(&self.ahead) {
                 return Some(decision);
             }
             self.ahead.reserve(Protocol::BYTES_MAX);
-            let mut stream = self.stream.io();
+
             tokio::select! {
                 biased;
-                read = stream.read_buf(&mut self.ahead) => read.ok().filter(|it| *it > 0)?,
+                read = self.stream.read_buf(&mut self.ahead) => read.ok().filter(|it| *it > 0)?,
                 _ = poll_fn(|cx| self.read_timer.poll(cx)) => return None,
                 () = self.connection.listener.closing() => return None,
             };
@@ -128,49 +105,12 @@ impl Socket {
     /// silent: the write timer watches it.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Poll::Ready(result) = self.read_timer.poll(cx) {
-            if !self.write_timer.is_running() {
+            if !self.stream.is_write_blocked() {
                 return Poll::Ready(result);
             }
             self.read_timer.start(self.limits().idle_timeout);
         }
         Poll::Pending
-    }
-
-    /// Hands on what TLS has buffered.
-    fn poll_unsent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !self.stream.has_unsent() {
-            return Poll::Ready(Ok(()));
-        }
-        let flushed = self.stream.io().poll_flush(cx);
-        self.or_stalled(cx, flushed)
-    }
-}
-
-/// Closes a connection that has no [`Socket`].
-pub(crate) async fn linger(mut tcp: TcpStream) {
-    let (_, mut linger) = (tcp.shutdown().await, Linger::new());
-    poll_fn(|cx| linger.poll(cx, &mut tcp)).await;
-}
-
-impl Linger {
-    fn new() -> Self {
-        Self {
-            timer: Box::pin(tokio::time::sleep(LINGER)),
-            bytes: 0,
-        }
-    }
-
-    /// Reads and drops what still comes. Errors are an end like any other here.
-    fn poll(&mut self, cx: &mut Context<'_>, tcp: &mut TcpStream) -> Poll<()> {
-        let mut scratch = [0_u8; LINGER_READ_BYTES];
-        while self.bytes < LINGER_BYTES_MAX && self.timer.as_mut().poll(cx).is_pending() {
-            let mut buf = ReadBuf::new(&mut scratch);
-            match ready!(Pin::new(&mut *tcp).poll_read(cx, &mut buf)) {
-                Ok(()) if !buf.filled().is_empty() => self.bytes += buf.filled().len(),
-                _ => break,
-            }
-        }
-        Poll::Ready(())
     }
 }
 
@@ -188,11 +128,11 @@ impl AsyncRead for Socket {
             buf.put_slice(this.ahead.drain(..count).as_slice());
             // The rest of the head comes in the same read, or hyper would double its buffer.
             if buf.remaining() > 0 {
-                let _ = this.stream.io().poll_read(cx, buf)?;
+                let _ = Pin::new(&mut this.stream).poll_read(cx, buf)?;
             }
             return Poll::Ready(Ok(()));
         }
-        match this.stream.io().poll_read(cx, buf) {
+        match Pin::new(&mut this.stream).poll_read(cx, buf) {
             Poll::Ready(result) => {
                 if buf.filled().len() > filled {
                     this.begin_head();
@@ -211,8 +151,8 @@ impl AsyncWrite for Socket {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let written = this.stream.io().poll_write(cx, buf);
-        this.or_stalled(cx, written)
+        this.connection.set_flushed(false);
+        Pin::new(&mut this.stream).poll_write(cx, buf)
     }
 
     fn poll_write_vectored(
@@ -221,8 +161,8 @@ impl AsyncWrite for Socket {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let written = this.stream.io().poll_write_vectored(cx, bufs);
-        this.or_stalled(cx, written)
+        this.connection.set_flushed(false);
+        Pin::new(&mut this.stream).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -234,8 +174,9 @@ impl AsyncWrite for Socket {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.follow_phase();
-        ready!(this.poll_unsent(cx))?;
-        this.connection.set_flushed(true);
+        let flushed = Pin::new(&mut this.stream).poll_flush(cx)?;
+        this.connection.set_flushed(flushed.is_ready());
+        ready!(flushed);
         if this.timed == Phase::Closing {
             return Pin::new(this).poll_shutdown(cx);
         }
@@ -259,67 +200,7 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.linger.is_none() {
-            this.connection.enter(Phase::Closing);
-            let closed = this.stream.io().poll_shutdown(cx);
-            ready!(this.or_stalled(cx, closed))?;
-        }
-        let linger = this.linger.get_or_insert_with(Linger::new);
-        linger.poll(cx, this.stream.tcp()).map(Ok)
-    }
-}
-
-impl Socket {
-    fn or_stalled<T: Default>(
-        &mut self,
-        cx: &mut Context<'_>,
-        written: Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
-        self.connection.set_flushed(false);
-        if written.is_ready() {
-            self.write_timer.stop();
-            return written;
-        }
-        if !self.write_timer.is_running() {
-            self.write_timer.start(self.limits().write_timeout);
-        }
-        let stalled = ready!(self.write_timer.poll(cx));
-        self.write_timer.stop();
-        let (client, time) = (self.connection.client, self.limits().write_timeout);
-        tracing::info!(%client, seconds = time.as_secs(), "a client that took nothing of its answer is disconnected");
-        self.connection.listener.count_cut_off();
-        Poll::Ready(stalled.map(|()| T::default()))
-    }
-}
-
-/// A timer that takes memory only while it runs.
-#[derive(Default)]
-struct Timer(Option<Pin<Box<Sleep>>>);
-
-impl Timer {
-    fn start(&mut self, time: Duration) {
-        match &mut self.0 {
-            Some(sleep) => sleep.as_mut().reset(Instant::now() + time),
-            None => self.0 = Some(Box::pin(tokio::time::sleep(time))),
-        }
-    }
-
-    fn stop(&mut self) {
-        self.0 = None;
-    }
-
-    const fn is_running(&self) -> bool {
-        self.0.is_some()
-    }
-
-    /// An error once the time is over.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.0 {
-            Some(sleep) => sleep
-                .as_mut()
-                .poll(cx)
-                .map(|()| Err(io::ErrorKind::TimedOut.into())),
-            None => Poll::Pending,
-        }
+        this.connection.enter(Phase::Closing);
+        Pin::new(&mut this.stream).poll_shutdown(cx)
     }
 }

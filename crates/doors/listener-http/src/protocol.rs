@@ -1,9 +1,9 @@
 //! Recognises the protocol of a connection by its first bytes.
 
+use listener::TLS_HANDSHAKE;
+
 /// How an HTTP/2 client begins (RFC 9113, section 3.4).
 pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// The type of the first record of TLS.
-pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 /// The fatal alert `handshake_failure` (RFC 8446, section 6).
 pub(crate) const TLS_REFUSAL: &[u8] = b"\x15\x03\x03\0\x02\x02\x28";
 
@@ -37,9 +37,10 @@ impl Protocol {
 }
 
 /// Whether a connection begins with one of the prefixes; `None` if more bytes are needed.
-pub(crate) fn starts_with_any(first: &[u8], prefixes: &[&[u8]]) -> Option<bool> {
-    let does = prefixes.iter().any(|prefix| first.starts_with(prefix));
-    let may = prefixes.iter().any(|prefix| prefix.starts_with(first));
+pub(crate) fn starts_with_any(first: &[u8], prefixes: &[impl AsRef<[u8]>]) -> Option<bool> {
+    let prefixes = || prefixes.iter().map(AsRef::as_ref);
+    let does = prefixes().any(|prefix| first.starts_with(prefix));
+    let may = prefixes().any(|prefix| prefix.starts_with(first));
     (does || !may).then_some(does)
 }
 

@@ -1,24 +1,16 @@
 //! The state of one connection, shared by its socket and the requests on it.
 
-use std::net::SocketAddr;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use hyper::Version;
-use tls::Subject;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-use crate::Listener;
+use tokio::sync::Notify;
 
 /// A client's connection. It counts against the limit until its last reference is dropped.
 #[derive(Debug)]
 pub struct Connection {
-    pub(crate) listener: Listener,
-    /// Where the connection comes from.
-    pub client: SocketAddr,
-    /// Whether it uses TLS.
-    pub is_encrypted: bool,
-    /// The certificate that the client has shown, and TLS has verified.
-    pub certificate: Option<Subject>,
+    accepted: listener::Connection,
     phase: AtomicU8,
     /// Whether the request is of HTTP/1.0, which knows no interim answers.
     pub(crate) is_old: AtomicBool,
@@ -26,7 +18,6 @@ pub struct Connection {
     is_flushed: AtomicBool,
     /// Notified when the client has closed its sending side.
     pub(crate) half_closed: Notify,
-    _permit: OwnedSemaphorePermit,
 }
 
 /// What a connection does, which decides how long it may be silent.
@@ -50,21 +41,13 @@ pub(crate) enum Phase {
 }
 
 impl Connection {
-    pub(crate) fn new(
-        listener: Listener,
-        client: SocketAddr,
-        permit: OwnedSemaphorePermit,
-    ) -> Self {
+    pub(crate) fn new(accepted: listener::Connection) -> Self {
         Self {
-            listener,
-            client,
-            is_encrypted: false,
-            certificate: None,
+            accepted,
             phase: AtomicU8::new(Phase::Head as u8),
             is_old: AtomicBool::new(false),
             is_flushed: AtomicBool::new(true),
             half_closed: Notify::new(),
-            _permit: permit,
         }
     }
 
@@ -84,6 +67,13 @@ impl Connection {
     /// soon tells.
     pub async fn half_closed(&self) {
         self.half_closed.notified().await;
+    }
+
+    /// Marks the current request as a long poll, so that an HTTP/1 connection can be parked until the response is ready.
+    pub fn allow_parking(&self) {
+        if self.phase() == Phase::Serving {
+            self.enter(Phase::Waiting);
+        }
     }
 
     /// Lets the next flush close the connection cleanly.
@@ -109,5 +99,13 @@ impl Connection {
         self.phase.store(phase as u8, Ordering::Release);
         // hyper may have buffered an answer that the socket has not seen yet.
         self.set_flushed(false);
+    }
+}
+
+impl Deref for Connection {
+    type Target = listener::Connection;
+
+    fn deref(&self) -> &Self::Target {
+        &self.accepted
     }
 }

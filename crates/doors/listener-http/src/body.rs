@@ -9,11 +9,10 @@ use compress::DecompressError;
 use futures_util::stream;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
+use listener::{Blocks, Budget, LimitError};
 use memory::{Full, Hold, Upload};
 use model::limits::HTTP_BODY_RATE_MIN;
 use wire::Compression;
-
-use crate::{Blocks, Budget, LimitError};
 
 /// A decompressed body is handed on in pieces of this size.
 const PIECE_BYTES: usize = 64 * 1024;

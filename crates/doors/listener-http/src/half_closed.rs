@@ -11,11 +11,11 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use listener::Stream;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::time::{Instant, Sleep};
 
 use crate::connection::{Connection, Phase};
-use crate::stream::Stream;
 
 const INTERIM: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 /// An answer that comes within this time needs no interim one.
@@ -82,10 +82,9 @@ impl HalfClosed {
 fn ask(cx: &mut Context<'_>, stream: &mut Stream, is_old: bool) -> io::Result<()> {
     if is_old {
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
-        return SockRef::from(&*stream.tcp())
-            .set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE));
+        return SockRef::from(stream.tcp()).set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE));
     }
-    match stream.io().poll_write(cx, INTERIM)? {
+    match stream.poll_write_untimed(cx, INTERIM)? {
         Poll::Ready(written) if written < INTERIM.len() => Err(io::ErrorKind::WriteZero.into()),
         // If it is not sent, the client has yet to take an earlier answer.
         _ => Ok(()),

@@ -1,0 +1,182 @@
+//! Why a call fails: a status code of gRPC, and the stable code that HTTP gives too.
+
+use door::{Door, Refusal};
+use hyper::HeaderMap;
+use hyper::header::HeaderValue;
+use model::ErrorCode;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+/// The ASCII characters that are percent-encoded in `grpc-message`.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
+/// The status codes of gRPC that this door uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Status {
+    Ok = 0,
+    Cancelled = 1,
+    Unknown = 2,
+    InvalidArgument = 3,
+    DeadlineExceeded = 4,
+    NotFound = 5,
+    AlreadyExists = 6,
+    PermissionDenied = 7,
+    ResourceExhausted = 8,
+    FailedPrecondition = 9,
+    OutOfRange = 11,
+    Unimplemented = 12,
+    Internal = 13,
+    Unavailable = 14,
+    Unauthenticated = 16,
+}
+
+impl Status {
+    const fn of(code: ErrorCode) -> Self {
+        use ErrorCode::*;
+        match code {
+            TopicExists => Self::AlreadyExists,
+            BodyTimeout => Self::DeadlineExceeded,
+            GroupNotEmpty | LastUser | NodeInUse | NotAMember | OutOfOrderSequence
+            | ProducerFenced | Rebalanced | TlsRequired | TokenExists | TopicReplaced
+            | UserExists | WebsocketRequired => Self::FailedPrecondition,
+            BodyIncomplete | Damaged | InternalError | MethodNotAllowed | ReadFailed
+            | StoreStopped => Self::Internal,
+            EmptyPublish
+            | ForeignCursor
+            | InvalidBatch
+            | InvalidCursor
+            | InvalidFrom
+            | InvalidGroupName
+            | InvalidHost
+            | InvalidJson
+            | InvalidNodeId
+            | InvalidPartitions
+            | InvalidPath
+            | InvalidQuery
+            | InvalidReplicationFactor
+            | InvalidRequest
+            | InvalidSessionTimeout
+            | InvalidSetting
+            | InvalidTopicName
+            | JsonTooDeep
+            | ModeNotAvailable
+            | ReservedName
+            | Undecodable => Self::InvalidArgument,
+            NotFound | UnknownGroup | UnknownNode | UnknownPartition | UnknownRule
+            | UnknownToken | UnknownTopic | UnknownUser => Self::NotFound,
+            OffsetOutOfRange => Self::OutOfRange,
+            CrossOrigin | ForbiddenHost | NotAuthorized => Self::PermissionDenied,
+            BodyTooLarge | MessageTooLarge | TooManyLogins => Self::ResourceExhausted,
+            NotAuthenticated => Self::Unauthenticated,
+            Busy
+            | ClusterUnavailable
+            | CommitFailed
+            | CoordinatorUnavailable
+            | DiskFull
+            | LeaderUnavailable
+            | LimitReached
+            | NoPlace
+            | NotRegistered
+            | PartlyPublished
+            | ShuttingDown
+            | TooManyConnections
+            | TooManyPartitions
+            | TooManyTopics => Self::Unavailable,
+            UnsupportedMediaType | UnsupportedTransferCoding => Self::Unimplemented,
+            // gRPC libraries retry `Unavailable`, but this call may have taken effect.
+            OutcomeUnknown => Self::Unknown,
+        }
+    }
+}
+
+/// A refusal with its gRPC status.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct GrpcError {
+    pub(crate) status: Status,
+    refusal: Refusal,
+}
+
+impl GrpcError {
+    pub(crate) fn new(code: ErrorCode, message: impl ToString) -> Self {
+        Refusal::new(code, message).into()
+    }
+
+    /// Overrides the status that the code maps to, where the gRPC specification prescribes another.
+    pub(crate) fn with_status(self, status: Status) -> Self {
+        Self { status, ..self }
+    }
+
+    /// Creates an `invalid_request` error.
+    pub(crate) fn request(message: impl ToString) -> Self {
+        Self::new(ErrorCode::InvalidRequest, message)
+    }
+
+    /// Creates the error for bytes that violate the protocol. gRPC's table of status codes prescribes `INTERNAL` for them.
+    pub(crate) fn malformed(message: impl ToString) -> Self {
+        Self::request(message).with_status(Status::Internal)
+    }
+
+    /// Creates the error for a call whose client cancelled it or disconnected. Only the metrics see it.
+    pub(crate) fn cancelled() -> Self {
+        Self::new(ErrorCode::BodyIncomplete, "the call was cancelled")
+            .with_status(Status::Cancelled)
+    }
+
+    pub(crate) const fn code(&self) -> ErrorCode {
+        self.refusal.code()
+    }
+
+    pub(crate) fn message(&self) -> &str {
+        self.refusal.message()
+    }
+
+    /// Counts the refusal of an admitted call that needs a login.
+    pub(crate) fn count_if_unauthenticated(&self, door: &Door) {
+        if self.status == Status::Unauthenticated {
+            door.count_missing_login();
+        }
+    }
+}
+
+impl<E: Into<Refusal>> From<E> for GrpcError {
+    fn from(error: E) -> Self {
+        let refusal: Refusal = error.into();
+        Self {
+            status: Status::of(refusal.code()),
+            refusal,
+        }
+    }
+}
+
+/// Returns the trailers that end a call.
+pub(crate) fn trailers(refusal: Option<&GrpcError>) -> HeaderMap {
+    let mut trailers = HeaderMap::new();
+    trailers.insert("grpc-status", status_of(refusal).into());
+    if let Some(refusal) = refusal {
+        let (code, message) = (refusal.code(), refusal.message());
+        trailers.insert("hark-code", HeaderValue::from_static(code.as_str()));
+        let message = utf8_percent_encode(&format!("{message} [{code}]"), ESCAPED).to_string();
+        if let Ok(message) = message.try_into() {
+            trailers.insert("grpc-message", message);
+        }
+    }
+    trailers
+}
+
+pub(crate) fn status_of(refusal: Option<&GrpcError>) -> u16 {
+    refusal.map_or(Status::Ok, |it| it.status) as u16
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_s_text_stays_text_in_the_trailers() {
+        let trailers = trailers(Some(&GrpcError::request("ü 100%\r\nx: y")));
+        assert_eq!(trailers["grpc-status"], "3");
+        assert_eq!(
+            trailers["grpc-message"],
+            r"%C3%BC 100%25\u{d}\u{a}x: y [invalid_request]"
+        );
+    }
+}

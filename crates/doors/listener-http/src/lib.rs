@@ -1,0 +1,23 @@
+//! HTTP/1 and HTTP/2 on the connections of a [`listener`], for the HTTP and gRPC doors.
+//!
+//! [`HttpService`] detects a connection's [`Protocol`] and passes its requests to a door's [`Handler`]. [`BodyReader`] receives
+//! request bodies within the listener's memory budget. This crate knows neither routes nor the broker.
+
+mod body;
+pub mod client_headers;
+mod connection;
+mod half_closed;
+mod handler;
+mod http1;
+mod http2;
+mod parking;
+mod protocol;
+mod service;
+mod socket;
+
+pub use body::{BodyReader, Coding, gunzip};
+pub use connection::Connection;
+pub use handler::Handler;
+pub use http2::{FrameFilter, StreamingSlot};
+pub use protocol::Protocol;
+pub use service::{HttpService, Reuse};

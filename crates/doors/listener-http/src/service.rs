@@ -1,0 +1,135 @@
+//! HTTP as a listener's service: detects the HTTP version, and refuses connections with a proper response.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use hyper::Version;
+use listener::{Connection, LimitError, Service, Stream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::handler::Refusing;
+use crate::protocol::{TLS_REFUSAL, starts_with_any};
+use crate::socket::Socket;
+use crate::{Handler, Protocol, http1, http2};
+
+/// Maximum lifetime of a connection that serves a single request.
+const SINGLE_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time in which a connection beyond the limit must start its health check.
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Bytes read of a refused request, so that the client receives the refusal instead of a reset.
+const REFUSED_BYTES: usize = 16 * 1024;
+
+/// Serves HTTP/1 and HTTP/2, and passes the requests to a [`Handler`].
+pub struct HttpService {
+    handler: Arc<dyn Handler>,
+    reuse: Reuse,
+}
+
+/// The number of requests that a connection serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reuse {
+    /// Any number. Clients beyond the connection limit are refused.
+    KeepAlive,
+    /// One short request. Clients beyond the connection limit wait.
+    SingleRequest,
+}
+
+impl HttpService {
+    pub fn new(handler: Arc<dyn Handler>, reuse: Reuse) -> Arc<Self> {
+        Arc::new(Self { handler, reuse })
+    }
+
+    /// Refuses a connection beyond the limit, unless it sends a health check.
+    async fn serve_health_check(&self, mut socket: Box<Socket>, why: LimitError) {
+        let paths = self.handler.health_paths(Version::HTTP_11);
+        let request_lines = paths
+            .iter()
+            .flat_map(|path| [format!("GET {path}"), format!("HEAD {path}")]);
+        let request_lines = Vec::from_iter(request_lines);
+        let decided = socket.look_ahead(|first| match Protocol::of(first)? {
+            Protocol::Http1 => starts_with_any(first, &request_lines)
+                .map(|is_check| is_check.then_some(Protocol::Http1)),
+            other => Some(Some(other)),
+        });
+        if let Ok(Some(Some(protocol))) = timeout(HEALTH_CHECK_TIMEOUT, decided).await {
+            let handler = match protocol {
+                _ if socket.connection.lacks_required_tls() => {
+                    self.refusing(LimitError::PlainText, Vec::new())
+                }
+                Protocol::Http2 => self.refusing(why, self.handler.health_paths(Version::HTTP_2)),
+                _ => self.refusing(why, paths),
+            };
+            let served = serve_protocol(socket, protocol, handler, Reuse::SingleRequest);
+            let _ = timeout(2 * HEALTH_CHECK_TIMEOUT, served).await;
+            return;
+        }
+        let mut head = Vec::with_capacity(REFUSED_BYTES);
+        let _ = socket.read_buf(&mut head).now_or_never();
+        let _ = socket
+            .write_all(&http1::refusal(&*self.handler, why, &head))
+            .await;
+    }
+
+    fn refusing(&self, why: LimitError, except: Vec<&'static str>) -> Arc<dyn Handler> {
+        let door = Arc::clone(&self.handler);
+        Arc::new(Refusing { door, why, except })
+    }
+}
+
+impl fmt::Debug for HttpService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("HttpService").field(&self.reuse).finish()
+    }
+}
+
+impl Service for HttpService {
+    fn serve(self: Arc<Self>, stream: Stream, connection: Connection) -> impl Future<Output = ()> {
+        // Outside the future, which would otherwise keep both arguments for as long as the connection lives.
+        let mut socket = Socket::new(stream, connection);
+        async move {
+            let Some(protocol) = Box::pin(socket.look_ahead(Protocol::of)).await else {
+                return;
+            };
+            serve_protocol(socket, protocol, Arc::clone(&self.handler), self.reuse).await;
+        }
+    }
+
+    async fn refuse(self: Arc<Self>, stream: Stream, connection: Connection, why: LimitError) {
+        let mut socket = Socket::new(stream, connection);
+        if why != LimitError::PlainText {
+            self.serve_health_check(socket, why).await;
+        } else if let Some(protocol) = socket.look_ahead(Protocol::of).await {
+            let handler = self.refusing(why, Vec::new());
+            serve_protocol(socket, protocol, handler, Reuse::SingleRequest).await;
+        }
+    }
+
+    fn refusal(&self, why: LimitError) -> Vec<u8> {
+        http1::refusal(&*self.handler, why, &[])
+    }
+
+    fn lifetime_max(&self) -> Option<Duration> {
+        (self.reuse == Reuse::SingleRequest).then_some(SINGLE_REQUEST_TIMEOUT)
+    }
+}
+
+async fn serve_protocol(
+    mut socket: Box<Socket>,
+    protocol: Protocol,
+    handler: Arc<dyn Handler>,
+    reuse: Reuse,
+) {
+    match protocol {
+        Protocol::Http1 => http1::serve(socket, handler, reuse).await,
+        Protocol::Http2 => Box::pin(http2::serve(socket, handler, reuse)).await,
+        Protocol::Tls => {
+            tracing::debug!("refused TLS, because the node has no certificate");
+            // Best effort: the connection ends either way.
+            let _ = socket.write_all(TLS_REFUSAL).await;
+            let _ = socket.shutdown().await;
+        }
+    }
+}

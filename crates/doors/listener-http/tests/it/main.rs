@@ -1,0 +1,127 @@
+//! A listener with a handler that echoes the path. The tests of `door-http` cover deadlines and budgets through its routes.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod http2;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum_core::body::Body;
+use futures_util::future::{BoxFuture, join_all};
+use hyper::{HeaderMap, Request, Response};
+use listener::{LimitError, Limits, Listener};
+use listener_http::{Connection, Handler, HttpService, Reuse};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+const HTTP1: &[u8] = b"PRINT /this HTTP/1.1\r\nconnection: close\r\n\r\n";
+/// The preface, empty settings, and the head of `GET http://h/this`. The connection ends once it is idle.
+const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\
+    \0\0\x0c\x01\x05\0\0\0\x01\x82\x86\x04\x05/this\x01\x01h";
+const TLS: &[u8] = b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03";
+const ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
+
+struct Echo;
+
+impl Handler for Echo {
+    fn answer(
+        &self,
+        request: Request<Body>,
+        _: &Arc<Connection>,
+    ) -> BoxFuture<'static, Response<Body>> {
+        let line = format!("{} {}", request.method(), request.uri());
+        Box::pin(async { Response::new(line.into()) })
+    }
+
+    fn refuse(&self, _: LimitError, _: &HeaderMap) -> Response<Body> {
+        Response::new("refused".into())
+    }
+}
+
+async fn listen(connections_max: usize, reuse: Reuse) -> SocketAddr {
+    let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = port.local_addr().unwrap();
+    let limits = Limits {
+        connections_max,
+        header_timeout: Duration::from_secs(5),
+        idle_timeout: Duration::from_millis(500),
+        ..Limits::default()
+    };
+    let listener = Listener::new(limits, None);
+    let service = HttpService::new(Arc::new(Echo), reuse);
+    tokio::spawn(async move { listener.accept(&port, service).await });
+    address
+}
+
+/// Sends a request in pieces of this size, and reads to the end.
+async fn ask(address: SocketAddr, request: &[u8], piece_bytes: usize) -> Vec<u8> {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.set_nodelay(true).unwrap();
+    for piece in request.chunks(piece_bytes) {
+        stream.write_all(piece).await.unwrap();
+        tokio::task::yield_now().await;
+    }
+    let mut answer = Vec::new();
+    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut answer));
+    read.await.unwrap().unwrap();
+    answer
+}
+
+fn has(answer: &[u8], text: &[u8]) -> bool {
+    answer.windows(text.len()).any(|part| part == text)
+}
+
+#[tokio::test]
+async fn each_protocol_is_answered_in_its_own_terms() {
+    let address = listen(100, Reuse::KeepAlive).await;
+    for piece in [1, 5, 100] {
+        assert!(ask(address, HTTP1, piece).await.ends_with(b"PRINT /this"));
+        assert!(has(&ask(address, HTTP2, piece).await, b"GET http://h/this"));
+        assert_eq!(ask(address, TLS, piece).await, ALERT);
+    }
+    assert_eq!(ask(address, b"PRI", 1).await, b"", "the header timeout");
+}
+
+/// The handler reads no body. Some clients lose the answer if the stream is reset.
+#[tokio::test]
+async fn an_early_answer_of_http2_lets_the_body_arrive() {
+    const RESET: u8 = 3;
+    let mut stream = TcpStream::connect(listen(100, Reuse::KeepAlive).await)
+        .await
+        .unwrap();
+    let mut unfinished = HTTP2.to_vec();
+    // The flags of the head: its stream does not end with it.
+    unfinished.splice(37..38, [4]);
+    stream.write_all(&unfinished).await.unwrap();
+    let (mut head, mut is_answered) = ([0; 9], false);
+    while stream.read_exact(&mut head).await.is_ok() {
+        let [_, high, low, kind, ..] = head;
+        assert_ne!(kind, RESET);
+        let mut payload = vec![0; u16::from_be_bytes([high, low]).into()];
+        stream.read_exact(&mut payload).await.unwrap();
+        if has(&payload, b"/this") {
+            stream
+                .write_all(b"\0\0\x01\0\x01\0\0\0\x01m")
+                .await
+                .unwrap();
+            is_answered = true;
+        }
+    }
+    assert!(is_answered);
+}
+
+#[tokio::test]
+async fn clients_beyond_the_limit_are_refused_unless_requests_are_short() {
+    let address = listen(1, Reuse::KeepAlive).await;
+    let mut only = TcpStream::connect(address).await.unwrap();
+    only.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
+    assert!(ask(address, HTTP1, 100).await.ends_with(b"refused"));
+    assert_eq!(ask(address, TLS, 100).await, ALERT);
+    assert!(has(&ask(address, HTTP2, 100).await, b"refused"));
+
+    let address = listen(1, Reuse::SingleRequest).await;
+    let answers = join_all([1; 4].map(|piece| ask(address, HTTP1, piece))).await;
+    assert!(answers.iter().all(|it| it.ends_with(b"PRINT /this")));
+}

@@ -1,0 +1,67 @@
+//! The interface between a listener and a protocol.
+
+use std::future::ready;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tls::Subject;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::{LimitError, Listener, Stream};
+
+/// A protocol that a [`Listener`] serves. The listener runs each connection in its own task.
+///
+/// If the listener has a certificate, the first byte selects TLS or plain text, so the client must speak first.
+pub trait Service: Send + Sync + 'static {
+    /// Serves a connection until it ends. The service sets its own read timeouts, and should finish the current request
+    /// and return once [`Listener::closing`] completes.
+    fn serve(
+        self: Arc<Self>,
+        stream: Stream,
+        connection: Connection,
+    ) -> impl Future<Output = ()> + Send;
+
+    /// Refuses a connection that exceeds the connection limit or lacks required TLS. The service may read a request in order
+    /// to respond to it, but must return within seconds. The default closes the connection.
+    fn refuse(
+        self: Arc<Self>,
+        _: Stream,
+        _: Connection,
+        _: LimitError,
+    ) -> impl Future<Output = ()> + Send {
+        ready(())
+    }
+
+    /// Returns the bytes to send when the listener has no slot or file descriptor even for [`Self::refuse`]. They are sent
+    /// without TLS, before anything is read.
+    fn refusal(&self, _: LimitError) -> Vec<u8> {
+        Vec::new()
+    }
+
+    /// Returns the maximum lifetime of a connection, if there is one. Clients beyond the connection limit then wait in the
+    /// accept queue instead of being refused, because a slot becomes free soon.
+    fn lifetime_max(&self) -> Option<Duration> {
+        None
+    }
+}
+
+/// A client's identity and its connection slot. Keep it as long as the [`Stream`]: dropping it frees the slot, and shutdown
+/// stops waiting for the connection.
+#[derive(Debug)]
+pub struct Connection {
+    pub listener: Listener,
+    /// The peer address.
+    pub client: SocketAddr,
+    pub is_encrypted: bool,
+    /// The subject of the client certificate, verified in the TLS handshake.
+    pub certificate: Option<Subject>,
+    pub(crate) _slot: OwnedSemaphorePermit,
+}
+
+impl Connection {
+    /// Returns whether this is a plain-text connection to a listener that requires TLS.
+    pub fn lacks_required_tls(&self) -> bool {
+        !self.is_encrypted && self.listener.tls().is_some_and(|tls| tls.is_required)
+    }
+}
