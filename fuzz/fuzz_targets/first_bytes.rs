@@ -4,7 +4,7 @@
 
 use hark_fuzz::begin_with;
 use libfuzzer_sys::fuzz_target;
-use listener::Protocol;
+use listener_http::Protocol;
 
 begin_with!(|| {
     let http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();

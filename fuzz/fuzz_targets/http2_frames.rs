@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use hark_fuzz::begin_with;
 use libfuzzer_sys::fuzz_target;
-use listener::FrameFilter;
+use listener_http::FrameFilter;
 
 begin_with!(|| {
     let frames: [&[u8]; 3] = [

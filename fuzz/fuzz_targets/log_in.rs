@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use door::forwarded_client;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
-use listener::Protocol;
+use listener_http::Protocol;
 use login::Proof;
 
 begin_with!(|| {

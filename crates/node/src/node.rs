@@ -10,7 +10,8 @@ use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
 use futures_util::future::{BoxFuture, FutureExt as _, Shared, join_all};
 use http_api::BrokerMap;
-use listener::{Handler, Limits, Listener, Reuse};
+use listener::{Limits, Listener};
+use listener_http::{Handler, HttpService, Reuse};
 use model::NodeId;
 use peer::membership::Gossip;
 use system::{OsEntropy, SystemClock};
@@ -181,15 +182,16 @@ async fn serve_clients(
     shutdown: impl Future<Output = ()>,
 ) {
     let Some(last) = listeners.pop() else { return };
-    let (shared, shared_handler) = (door.listener().clone(), Arc::clone(&handler));
+    let service = HttpService::new(handler, Reuse::KeepAlive);
+    let (shared, shared_service) = (door.listener().clone(), Arc::clone(&service));
     let until = async move {
-        let accept = |port| shared.accept(port, Arc::clone(&shared_handler), Reuse::KeepAlive);
+        let accept = |port| shared.accept(port, Arc::clone(&shared_service));
         tokio::select! {
             _ = join_all(listeners.iter().map(accept)), if !listeners.is_empty() => {}
             () = shutdown => {}
         }
     };
-    door.serve(last, handler, until).await;
+    door.serve(last, service, until).await;
 }
 
 async fn start_control(loaded: Loaded, links: &Links, clock: SystemClock) -> Outcome<Control> {
