@@ -1,4 +1,4 @@
-//! Checks the head of a call, as "gRPC over HTTP2" (`doc/PROTOCOL-HTTP2.md` of gRPC) defines it.
+//! Validates the headers of a call, as defined in "gRPC over HTTP2" (`doc/PROTOCOL-HTTP2.md` in the gRPC repository).
 
 use std::future::pending;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::error::{GrpcError, Status};
 
-/// The time at which the client stops waiting for a call, if it has named one.
+/// The deadline that the client has set for a call, if any.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Deadline(Option<Instant>);
 
@@ -24,7 +24,7 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     known.iter().any(|it| it.eq_ignore_ascii_case(kind.trim()))
 }
 
-/// Refuses a request that is no gRPC call. The HTTP status keeps other clients from taking the response for a success.
+/// Rejects a request that is not a gRPC call. The HTTP error status prevents plain HTTP clients from seeing a success.
 pub(crate) fn check(method: &Method, headers: &HeaderMap) -> Result<(), (StatusCode, GrpcError)> {
     let refuse = |status, code, why| {
         Err((
@@ -77,7 +77,7 @@ impl Deadline {
         tokio::select! {
             biased;
             () = passed => {
-                let why = "the deadline of the call has passed; what it asked for may have been done";
+                let why = "the deadline of the call has passed; the operation may have taken effect";
                 Err(GrpcError::new(ErrorCode::OutcomeUnknown, why).with_status(Status::DeadlineExceeded))
             }
             result = work => result,

@@ -1,4 +1,4 @@
-//! Why a call fails: a status code of gRPC, and the stable code that HTTP gives too.
+//! Maps error codes to gRPC statuses, and writes them into trailers.
 
 use door::{Door, Refusal};
 use hyper::HeaderMap;
@@ -9,7 +9,7 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 /// The ASCII characters that are percent-encoded in `grpc-message`.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// The status codes of gRPC that this door uses.
+/// The gRPC status codes that this door uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     Ok = 0,
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_s_text_stays_text_in_the_trailers() {
+    fn messages_are_escaped_in_the_trailers() {
         let trailers = trailers(Some(&GrpcError::request("ü 100%\r\nx: y")));
         assert_eq!(trailers["grpc-status"], "3");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Messages as bytes: a byte that says whether one is compressed, its length as big-endian `u32`, and its fields.
+//! gRPC message framing: a compressed flag (one byte), the length (big-endian `u32`), and the encoded message.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use listener::LimitError;
@@ -9,17 +9,18 @@ use prost::encoding::{DecodeContext, decode_key, skip_field};
 use crate::error::GrpcError;
 
 pub(crate) const PREFIX_BYTES: usize = 5;
-/// Most fields of a request. Two bytes can be an entry of a list, which takes thirty times as much once it is decoded.
+/// Maximum number of fields in a request. A list entry of two bytes can take thirty times as much memory once decoded.
 const FIELDS_MAX: usize = PARTITIONS_PER_TOPIC_MAX as usize + RECORD_HEADERS_MAX;
 
-/// One message, not decoded yet.
+/// A length-prefixed message that is not decoded yet.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) is_compressed: bool,
     pub(crate) bytes: Bytes,
 }
 
-/// Takes the next message, once it is whole. One that is longer than `limit` is refused by its prefix.
+/// Splits off the next message once it is complete. Rejects a message longer than `limit` as soon as its prefix
+/// arrives.
 pub(crate) fn split(buffer: &mut BytesMut, limit: usize) -> Result<Option<Frame>, GrpcError> {
     let Some([flag, length @ ..]) = buffer.first_chunk::<PREFIX_BYTES>().copied() else {
         return Ok(None);
@@ -59,18 +60,18 @@ pub(crate) fn append(to: &mut BytesMut, message: &impl Message) {
     to.reserve(PREFIX_BYTES + length);
     to.put_u8(0);
     to.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-    // It fails only for lack of room.
+    // Encoding fails only if the buffer lacks capacity, which was reserved above.
     let _ = message.encode(to);
 }
 
-/// One message with its prefix.
+/// Encodes one message with its prefix.
 pub(crate) fn encode(message: &impl Message) -> Bytes {
     let mut bytes = BytesMut::new();
     append(&mut bytes, message);
     bytes.freeze()
 }
 
-/// Invalid bytes end the count: the decoder stops at them too.
+/// Counts top-level fields up to the first invalid byte, where the decoder would stop too.
 fn has_too_many_fields(mut rest: &[u8]) -> bool {
     (0..=FIELDS_MAX).all(|_| {
         let key = decode_key(&mut rest);
@@ -93,7 +94,7 @@ mod tests {
         })]
 
         #[test]
-        fn messages_come_whole_however_they_are_cut(values: Vec<Vec<u8>>, piece in 1..50_usize) {
+        fn messages_are_reassembled_across_chunk_boundaries(values: Vec<Vec<u8>>, piece in 1..50_usize) {
             let request = |value: Vec<u8>| PublishRequest {
                 message: Some(value.into()),
                 ..PublishRequest::default()
@@ -112,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_prefix_is_refused_before_its_message_has_come() {
+    fn a_bad_prefix_is_refused_before_its_message_arrives() {
         let code = |prefix: &[u8]| split(&mut prefix.into(), 9).map_err(|it| it.code().as_str());
         assert_eq!(code(&[0, 0, 0, 0, 9]), Ok(None));
         assert_eq!(code(&[0, 0, 0, 0, 10]), Err("body_too_large"));
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_cannot_take_all_memory() {
+    fn the_number_of_fields_is_limited() {
         let is_decoded = |count| {
             let request = PublishRequest {
                 headers: vec![Header::default(); count],

@@ -1,4 +1,4 @@
-//! Commits, leaving, and looking after groups.
+//! The methods for consumer groups: commit, leave and administration.
 
 use broker::{Commit, GroupCommit, GroupDescription, GroupMember};
 use door::Door;
@@ -8,12 +8,12 @@ use grpc_api::{
 };
 
 use crate::error::GrpcError;
-use crate::words;
+use crate::fields;
 
 pub(crate) async fn commit(door: &Door, request: CommitRequest) -> Result<Done, GrpcError> {
     let commit = Commit {
-        cursor: words::cursor(&request.cursor)?,
-        consumer: words::given(&request.consumer).map(str::to_owned),
+        cursor: fields::cursor(&request.cursor)?,
+        consumer: fields::non_empty(&request.consumer).map(str::to_owned),
         group: request.group,
     };
     door.client().commit(commit).await?;
@@ -35,7 +35,7 @@ pub(crate) async fn list(
 ) -> Result<ListGroupsResponse, GrpcError> {
     let list = door.client().groups().await;
     let silent = list.silent.into_iter().map(|it| SilentCoordinator {
-        node: it.node.map(words::node),
+        node: it.node.map(fields::node),
         reason: it.reason,
     });
     Ok(ListGroupsResponse {
@@ -49,8 +49,8 @@ pub(crate) async fn describe(door: &Door, request: GroupRequest) -> Result<Group
 }
 
 pub(crate) async fn reset(door: &Door, request: ResetGroupRequest) -> Result<Group, GrpcError> {
-    let topic = words::topic_name(&request.topic)?;
-    let start = words::start(&request.start, door.client().now())?;
+    let topic = fields::topic_name(&request.topic)?;
+    let start = fields::start(&request.start, door.client().now())?;
     Ok(group(
         door.client()
             .reset_group(&request.group, &topic, &start)
@@ -79,7 +79,7 @@ fn group(group: GroupDescription) -> Group {
 
 fn member(member: GroupMember) -> Member {
     Member {
-        assignment: words::assignment(&member.partitions),
+        assignment: fields::assignment(&member.partitions),
         member_id: member.member_id,
         consumer: member.consumer.unwrap_or_default(),
         client: member.client.unwrap_or_default(),

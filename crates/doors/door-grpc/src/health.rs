@@ -1,4 +1,4 @@
-//! The standard health service, which says what `/readyz` says.
+//! The standard gRPC health service. It reports the same readiness as `/readyz`.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use crate::frames::encode;
 use crate::incoming::Payload;
 use crate::outgoing::{HEARTBEAT, Outgoing};
 
-/// Largest request: anybody may send one, and keep it open.
+/// Small, because unauthenticated clients can send a request and keep the call open.
 const REQUEST_BYTES_MAX: usize = 1024;
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn check(
     door: &Door,
@@ -45,7 +45,7 @@ pub(crate) async fn watch(
             sent_at = Instant::now();
         }
         if door
-            .unless_closing(tokio::time::sleep(LOOK_EVERY))
+            .unless_closing(tokio::time::sleep(CHECK_INTERVAL))
             .await
             .is_err()
         {

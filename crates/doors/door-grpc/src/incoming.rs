@@ -1,4 +1,5 @@
-//! The messages of a client. Only what has arrived takes memory, and a slow upload gives way when others need it.
+//! Receives a client's messages. Only received bytes count against the budget, and slow uploads lose their memory when
+//! other clients need it.
 
 use axum_core::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -14,7 +15,7 @@ use prost::Message;
 use crate::error::{GrpcError, Status};
 use crate::frames::{self, PREFIX_BYTES};
 
-/// Largest request that publishes nothing.
+/// Maximum size of a request that is not a publish.
 pub(crate) const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
 const TRUNCATED: &str = "the request ended in the middle of a message";
 const NOT_GZIP: &str = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
@@ -24,25 +25,25 @@ const NOT_GZIP: &str = "a message is marked as compressed: it must be gzip, and 
 pub(crate) struct Payload {
     body: Body,
     is_gzip: bool,
-    /// Whether the call has the metadata `hark-heartbeat: true`.
+    /// True if the call has the metadata `hark-heartbeat: true`.
     pub(crate) wants_heartbeats: bool,
 }
 
-/// A payload that is being read.
+/// A reader of the messages in a [`Payload`].
 #[derive(Debug)]
 pub(crate) struct Incoming<'a> {
     budget: &'a Budget,
     reader: BodyReader<'a>,
-    /// Received, and not taken yet.
+    /// Received bytes that were not yet returned as messages.
     buffer: BytesMut,
-    /// How the body has ended, once it has.
+    /// The outcome of the body, once it has ended.
     end: Option<Result<(), LimitError>>,
-    /// Largest message.
+    /// Maximum size of one message.
     limit: usize,
     is_gzip: bool,
 }
 
-/// Whole messages, and their memory.
+/// Complete messages with their memory reservation.
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     pub(crate) all: Vec<Bytes>,
@@ -72,7 +73,7 @@ impl Payload {
         })
     }
 
-    /// Reads messages of at most `limit` bytes.
+    /// Returns a reader for messages of at most `limit` bytes.
     pub(crate) fn read(self, budget: &Budget, limit: usize) -> Incoming<'_> {
         Incoming {
             budget,
@@ -84,7 +85,7 @@ impl Payload {
         }
     }
 
-    /// The only message of a call.
+    /// Reads and decodes the single message of a unary or server-streaming call.
     pub(crate) async fn one<M: Message + Default>(
         self,
         budget: &Budget,
@@ -103,7 +104,7 @@ impl Payload {
         let why = "this method takes exactly one message";
         let not_one = || GrpcError::request(why).with_status(Status::Unimplemented);
         let Messages { mut all, memory } = incoming.next(1, 0).await?.ok_or_else(not_one)?;
-        // Nothing is done for a call that its client does not complete.
+        // Wait for the end of the body, so that a call that the client abandons has no effect.
         match (all.pop(), incoming.next(1, 0).await?) {
             (Some(bytes), None) => Ok((bytes, memory)),
             _ => Err(not_one()),
@@ -112,8 +113,8 @@ impl Payload {
 }
 
 impl Incoming<'_> {
-    /// Waits for a message, and takes with it those that have arrived too: at most `count`, and no further one once they
-    /// have `bytes`. `None` at the end.
+    /// Waits for a message, and returns it with the messages already received after it. Stops at `count` messages, or
+    /// once they total `bytes`. Returns `None` at the end of the body.
     pub(crate) async fn next(
         &mut self,
         count: usize,
@@ -136,7 +137,7 @@ impl Incoming<'_> {
         }
     }
 
-    /// Receives until `bytes` wait to be taken or the body ends, however long the client is silent. May be dropped.
+    /// Receives until `bytes` are buffered or the body ends, ignoring the body timeout. Cancel safe.
     pub(crate) async fn receive_ahead(&mut self, bytes: usize) {
         while self.has_room(bytes) {
             self.receive().await;
@@ -144,7 +145,7 @@ impl Incoming<'_> {
         }
     }
 
-    /// Returns once others need the memory of what was received.
+    /// Completes when other clients need the memory of the buffered bytes.
     pub(crate) fn is_wanted(&self) -> impl Future<Output = ()> + Send {
         self.reader.is_wanted()
     }
@@ -160,7 +161,8 @@ impl Incoming<'_> {
         }
     }
 
-    /// Whole messages. A fault after the first is reported by the next call, so that earlier messages are served.
+    /// Splits complete messages off the buffer. An error after the first message is deferred to the next call, so that
+    /// the messages before it are processed.
     async fn take(&mut self, count: usize, bytes: usize) -> Result<Messages, GrpcError> {
         let (mut taken, mut received, mut size) = (Messages::default(), 0, 0);
         while taken.all.len() < count && (size < bytes || taken.all.is_empty()) {
@@ -190,7 +192,7 @@ impl Incoming<'_> {
         Ok(taken)
     }
 
-    /// A failure ends the body here.
+    /// Decompresses a message. On failure, ends the body with that error and returns `None`.
     async fn expand(&mut self, packed: Bytes, memory: &mut Hold) -> Option<Bytes> {
         let expanded = match self.is_gzip {
             true => gunzip((packed, Hold::default()), self.budget, self.limit).await,

@@ -1,10 +1,11 @@
-//! The gRPC door. It converts calls into those of the broker and the answers back, and decides nothing itself.
+//! The gRPC door. It translates between gRPC calls and the broker's API, and makes no decisions of its own.
 //!
-//! Where to start: `serve.rs` has the table of methods, and each family of methods has its own file. `incoming.rs` and
-//! `outgoing.rs` put messages on HTTP/2, within the memory budgets of the port.
+//! Start at the method table in `serve.rs`; each family of methods has its own file. `incoming.rs` and `outgoing.rs`
+//! carry messages over HTTP/2, within the listener's memory budget.
 
 mod call;
 mod error;
+mod fields;
 mod frames;
 mod groups;
 mod health;
@@ -18,6 +19,5 @@ mod subscribe;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod topics;
-mod words;
 
 pub use serve::handler;

@@ -1,4 +1,4 @@
-//! Answers: one message, or a stream of them, and the trailers that end a call.
+//! Unary and streaming responses, and the trailers that end a call.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -20,63 +20,65 @@ use tokio::sync::mpsc;
 use crate::call::Deadline;
 use crate::error::{GrpcError, status_of, trailers};
 
-/// Longest silence of a stream with heartbeats. Proxies end idle streams after about a minute, and pings do not count.
+/// Maximum silence on a stream with heartbeats. Proxies close streams that are idle for about a minute, and ignore
+/// HTTP/2 pings.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// What a stream does until it ends.
-pub(crate) type Conversation = BoxFuture<'static, Result<(), GrpcError>>;
+/// The future that runs a streaming call.
+pub(crate) type StreamingCall = BoxFuture<'static, Result<(), GrpcError>>;
 
-/// The way to the client of a stream. It takes one message ahead of HTTP/2's window, which is the flow control.
+/// The sender of a streaming response. It buffers one message beyond the HTTP/2 window, and so applies backpressure.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     door: Door,
     frames: mpsc::Sender<Frame<Bytes>>,
 }
 
-/// The answer to a call that fails before it has one.
+/// Builds a trailers-only response for a call that fails before its first message.
 pub(crate) fn refused(refusal: &GrpcError) -> Response<Body> {
     let mut response = response(Body::empty());
     response.headers_mut().extend(trailers(Some(refusal)));
     response
 }
 
-/// The answer that is one encoded message.
+/// Builds a unary response from an encoded message.
 pub(crate) async fn single(door: &Door, message: Bytes) -> Result<Response<Body>, GrpcError> {
     let body = match message.len() {
         ..=UNCOUNTED_BYTES => Body::from(message),
         _ => Body::from_stream(stream::iter(door.budget().counted(message).await?)),
     };
-    // Without its length: that would become a header, which some clients refuse.
+    // Hide the length: it would become a `content-length` header, which some clients reject.
     let body = Body::from_stream(body.into_data_stream());
     Ok(response(Body::new(
         body.with_trailers(ready(Some(Ok(trailers(None))))),
     )))
 }
 
-/// The answer that is a stream. It runs in its own task, so that it goes on while its client takes nothing.
+/// Builds a streaming response. The call runs in its own task, so that it makes progress while the client is not
+/// reading.
 pub(crate) fn streamed(
     door: &Door,
     calls: Arc<RequestCounter>,
     method: &'static str,
     deadline: Deadline,
-    begin: impl FnOnce(Outgoing) -> Conversation,
+    begin: impl FnOnce(Outgoing) -> StreamingCall,
 ) -> Response<Body> {
     let ((frames, mut sent), door) = (mpsc::channel(1), door.clone());
-    let conversation = begin(Outgoing {
+    let call = begin(Outgoing {
         door: door.clone(),
         frames: frames.clone(),
     });
     tokio::spawn(async move {
         let ended = tokio::select! {
             biased;
-            ended = deadline.limit(conversation) => ended,
+            ended = deadline.limit(call) => ended,
             () = frames.closed() => Err(GrpcError::cancelled()),
         };
         if let Err(refusal) = &ended {
             refusal.count_if_unauthenticated(&door);
         }
         calls.add(method, status_of(ended.as_ref().err()));
-        // The client may be gone.
+        // The client may have disconnected.
         let _ = frames
             .send(Frame::trailers(trailers(ended.as_ref().err())))
             .await;
@@ -86,13 +88,14 @@ pub(crate) fn streamed(
 }
 
 impl Outgoing {
-    /// Waits until the client can take a message, so that none is encoded before. May be dropped.
+    /// Waits for room in the send buffer, so that the caller need not encode a message that would have to wait. Cancel
+    /// safe.
     pub(crate) async fn ready(&self) -> Result<(), GrpcError> {
         let room = self.frames.reserve().await;
         room.map(drop).map_err(|_| GrpcError::cancelled())
     }
 
-    /// Sends encoded messages. A large one fails if its client is slow while others need the memory.
+    /// Sends encoded messages. A large send fails if the client reads slowly while other clients need the memory.
     pub(crate) async fn send(&self, messages: Bytes) -> Result<(), GrpcError> {
         if messages.len() <= UNCOUNTED_BYTES {
             return self.send_piece(messages).await;

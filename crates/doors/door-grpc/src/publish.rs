@@ -1,7 +1,7 @@
-//! Publishing one message, or a stream of them.
+//! The `Publish` and `PublishStream` methods.
 //!
-//! A stream works in rounds: all messages that have arrived are published together, while the next ones arrive. So they
-//! share batches and syncs without waiting for each other, and none overtakes an earlier one.
+//! A stream works in rounds: all messages received so far are published together, while the next ones arrive. So
+//! messages share batches and disk syncs, and stay in order.
 
 mod round;
 
@@ -16,16 +16,16 @@ use listener::LimitError;
 use model::{ErrorCode, Header, PartitionIndex, Record, Timestamp, TopicName};
 
 use crate::error::{GrpcError, Status};
+use crate::fields::{non_empty, topic_name};
 use crate::frames;
 use crate::incoming::{Incoming, Messages, Payload};
 use crate::outgoing::{HEARTBEAT, Outgoing};
-use crate::words::{given, topic_name};
 
-/// A round takes no further message once it has this many, or this many bytes.
+/// A round is full once it has this many messages or bytes.
 const ROUND_MESSAGES_MAX: usize = 4096;
 const ROUND_BYTES: usize = 1 << 20;
 
-/// A valid request.
+/// A validated publish request.
 #[derive(Debug)]
 pub(crate) struct Message {
     topic: TopicName,
@@ -88,7 +88,8 @@ pub(crate) async fn stream(
     }
 }
 
-/// Sends responses without an outcome until that fails. Only on request: other programs match responses to messages by position.
+/// Sends empty responses as heartbeats until a send fails. Opt-in, because clients match responses to messages by
+/// position.
 async fn send_heartbeats(outgoing: &Outgoing) -> GrpcError {
     loop {
         tokio::time::sleep(HEARTBEAT).await;
@@ -101,7 +102,8 @@ async fn send_heartbeats(outgoing: &Outgoing) -> GrpcError {
     }
 }
 
-/// The encoded responses to a round, and the refusal that ends the stream if a right is lacking.
+/// Publishes one round. Returns the encoded responses, and the error that must end the stream if the client lacks a
+/// right.
 async fn publish(
     door: &Door,
     Messages { all, mut memory }: Messages,
@@ -132,7 +134,8 @@ async fn publish(
     (responses.freeze(), denied)
 }
 
-/// While a client takes no receipts, its messages wait in the connection. They count as a slow upload.
+/// Sends the responses of a round. While the client does not read them, its further messages fill the HTTP/2 window, so
+/// that window is counted as a slow upload.
 fn send<'a>(
     door: &'a Door,
     incoming: &'a Incoming<'a>,
@@ -176,7 +179,7 @@ impl TryFrom<PublishRequest> for Message {
                 "'message' is not set, and there is no key to delete",
             ));
         }
-        let acks = match given(&request.acks).map(str::parse) {
+        let acks = match non_empty(&request.acks).map(str::parse) {
             None => Acks::Usual,
             Some(Ok(acks)) if acks != Acks::None => acks,
             Some(_) => return Err(GrpcError::request("'acks' is 'all', 'local' or 'copies=N'")),

@@ -1,9 +1,9 @@
-//! The standard reflection service: the schema, for tools that have no `.proto` file.
+//! The standard gRPC reflection service, for tools that have no `.proto` file.
 
 use bytes::Bytes;
 use door::Door;
-use grpc_api::reflection::server_reflection_request::MessageRequest as Question;
-use grpc_api::reflection::server_reflection_response::MessageResponse as Answer;
+use grpc_api::reflection::server_reflection_request::MessageRequest as ReflectionRequest;
+use grpc_api::reflection::server_reflection_response::MessageResponse as ReflectionResponse;
 use grpc_api::reflection::{
     ErrorResponse, ExtensionNumberResponse, FileDescriptorResponse, ListServiceResponse,
     ServerReflectionRequest, ServerReflectionResponse, ServiceResponse,
@@ -17,10 +17,10 @@ use crate::frames::{decode, encode};
 use crate::incoming::Payload;
 use crate::outgoing::Outgoing;
 
-/// Largest request: anybody may send one.
+/// Small, because unauthenticated clients can send requests.
 const REQUEST_BYTES_MAX: usize = 1024;
 
-/// Answers until the client ends the stream, or reads no response for as long as a body may pause.
+/// Responds to requests until the client ends the stream, or leaves a response unread for the body timeout.
 pub(crate) async fn serve(
     door: Door,
     payload: Payload,
@@ -28,7 +28,7 @@ pub(crate) async fn serve(
 ) -> Result<(), GrpcError> {
     let mut incoming = payload.read(door.budget(), REQUEST_BYTES_MAX);
     loop {
-        // Interactive tools keep the stream open between questions.
+        // No timeout here: interactive tools keep the stream open between requests.
         door.unless_closing(incoming.receive_ahead(1)).await?;
         let Some(messages) = door.unless_closing(incoming.next(1, 0)).await?? else {
             return Ok(());
@@ -37,7 +37,7 @@ pub(crate) async fn serve(
             let request: ServerReflectionRequest = decode(bytes)?;
             let response = ServerReflectionResponse {
                 valid_host: request.host.clone(),
-                message_response: Some(answer(request.message_request.as_ref())),
+                message_response: Some(respond(request.message_request.as_ref())),
                 original_request: Some(request),
             };
             let sent = timeout(door.limits().body_timeout, outgoing.send(encode(&response)));
@@ -46,42 +46,44 @@ pub(crate) async fn serve(
     }
 }
 
-fn answer(question: Option<&Question>) -> Answer {
-    let answer = match question {
-        Some(Question::ListServices(_)) => {
+fn respond(request: Option<&ReflectionRequest>) -> ReflectionResponse {
+    let response = match request {
+        Some(ReflectionRequest::ListServices(_)) => {
             let names = SCHEMA.iter().map(|file| file.service.to_owned());
             let service = names.map(|name| ServiceResponse { name }).collect();
-            Some(Answer::ListServicesResponse(ListServiceResponse {
-                service,
-            }))
+            Some(ReflectionResponse::ListServicesResponse(
+                ListServiceResponse { service },
+            ))
         }
-        Some(Question::FileByFilename(name)) => {
+        Some(ReflectionRequest::FileByFilename(name)) => {
             SCHEMA.iter().find(|it| it.name == name).map(descriptor)
         }
-        Some(Question::FileContainingSymbol(symbol)) => file_of(symbol).map(descriptor),
-        Some(Question::AllExtensionNumbersOfType(name)) => file_of(name).map(|_| {
+        Some(ReflectionRequest::FileContainingSymbol(symbol)) => file_of(symbol).map(descriptor),
+        Some(ReflectionRequest::AllExtensionNumbersOfType(name)) => file_of(name).map(|_| {
             let base_type_name = name.clone();
-            Answer::AllExtensionNumbersResponse(ExtensionNumberResponse { base_type_name })
+            ReflectionResponse::AllExtensionNumbersResponse(ExtensionNumberResponse {
+                base_type_name,
+            })
         }),
         None => None,
     };
-    answer.unwrap_or_else(|| {
-        Answer::ErrorResponse(ErrorResponse {
+    response.unwrap_or_else(|| {
+        ReflectionResponse::ErrorResponse(ErrorResponse {
             error_code: Status::NotFound as i32,
-            error_message: "the schema has nothing of this name".to_owned(),
+            error_message: "the schema has no file or symbol with this name".to_owned(),
         })
     })
 }
 
-/// Of a symbol, or of the message that it is nested in.
+/// Returns the file that defines a symbol or its enclosing message.
 fn file_of(symbol: &str) -> Option<&'static SchemaFile> {
     let outer = symbol.rsplit_once('.').map_or(symbol, |(outer, _)| outer);
     let has = |file: &&SchemaFile| file.symbols.contains(&symbol) || file.symbols.contains(&outer);
     SCHEMA.iter().find(has)
 }
 
-fn descriptor(file: &SchemaFile) -> Answer {
-    Answer::FileDescriptorResponse(FileDescriptorResponse {
+fn descriptor(file: &SchemaFile) -> ReflectionResponse {
+    ReflectionResponse::FileDescriptorResponse(FileDescriptorResponse {
         file_descriptor_proto: vec![Bytes::from_static(file.descriptor)],
     })
 }

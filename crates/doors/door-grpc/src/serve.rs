@@ -1,4 +1,4 @@
-//! The table of methods, and what happens to every call before its method.
+//! The method table, and the steps that all calls share: validation, authentication, deadline and metrics.
 
 use std::sync::Arc;
 
@@ -16,17 +16,17 @@ use crate::call::{Deadline, check, is_grpc};
 use crate::error::{GrpcError, Status, status_of};
 use crate::frames::encode;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
-use crate::outgoing::{Conversation, Outgoing, refused, single, streamed};
+use crate::outgoing::{Outgoing, StreamingCall, refused, single, streamed};
 use crate::{groups, health, publish, reflection, status, subscribe, topics};
 
 #[derive(Clone, Copy)]
 enum Method {
-    /// Gives one encoded message.
+    /// Returns one encoded message.
     Unary(fn(Door, Payload) -> BoxFuture<'static, Result<Bytes, GrpcError>>),
-    Streaming(fn(Door, Payload, Outgoing) -> Conversation),
+    Streaming(fn(Door, Payload, Outgoing) -> StreamingCall),
 }
 
-/// A method with one small request and one response.
+/// Wraps a function from one small request to one response.
 macro_rules! unary {
     ($method:path) => {
         Method::Unary(|door, payload| {
@@ -44,10 +44,10 @@ macro_rules! streaming {
     };
 }
 
-/// Only the methods of this service need a login.
+/// The prefix of the methods that need authentication. Health and reflection do not.
 const SERVICE: &str = "/hark.v1.Hark/";
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
-/// The label of calls that match no method.
+/// The metrics label for calls to unknown methods.
 const UNMATCHED: &str = "unmatched";
 
 #[rustfmt::skip]
@@ -74,7 +74,7 @@ const METHODS: &[(&str, Method)] = &[
     ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", streaming!(reflection::serve)),
 ];
 
-/// What answers the calls of gRPC at a door, and leaves all other requests to `others`.
+/// Returns a handler that serves gRPC calls, and passes all other requests to `others`.
 pub fn handler(door: Door, others: Arc<dyn Handler>) -> Arc<dyn Handler> {
     let calls = door.register_counter(
         "grpc_calls",
@@ -95,22 +95,22 @@ struct Methods {
 }
 
 impl Handler for Methods {
-    fn answer(
+    fn handle(
         &self,
         request: Request<Body>,
         from: &Arc<Connection>,
     ) -> BoxFuture<'static, Response<Body>> {
         if request.version() != Version::HTTP_2 {
-            return self.others.answer(request, from);
+            return self.others.handle(request, from);
         }
         let found = METHODS
             .iter()
             .find(|(path, _)| *path == request.uri().path());
         if found.is_none() && !is_grpc(request.headers()) {
-            return self.others.answer(request, from);
+            return self.others.handle(request, from);
         }
         let label = found.map_or(UNMATCHED, |(path, _)| path);
-        // No browser sends a request that passes this check without a preflight, so hosts and origins are not checked.
+        // Host and origin need no check: browsers cannot send a valid gRPC request without a CORS preflight.
         if let Err((status, refusal)) = check(request.method(), request.headers()) {
             self.calls.add(label, status_of(Some(&refusal)));
             let mut response = refused(&refusal);
@@ -167,7 +167,7 @@ async fn call(
 ) -> Result<Response<Body>, GrpcError> {
     let deadline = Deadline::of(request.headers())?;
     let door = match path.starts_with(SERVICE) {
-        true => door.enter(visitor).await?,
+        true => door.authenticate(visitor).await?,
         false => door.clone(),
     };
     let (mut parts, body) = request.into_parts();

@@ -1,4 +1,4 @@
-//! `Status`: how the node is, and the cluster as it sees it.
+//! The `Status` method: the state of this node, and its view of the cluster.
 
 use broker::seams::NodeOverview;
 use broker::{Condition, NodeNames};
@@ -6,7 +6,7 @@ use door::Door;
 use grpc_api::{Node, StatusRequest, StatusResponse};
 
 use crate::error::GrpcError;
-use crate::words;
+use crate::fields;
 
 pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusResponse, GrpcError> {
     let (client, monitor) = (door.client(), door.client().describe_cluster()?);
@@ -14,7 +14,7 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
     let names = monitor.node_names();
     Ok(StatusResponse {
         node: door.name().to_owned(),
-        id: words::node(status.node),
+        id: fields::node(status.node),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         health: Condition::from(&status.store.health).as_str().to_owned(),
         waits_for: status.waits_for.unwrap_or_default(),
@@ -30,7 +30,7 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
         partitions_unavailable: status.partitions.unavailable as u64,
         connections: door.listener().connections(),
         cluster: cluster.cluster.map(|id| id.to_string()).unwrap_or_default(),
-        controller: cluster.controller.map(words::node),
+        controller: cluster.controller.map(fields::node),
         has_majority: cluster.has_majority,
         nodes: cluster
             .nodes
@@ -47,7 +47,7 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
 
 fn node(node: NodeOverview, names: &NodeNames) -> Node {
     Node {
-        id: words::node(node.id),
+        id: fields::node(node.id),
         name: names.of(node.id).unwrap_or_default().to_owned(),
         http: node.registered.addresses.http.clone(),
         liveness: node.liveness.as_str().to_owned(),

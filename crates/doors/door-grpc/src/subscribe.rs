@@ -1,10 +1,10 @@
-//! `Subscribe`: follows a topic, alone or in a group.
+//! The `Subscribe` method: streams a topic, with or without a consumer group.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use broker::{Delivered, GapReason, MemberOptions, Operation, Resource, Start};
-use door::{Door, Item, Member, ReadOptions, Subscription};
+use door::{Delivery, Door, MemberSettings, ReadOptions, Subscription};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::PartitionIndex;
@@ -12,17 +12,17 @@ use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
 use tokio::time::Instant;
 
 use crate::error::GrpcError;
+use crate::fields::{self, non_empty};
 use crate::frames;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{HEARTBEAT, Outgoing};
-use crate::words::{self, given};
 
-/// A response takes no further record once it has this size. A slow client holds few of them, and the rest can be read again.
+/// Target size of a response. Small, so that a slow client pins little memory; the records behind it can be evicted.
 const RESPONSE_BYTES: usize = 32 * 1024;
-/// The most records in a member's first response. Its first commit then comes soon, and tells the group to wait for it
-/// in a handover.
+/// Maximum number of records in a member's first response. The member then commits soon, which signals that a rebalance
+/// should wait for its commits.
 const FIRST_RECORDS_MAX: usize = 16;
-/// What a cursor takes for each partition, about. Responses grow with it.
+/// Approximate size of a cursor per partition. The target size of a response grows with the cursor.
 const POSITION_BYTES: usize = 16;
 
 pub(crate) async fn subscribe(
@@ -33,7 +33,7 @@ pub(crate) async fn subscribe(
     let (request, memory) = payload
         .one::<SubscribeRequest>(door.budget(), SMALL_BYTES_MAX)
         .await?;
-    let mut subscription = match given(&request.group) {
+    let mut subscription = match non_empty(&request.group) {
         Some(_) => member(&door, request)?,
         None => alone(&door, request).await?,
     };
@@ -45,7 +45,7 @@ pub(crate) async fn subscribe(
     };
     let mut denied = pin!(door.client().until_denied(may_read));
     let mut closing = pin!(door.listener().closing());
-    // The last response without its records and gaps. Repeated, it is the heartbeat.
+    // The last response without its records and gaps. It is sent again as the heartbeat.
     let mut previous = SubscribeResponse::default();
     let mut response_due = Instant::now();
     let mut records_max = subscription
@@ -87,7 +87,7 @@ pub(crate) async fn subscribe(
 }
 
 async fn alone(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcError> {
-    if given(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
+    if non_empty(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
         return Err(GrpcError::request(
             "'consumer' and 'session_timeout_ms' need a 'group'",
         ));
@@ -97,11 +97,11 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<Subscription, G
             "'commit' and 'max_uncommitted' need a 'group'",
         ));
     }
-    let topic = words::topic_name(&request.topic)?;
-    let start = match (given(&request.cursor), given(&request.start)) {
+    let topic = fields::topic_name(&request.topic)?;
+    let start = match (non_empty(&request.cursor), non_empty(&request.start)) {
         (Some(_), Some(_)) => return Err(GrpcError::request("give 'cursor' or 'start', not both")),
-        (Some(cursor), None) => Start::Cursor(words::cursor(cursor)?),
-        (None, Some(start)) => words::start(start, door.client().now())?,
+        (Some(cursor), None) => Start::Cursor(fields::cursor(cursor)?),
+        (None, Some(start)) => fields::start(start, door.client().now())?,
         (None, None) => Start::Latest,
     };
     let by_time = match request.order.as_str() {
@@ -109,7 +109,7 @@ async fn alone(door: &Door, request: SubscribeRequest) -> Result<Subscription, G
         "hlc" => true,
         _ => return Err(GrpcError::request("'order' is 'partition' or 'hlc'")),
     };
-    let prefer = words::preferred_node(door, request.prefer, &request.prefer_name)?;
+    let prefer = fields::preferred_node(door, request.prefer, &request.prefer_name)?;
     let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
     let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
     Ok(Subscription::alone(door, slot, topic, partitions, start, options).await?)
@@ -130,10 +130,10 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcEr
     if request.consumer.is_empty() {
         return Err(GrpcError::request("'group' needs 'consumer'"));
     }
-    let start = given(&request.start).map(|text| words::start(text, door.client().now()));
+    let start = non_empty(&request.start).map(|text| fields::start(text, door.client().now()));
     let options = MemberOptions {
         after: None,
-        prefer: words::preferred_node(door, request.prefer, &request.prefer_name)?,
+        prefer: fields::preferred_node(door, request.prefer, &request.prefer_name)?,
         never_commits: request.commit == Some(false),
         max_uncommitted: request.max_uncommitted,
     };
@@ -145,9 +145,9 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcEr
             "give 'max_uncommitted' or 'commit: false', not both",
         ));
     }
-    let member = Member {
+    let member = MemberSettings {
         options,
-        topic: words::topic_name(&request.topic)?,
+        topic: fields::topic_name(&request.topic)?,
         start: start.transpose()?.unwrap_or(Start::Earliest),
         session_timeout: request
             .session_timeout_ms
@@ -168,7 +168,7 @@ fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Grpc
     Ok((!numbers.is_empty()).then(|| numbers.into_iter().map(PartitionIndex).collect()))
 }
 
-/// The next of the items that were read ahead.
+/// Builds a response from the subscription's prefetched items.
 fn next_response(
     subscription: &mut Subscription,
     previous: &SubscribeResponse,
@@ -184,12 +184,12 @@ fn next_response(
         && let Some(item) = subscription.pop()
     {
         match item {
-            Item::Record(delivered) => {
+            Delivery::Record(delivered) => {
                 room = room.saturating_sub(delivered.record.size());
                 response.records.push(record(delivered));
             }
-            Item::Gap(missing) => response.gaps.push(gap(missing)),
-            Item::Unavailable(away) => {
+            Delivery::Gap(missing) => response.gaps.push(gap(missing)),
+            Delivery::Unavailable(away) => {
                 response.unavailable = away.into_iter().map(unavailable).collect();
             }
         }
@@ -197,7 +197,7 @@ fn next_response(
     response.cursor = subscription.cursor().encode();
     if let Some(held) = subscription.assignment() {
         response.generation = held.generation;
-        response.assignment = words::assignment(&held.partitions);
+        response.assignment = fields::assignment(&held.partitions);
     }
     response
 }
@@ -239,7 +239,7 @@ fn gap(gap: broker::Gap) -> Gap {
 fn unavailable(away: broker::Unavailable) -> Unavailable {
     Unavailable {
         partition: away.partition.0,
-        node: away.node.map(words::node),
+        node: away.node.map(fields::node),
         reason: away.reason,
     }
 }

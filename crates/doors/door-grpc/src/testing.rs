@@ -1,4 +1,4 @@
-//! What the door reads of a call, as a function of bytes: for the fuzz target.
+//! The request parsers as a function of bytes, for the fuzz target.
 
 use bytes::{Bytes, BytesMut};
 use grpc_api::reflection::ServerReflectionRequest;
@@ -7,8 +7,8 @@ use grpc_api::{ConfigureTopicRequest, CreateTopicRequest, PublishRequest, Subscr
 use crate::frames::{decode, split};
 use crate::publish::Message;
 
-/// A body that comes in pieces of this size: each message as the requests that it can be, for people, up to the first
-/// fault of the framing.
+/// Feeds a body to the framing in chunks of this size. Returns a line for each message that says which request types it
+/// decodes as, up to the first framing error.
 #[must_use]
 pub fn read_messages(body: &[u8], piece_bytes: usize) -> Vec<String> {
     let (mut buffer, mut read) = (BytesMut::new(), Vec::new());

@@ -1,4 +1,4 @@
-//! Creating, describing, changing and deleting topics.
+//! The methods that create, describe, change and delete topics.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use grpc_api::{
 };
 
 use crate::error::GrpcError;
-use crate::words::{self, given, small, topic_name};
+use crate::fields::{self, narrow_to_u16, non_empty, topic_name};
 
 const CLEANUP: [&str; 2] = ["delete", "compact"];
 const INTEGRITY: [&str; 2] = ["link", "signed"];
@@ -26,9 +26,9 @@ pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<T
     let new = NewTopic {
         name: topic_name(&request.name)?,
         partitions: request.partitions,
-        replication_factor: small("replication_factor", request.replication_factor)?,
-        mode: given(&request.mode).map_or_else(|| Ok(client.default_mode()), words::mode)?,
-        in_sync_min: small("min_isr", config.min_isr)?,
+        replication_factor: narrow_to_u16("replication_factor", request.replication_factor)?,
+        mode: non_empty(&request.mode).map_or_else(|| Ok(client.default_mode()), fields::mode)?,
+        in_sync_min: narrow_to_u16("min_isr", config.min_isr)?,
         settings: TopicSettings::default().with(&settings(&config)),
         kind: TopicKind::of(is_compacted, is_signed)?,
     };
@@ -43,7 +43,7 @@ pub(crate) async fn list(
     let topics = topics.iter().map(summary).collect();
     Ok(ListTopicsResponse {
         topics,
-        node_names: words::node_names(door),
+        node_names: fields::node_names(door),
     })
 }
 
@@ -75,7 +75,7 @@ pub(crate) async fn configure(
         topic_name(&request.topic)?,
         request.config.unwrap_or_default(),
     );
-    if given(&config.integrity).is_some() {
+    if non_empty(&config.integrity).is_some() {
         return Err(GrpcError::request(
             "'integrity' is chosen when a topic is created",
         ));
@@ -83,8 +83,8 @@ pub(crate) async fn configure(
     let mut changes = Reconfiguration {
         partitions: request.partitions,
         copies: CopyChanges {
-            copies: small("replication_factor", request.replication_factor)?.map(Some),
-            in_sync_min: small("min_isr", config.min_isr)?.map(Some),
+            copies: narrow_to_u16("replication_factor", request.replication_factor)?.map(Some),
+            in_sync_min: narrow_to_u16("min_isr", config.min_isr)?.map(Some),
         },
         is_compacted: choice("cleanup", &config.cleanup, CLEANUP)?,
         settings: settings(&config),
@@ -102,7 +102,7 @@ pub(crate) async fn switch_mode(
     door: &Door,
     request: SwitchModeRequest,
 ) -> Result<Topic, GrpcError> {
-    let (name, mode) = (topic_name(&request.topic)?, words::mode(&request.mode)?);
+    let (name, mode) = (topic_name(&request.topic)?, fields::mode(&request.mode)?);
     Ok(topic(
         door,
         &door
@@ -119,9 +119,9 @@ pub(crate) async fn delete(door: &Door, request: TopicRequest) -> Result<Done, G
     Ok(Done {})
 }
 
-/// Whether a field has the second of its two words.
+/// Parses a setting with two values as a flag. Returns `None` if the field is not set.
 fn choice(field: &str, text: &str, [off, on]: [&str; 2]) -> Result<Option<bool>, GrpcError> {
-    match given(text) {
+    match non_empty(text) {
         Some(word) if word != off && word != on => Err(GrpcError::request(format!(
             "'{field}' is '{off}' or '{on}'"
         ))),
@@ -130,7 +130,7 @@ fn choice(field: &str, text: &str, [off, on]: [&str; 2]) -> Result<Option<bool>,
 }
 
 fn settings(config: &TopicConfig) -> TopicChanges {
-    // A size past the address space is past every limit too, and refused for that by the broker.
+    // Saturate: a size beyond `usize` exceeds every limit, so the broker rejects it.
     let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
     TopicChanges {
         retention: config.retention_ms.map(Duration::from_millis).map(Some),
@@ -195,7 +195,7 @@ fn topic(door: &Door, topic: &TopicDescription) -> Topic {
         effective: Some(effective),
         partitions: topic.partitions.iter().map(partition).collect(),
         unavailable: silent(topic),
-        node_names: words::node_names(door),
+        node_names: fields::node_names(door),
         ..Topic::default()
     }
 }
@@ -203,9 +203,9 @@ fn topic(door: &Door, topic: &TopicDescription) -> Topic {
 fn summary(topic: &TopicDescription) -> TopicSummary {
     let placement = topic.partitions.iter().map(|partition| Placement {
         partition: partition.index.0,
-        leader: partition.leader.map(words::node),
-        replicas: words::nodes(&partition.replicas),
-        isr: words::nodes(&partition.isr),
+        leader: partition.leader.map(fields::node),
+        replicas: fields::nodes(&partition.replicas),
+        isr: fields::nodes(&partition.isr),
     });
     let totals = topic.totals();
     TopicSummary {
@@ -216,7 +216,7 @@ fn summary(topic: &TopicDescription) -> TopicSummary {
         replication_factor: topic.replication_factor().into(),
         records: totals.records,
         bytes: totals.bytes,
-        leaders: words::nodes(&topic.leaders()),
+        leaders: fields::nodes(&topic.leaders()),
         placement: placement.collect(),
         unavailable: silent(topic),
         created: topic.created.as_millis(),
@@ -226,9 +226,9 @@ fn summary(topic: &TopicDescription) -> TopicSummary {
 fn partition(partition: &PartitionDescription) -> Partition {
     Partition {
         partition: partition.index.0,
-        leader: partition.leader.map(words::node),
-        replicas: words::nodes(&partition.replicas),
-        isr: words::nodes(&partition.isr),
+        leader: partition.leader.map(fields::node),
+        replicas: fields::nodes(&partition.replicas),
+        isr: fields::nodes(&partition.isr),
         start: partition.held.map(|held| held.start.get()),
         end: partition.held.map(|held| held.end.get()),
         records: partition.records(),
@@ -243,7 +243,7 @@ fn silent(topic: &TopicDescription) -> Vec<Unavailable> {
         Some(Unavailable {
             reason: partition.silence.clone()?,
             partition: partition.index.0,
-            node: partition.leader.map(words::node),
+            node: partition.leader.map(fields::node),
         })
     });
     silent.collect()

@@ -1,8 +1,7 @@
-//! Measures NDJSON publishing: messages of 1 KB over one connection, each chunk on disk before it
-//! counts.
+//! Measures NDJSON throughput: 1 KB messages over one connection, acknowledged once on disk.
 //!
-//! `cargo run --release -p door-http --example bulk -- 2000000000 8`: bytes, partitions. The client
-//! is a thread of the same process that writes one prepared block again and again.
+//! `cargo run --release -p door-http --example bulk -- 2000000000 8` (bytes, partitions). The client is a thread of the
+//! same process that writes one prepared block repeatedly.
 
 mod node;
 

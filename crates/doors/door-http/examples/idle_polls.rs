@@ -1,7 +1,7 @@
-//! Measures what an idle long poll costs a node, and how soon one record reaches all of them.
+//! Measures the memory of an idle long poll, and the time until one record reaches all polls.
 //!
-//! `cargo run --release -p door-http --example idle_polls -- 10000`. The clients live in a second
-//! process, so that only the node is measured. Both need as many file descriptors.
+//! `cargo run --release -p door-http --example idle_polls -- 10000`. The clients run in a second process, so that only
+//! the node is measured. Each process needs one file descriptor per poll.
 
 mod node;
 
@@ -52,7 +52,7 @@ async fn node(count: usize) -> Result<()> {
         before / 1024
     )?;
 
-    // One monotonic clock serves both processes, so the child can be told when it began.
+    // Signal the child process to start its clock.
     writeln!(
         child.stdin.take().context("no pipe to the clients")?,
         "publish"
@@ -71,7 +71,7 @@ async fn node(count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Opens all polls, waits for the word, and times the answers from then on.
+/// Opens all polls, waits for the parent's signal on stdin, and times the responses from then on.
 async fn clients(count: usize, address: &str) -> Result<()> {
     let request =
         format!("GET /poll?topic=t&timeout_ms=300000 HTTP/1.1\r\nhost: {address}\r\n\r\n");
@@ -82,7 +82,7 @@ async fn clients(count: usize, address: &str) -> Result<()> {
         polls.push(tokio::spawn(async move {
             let mut buf = [0; 1024];
             let read = stream.read(&mut buf).await;
-            // Closing now would take time from those who still wait.
+            // Keep the stream open: closing it now would slow down the remaining polls.
             (read.unwrap_or(0) > 0, Instant::now(), stream)
         }));
     }

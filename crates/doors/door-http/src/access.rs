@@ -1,4 +1,4 @@
-//! Users, tokens and rules.
+//! The routes for users, tokens and ACL rules.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ pub(crate) async fn change_user(
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DeleteUserQuery {
-    /// Whether the cluster may be left without users.
+    /// Allows deleting the last user, which turns authentication off.
     #[serde(default)]
     last: bool,
 }
@@ -142,7 +142,7 @@ pub(crate) async fn remove_rule(door: Door, Query(query): Query<Acl>) -> Reply {
     reply::ok(&acl(&rule))
 }
 
-/// Replaces the parser's message about a misplaced value, which may be a password.
+/// Replaces a JSON type error by a fixed message, because the parser would quote the value, which may be a password.
 fn unquoted(refusal: HttpError, fields: &str) -> HttpError {
     match refusal.code() == ErrorCode::InvalidRequest {
         true => refusal.with_message(|_| format!("write an object with {fields}")),

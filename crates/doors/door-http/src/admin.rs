@@ -1,4 +1,4 @@
-//! Topics: making, listing, changing, deleting; their last record, and where they are kept.
+//! The routes that create, describe, change and delete topics, and that show their last record and their replicas.
 
 use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
@@ -16,11 +16,11 @@ use crate::convert::{
 };
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Json, NoQuery, OfFirstRelease, Query, Reader, Topic, refuse_body};
+use crate::input::{FirstReleaseClient, Json, NoQuery, Query, Reader, Topic, refuse_body};
 use crate::paced;
 use crate::reply::{self, Reply};
 
-/// A topic to create, given in the query.
+/// The query form of a request to create a topic.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CreateQuery {
@@ -31,11 +31,11 @@ pub(crate) struct CreateQuery {
     mode: Option<ModeName>,
 }
 
-/// `POST /admin/topics`: by query (`?name=&partitions=&rf=&mode=`) or by body, not both.
+/// `POST /admin/topics`: accepts either a query (`?name=&partitions=&rf=&mode=`) or a JSON body.
 pub(crate) async fn create(
     door: Door,
     Query(query): Query<CreateQuery>,
-    client: OfFirstRelease,
+    client: FirstReleaseClient,
     request: Request,
 ) -> Reply {
     let request = match query.name {
@@ -77,7 +77,7 @@ pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     })
 }
 
-/// `GET /topic-names`: asks no other node, so that readers can look for new topics every second.
+/// `GET /topic-names`: served locally, so that readers can poll it for new topics every second.
 pub(crate) async fn names(door: Door, _: NoQuery) -> Reply {
     let names = door.client().topic_names();
     reply::ok(&TopicNamesAnswer {
@@ -90,7 +90,7 @@ pub(crate) async fn describe(
     door: Door,
     Topic(topic): Topic,
     _: NoQuery,
-    client: OfFirstRelease,
+    client: FirstReleaseClient,
 ) -> Reply {
     let topic = door.client().topic_detailed(&topic).await?;
     reply::ok(&client.shown(topic_details(&topic, door.client())))
@@ -101,7 +101,7 @@ pub(crate) async fn configure(
     door: Door,
     Topic(topic): Topic,
     _: NoQuery,
-    client: OfFirstRelease,
+    client: FirstReleaseClient,
     Json(request, _memory): Json<ConfigRequest>,
 ) -> Reply {
     let topic = door.client().reconfigure(&topic, changes(&request)).await?;
@@ -147,7 +147,7 @@ pub(crate) async fn delete_records(
     reply::ok(&partition_answer(&left, &door.client().addresses()))
 }
 
-/// Of which key the newest message is wanted; of all of them when left out.
+/// The query of `GET /topics/{topic}/last`. With `key`, only records with that key are considered.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LastQuery {
@@ -165,7 +165,7 @@ pub(crate) async fn last(
         door.client().topic_detailed(&topic).await?;
         return Ok(reply::head("application/json"));
     }
-    reader.check_kept(&door, &topic)?;
+    reader.check_stored_locally(&door, &topic)?;
     let last = match query.key {
         Some(key) => door.client().last_of_key(&topic, &key.into()).await?,
         None => door.client().last(&topic).await?,

@@ -1,8 +1,7 @@
-//! Raw batches of idempotent producers: what was sent twice is there once.
+//! The routes for idempotent producers, which publish raw record batches.
 //!
-//! A publisher asks once for an identity, numbers its records in each partition from 0, and sends
-//! the same bytes again for as long as it has no answer. The node recognises what it took before and
-//! answers with the place of the original, also after a crash.
+//! A producer requests an id once, numbers its records in each partition from 0, and resends a batch unchanged until it
+//! gets a response. The node detects duplicates, even after a crash, and responds with the offset of the original.
 
 use axum::extract::Request;
 use broker::{PublishError, check_records};
@@ -17,21 +16,20 @@ use crate::convert::{batch_receipt, producer_topic};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Query, Topic, coding, media_type, topic_name};
-use crate::publish::{AcksName, taken};
+use crate::publish::{AcksName, accepted};
 use crate::reply::{self, Reply};
 
-/// The type of a body that is a batch.
+/// The content type of a raw batch.
 const OCTETS: &str = "application/octet-stream";
 
-/// The parameters of a new producer.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ProducerQuery {
     topic: Option<String>,
 }
 
-/// `POST /producers`: a new identity. With `topic` also what a publisher to that
-/// topic must know; the topic is created as by a first publish.
+/// `POST /producers`: allocates a producer id. With `topic`, also describes that topic, and creates it as a first
+/// publish would.
 pub(crate) async fn producers(door: Door, Query(query): Query<ProducerQuery>) -> Reply {
     let (grant, topic) = match query.topic {
         Some(name) => {
@@ -47,7 +45,6 @@ pub(crate) async fn producers(door: Door, Query(query): Query<ProducerQuery>) ->
     })
 }
 
-/// The parameters of a batch.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BatchQuery {
@@ -57,8 +54,8 @@ pub(crate) struct BatchQuery {
     acks: AcksName,
 }
 
-/// `POST /topics/{topic}/batches`: the body is one Kafka RecordBatch v2, answered with a receipt
-/// once it is on disk.
+/// `POST /topics/{topic}/batches`: appends one Kafka RecordBatch v2, and responds with a receipt once it is
+/// acknowledged.
 pub(crate) async fn append(
     door: Door,
     Topic(topic): Topic,
@@ -83,11 +80,11 @@ pub(crate) async fn append(
     let appended = door.client().append(&topic, id, partition, batch, acks);
     match appended.await? {
         Some(receipt) => reply::ok(&batch_receipt(&topic, &receipt, records)),
-        None => Ok(taken(&topic, records.into())),
+        None => Ok(accepted(&topic, records.into())),
     }
 }
 
-/// The batch, once its records are known to be readable.
+/// Verifies that the batch's records can be decoded, and returns the batch.
 async fn checked(door: &Door, batch: Batch) -> Result<Batch, HttpError> {
     if batch.header().compression == Compression::None {
         check_records(&batch)?;

@@ -1,4 +1,4 @@
-//! The map of brokers, as a discovery service pushes it.
+//! The route on which a discovery service pushes its broker map.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use crate::door::Door;
 use crate::input::{Json, NoQuery};
 use crate::reply::{self, Reply};
 
-/// Gets each new map. A map only says where nodes may be: a node that answers there has to prove
-/// who it is.
+/// A callback for each pushed broker map. The addresses are only hints: a node at such an address must still
+/// authenticate.
 #[derive(Clone)]
 pub struct BrokerMapListener(Arc<dyn Fn(BrokerMap) + Send + Sync>);
 
 impl BrokerMapListener {
-    /// One that is called with each map; it must not block.
+    /// Wraps a callback, which must not block.
     pub fn new(listener: impl Fn(BrokerMap) + Send + Sync + 'static) -> Self {
         Self(Arc::new(listener))
     }

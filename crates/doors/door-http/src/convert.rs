@@ -1,4 +1,4 @@
-//! Between the JSON shapes and the broker's words.
+//! Conversions between the JSON types and the broker's types.
 
 mod admin;
 mod cluster;

@@ -1,7 +1,7 @@
-//! The door of the discovery service: the map of brokers, and who registers.
+//! The HTTP API of the discovery service, where nodes register and fetch the broker map.
 //!
-//! Small and apart from a node's door: it has no broker. Registrations are few, bodies small, and a
-//! node that cannot reach it runs on without it.
+//! It is separate from a node's door and has no broker. Requests are rare and small, and a node that cannot reach the
+//! service keeps running.
 
 use std::sync::Arc;
 
@@ -26,40 +26,37 @@ use tokio::net::TcpListener;
 use crate::error::HttpError;
 use crate::hosts::{HostName, Hosts};
 use crate::input::media_type;
-use crate::{origins, route};
+use crate::{cors, route};
 
-/// Keeps the map.
+/// The store of the broker map.
 pub trait Registry: Send + Sync + 'static {
-    /// Takes a broker up, or changes what is known of it; the whole map then. The map is on disk
-    /// when this returns.
+    /// Adds or updates a broker. Returns the whole map once it is on disk.
     fn register(&self, broker: BrokerEntry) -> BoxFuture<'_, Result<BrokerMap, RegistryError>>;
 
-    /// Forgets the broker at this peer address; the whole map then.
+    /// Removes the broker with this peer address, and returns the whole map.
     fn forget(&self, peer: String) -> BoxFuture<'_, Result<BrokerMap, RegistryError>>;
 
-    /// The map.
     fn map(&self) -> BrokerMap;
 }
 
-/// Why a registration was not taken.
+/// A failed change of the broker map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RegistryError {
-    /// It can never be taken as it is.
+    /// The request is invalid, so a retry would fail too.
     Invalid(String),
-    /// It cannot be kept now.
+    /// The map could not be stored.
     Failed(String),
 }
 
-/// Whom to forget.
+/// The body of `POST /unregister`.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Forget {
+struct UnregisterRequest {
     peer: String,
 }
 
-/// Serves the map on `listener` until `shutdown` completes: `GET /brokers`, `POST /register` with a
-/// [`BrokerEntry`], `POST /unregister` with `{"peer"}`. Each answers with the whole map. `names` are those by which
-/// clients call the service, as for a node.
+/// Serves the broker map until `shutdown` completes: `GET /brokers`, `POST /register` with a [`BrokerEntry`], and `POST
+/// /unregister` with `{"peer"}`. Each responds with the whole map. `names` are the allowed host names.
 pub async fn serve_discovery(
     listener: TcpListener,
     registry: Arc<dyn Registry>,
@@ -82,38 +79,38 @@ fn router(registry: Arc<dyn Registry>, names: &[HostName]) -> Router {
         .with_state(registry)
 }
 
-/// Refuses pages of other sites, as a node does.
+/// Rejects unknown host names and cross-origin requests, as a node does.
 async fn guard(State(hosts): State<Arc<Hosts>>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     let checked = hosts
         .check(&parts)
-        .and_then(|()| origins::check(&parts.headers, &[]));
+        .and_then(|()| cors::check(&parts.headers, &[]));
     match checked {
         Ok(()) => next.run(Request::from_parts(parts, body)).await,
         Err(refusal) => (refusal.status(), refusal.into_body().message).into_response(),
     }
 }
 
-/// Serves small requests, one for each connection.
+/// Serves one small request per connection.
 pub(crate) async fn serve_short_requests(port: &TcpListener, tls: Option<Tls>, router: Router) {
     let limits = Limits {
         connections_max: DISCOVERY_CONNECTIONS_MAX,
         ..Limits::default()
     };
     let listener = Listener::new(limits, tls);
-    let handler = Arc::new(Plain(TowerToHyperService::new(router)));
+    let handler = Arc::new(RouterHandler(TowerToHyperService::new(router)));
     listener
         .accept(port, HttpService::new(handler, Reuse::SingleRequest))
         .await;
 }
 
-/// A router with nothing around it.
-struct Plain(TowerToHyperService<Router>);
+/// A handler that passes requests straight to a router.
+struct RouterHandler(TowerToHyperService<Router>);
 
-impl Handler for Plain {
-    fn answer(&self, request: Request, _: &Arc<Connection>) -> BoxFuture<'static, Response> {
-        let answer = self.0.call(request);
-        Box::pin(async { answer.await.into_response() })
+impl Handler for RouterHandler {
+    fn handle(&self, request: Request, _: &Arc<Connection>) -> BoxFuture<'static, Response> {
+        let response = self.0.call(request);
+        Box::pin(async { response.await.into_response() })
     }
 
     fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response {
@@ -131,22 +128,23 @@ async fn brokers(State(registry): State<Arc<dyn Registry>>) -> Json<BrokerMap> {
 
 async fn register(
     State(registry): State<Arc<dyn Registry>>,
-    Written(broker): Written<BrokerEntry>,
+    LenientJson(broker): LenientJson<BrokerEntry>,
 ) -> Response {
-    answer(registry.register(broker).await)
+    respond(registry.register(broker).await)
 }
 
 async fn unregister(
     State(registry): State<Arc<dyn Registry>>,
-    Written(Forget { peer }): Written<Forget>,
+    LenientJson(UnregisterRequest { peer }): LenientJson<UnregisterRequest>,
 ) -> Response {
-    answer(registry.forget(peer).await)
+    respond(registry.forget(peer).await)
 }
 
-/// A JSON body as people write it. It must say that it is JSON: a form of a foreign page cannot.
-struct Written<T>(T);
+/// A JSON body that tolerates hand-written input. It requires the JSON content type, which a cross-site HTML form
+/// cannot send.
+struct LenientJson<T>(T);
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Written<T> {
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for LenientJson<T> {
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
@@ -163,7 +161,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Written<T> {
     }
 }
 
-fn answer(map: Result<BrokerMap, RegistryError>) -> Response {
+fn respond(map: Result<BrokerMap, RegistryError>) -> Response {
     match map {
         Ok(map) => Json(map).into_response(),
         Err(RegistryError::Invalid(why)) => (StatusCode::BAD_REQUEST, why).into_response(),

@@ -1,4 +1,4 @@
-//! What every handler can reach.
+//! The state that every route handler receives.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use crate::ServerOptions;
 use crate::error::HttpError;
 use crate::metrics::Lags;
 
-/// What all doors have, and what only this one has, as one request sees it. Cheap to clone.
+/// The shared door with one client's rights, plus the HTTP-specific state. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Door {
     common: ::door::Door,
-    own: Arc<Own>,
+    http: Arc<HttpState>,
 }
 
 #[derive(Debug)]
-struct Own {
+struct HttpState {
     options: ServerOptions,
     lags: Lags,
     requests: Arc<::door::RequestCounter>,
@@ -31,36 +31,36 @@ impl Door {
         let lags = Lags::default();
         let requests =
             common.register_counter("http_requests", "Requests answered", ["route", "status"]);
-        let own = Arc::new(Own {
+        let http = Arc::new(HttpState {
             options,
             lags,
             requests,
         });
-        Self { common, own }
+        Self { common, http }
     }
 
-    /// The same for a client that has entered.
+    /// Returns this door with the rights of an authenticated client.
     pub(crate) fn with(&self, common: ::door::Door) -> Self {
-        let own = Arc::clone(&self.own);
-        Self { common, own }
+        let http = Arc::clone(&self.http);
+        Self { common, http }
     }
 
-    /// The door that was attached to a request.
+    /// Returns the door that was attached to a request.
     pub(crate) fn of(request: &Extensions) -> Result<Self, HttpError> {
         let door = request.get().cloned();
         door.ok_or_else(|| HttpError::new(ErrorCode::InternalError, "the request has no caller"))
     }
 
     pub(crate) fn options(&self) -> &ServerOptions {
-        &self.own.options
+        &self.http.options
     }
 
     pub(crate) fn count_request(&self, route: &'static str, status: StatusCode) {
-        self.own.requests.add(route, status.as_u16());
+        self.http.requests.add(route, status.as_u16());
     }
 
     pub(crate) fn lags(&self) -> &Lags {
-        &self.own.lags
+        &self.http.lags
     }
 }
 

@@ -1,4 +1,4 @@
-//! What is answered when a request cannot be served.
+//! Maps error codes to HTTP statuses, and builds error responses.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -9,27 +9,26 @@ use door::{Details, Refusal};
 use http_api::{ErrorAnswer, ErrorBody};
 use model::ErrorCode;
 
-/// How a client can log in.
+/// The `www-authenticate` challenges of a 401 response.
 const CHALLENGES: [&str; 2] = [
     r#"Basic realm="hark", charset="UTF-8""#,
     r#"Bearer realm="hark""#,
 ];
 
-/// A request that was refused or has failed: a status and a stable code. Boxed, because handlers
-/// reserve its size while they wait.
+/// A refusal with its HTTP status and JSON body. Boxed, because the future of every waiting handler reserves its size.
 #[derive(Debug)]
-pub(crate) struct HttpError(Box<Parts>);
+pub(crate) struct HttpError(Box<ErrorParts>);
 
 #[derive(Debug)]
-struct Parts {
+struct ErrorParts {
     status: StatusCode,
     code: ErrorCode,
     body: ErrorBody,
-    /// What the status promises to tell in a header, such as the methods that a path does take.
+    /// A header that the status calls for, such as `allow` for 405.
     header: Option<(HeaderName, HeaderValue)>,
 }
 
-/// What a refusal says, kept beside its response for clients that need it in another form.
+/// The error body as a response extension, so that it can be turned into a server-sent event.
 #[derive(Debug, Clone)]
 pub(crate) struct ErrorDetail(pub(crate) Arc<ErrorBody>);
 
@@ -38,7 +37,7 @@ impl HttpError {
         Refusal::new(code, message).into()
     }
 
-    /// The same with a header that tells the client what would be taken.
+    /// Adds a header that names what the route would accept.
     pub(crate) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.header = Some((name, value));
         self
@@ -66,25 +65,24 @@ impl HttpError {
         )
     }
 
-    /// What is said about it.
     pub(crate) fn body(&self) -> &ErrorBody {
         &self.0.body
     }
 
-    /// The same in other words.
+    /// Rewrites the message, and redacts the result.
     pub(crate) fn with_message(mut self, change: impl FnOnce(&str) -> String) -> Self {
         self.0.body.message = redact::without_secrets(&change(&self.0.body.message)).into_owned();
         self
     }
 
-    /// The same with the position of NDJSON: the line at fault and how many are on disk.
+    /// Adds the NDJSON position: the offending line, and the number of lines acknowledged before the error.
     pub(crate) fn at_line(mut self, line: Option<u64>, acknowledged: u64) -> Self {
         self.0.body.line = line;
         self.0.body.acknowledged = Some(acknowledged);
         self
     }
 
-    /// The body alone, for streams that have sent their status already.
+    /// Returns only the body, for streams that have already sent their status.
     pub(crate) fn into_body(self) -> ErrorBody {
         self.0.body
     }
@@ -92,7 +90,7 @@ impl HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        let Parts {
+        let ErrorParts {
             status,
             code,
             body: error,
@@ -161,7 +159,7 @@ impl<E: Into<Refusal>> From<E> for HttpError {
             }
             None => {}
         }
-        Self(Box::new(Parts {
+        Self(Box::new(ErrorParts {
             status: status_of(code),
             code,
             body,

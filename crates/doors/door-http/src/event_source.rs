@@ -1,8 +1,8 @@
-//! Refusals as browsers need them that follow a stream.
+//! Error responses for a browser's `EventSource`.
 //!
-//! `EventSource` gives up for good on any status but 200 (HTML standard, section 9.2), also when the node is only busy or
-//! starts again. So a client that takes nothing but events gets such a refusal as an event, and the time after which it is
-//! to come back. All others get the status.
+//! `EventSource` never reconnects after a status other than 200 (HTML standard, section 9.2), even if the node is only
+//! busy or restarting. So a client that accepts only event streams receives a 5xx error as an event with a retry delay.
+//! All other clients receive the status.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -10,13 +10,12 @@ use axum::response::Response;
 
 use crate::error::ErrorDetail;
 
-/// The type of event streams.
 pub(crate) const EVENTS: &str = "text/event-stream";
-/// When a browser that was refused tries again. A node that is short of something is not asked each second.
+/// The reconnection delay after an error. Longer than usual, to relieve an overloaded node.
 const RETRY_MS: u32 = 3000;
 
-/// Whether the client takes events, and nothing else.
-pub(crate) fn takes_only_events(headers: &HeaderMap) -> bool {
+/// Returns whether the `accept` header lists only event streams.
+pub(crate) fn accepts_only_events(headers: &HeaderMap) -> bool {
     let mut accepts = headers.get_all(header::ACCEPT).iter();
     let (Some(accept), None) = (accepts.next(), accepts.next()) else {
         return false;
@@ -26,7 +25,7 @@ pub(crate) fn takes_only_events(headers: &HeaderMap) -> bool {
     media.eq_ignore_ascii_case(EVENTS) && !accept.contains(',')
 }
 
-/// A refusal that may not hold for long, as an event. Any other response stays as it is.
+/// Converts a 5xx error into an event stream with a retry delay. Returns any other response unchanged.
 pub(crate) fn as_retry_event(mut response: Response) -> Response {
     if !response.status().is_server_error() {
         return response;
@@ -49,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn browsers_that_follow_a_stream_are_told_from_others() {
+    fn event_source_clients_are_detected() {
         let cases: [(&[&str], bool); 7] = [
             (&["text/event-stream"], true),
             (&["Text/Event-Stream; charset=utf-8"], true),
@@ -64,7 +63,7 @@ mod tests {
             for accept in accepts {
                 headers.append(header::ACCEPT, accept.parse().unwrap());
             }
-            assert_eq!(takes_only_events(&headers), expected, "{accepts:?}");
+            assert_eq!(accepts_only_events(&headers), expected, "{accepts:?}");
         }
     }
 }

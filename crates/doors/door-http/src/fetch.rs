@@ -1,7 +1,7 @@
-//! `GET /topics/{topic}/batches` and `POST /topics/{topic}/fetch`: the long poll for readers that decode records
+//! `GET /topics/{topic}/batches` and `POST /topics/{topic}/fetch`: the long poll for clients that decode batches
 //! themselves.
 //!
-//! The answer is one line of JSON, [`BatchesAnswer`], and after it the batches as they are stored.
+//! The response is one line of JSON, [`BatchesAnswer`], followed by the batches as they are stored.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use broker::{Batches, Part, Poll};
@@ -14,13 +14,12 @@ use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Params, Reader, Topic};
-use crate::paced::{Item, Paced};
+use crate::paced::{Item, PacedResponse};
 use crate::poll::{partitions, start, wait_time};
 use crate::reply::{self, Reply};
 
 const OCTETS: &str = "application/octet-stream";
 
-/// The parameters of a read of batches.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FetchQuery {
@@ -32,7 +31,7 @@ pub(crate) struct FetchQuery {
     timeout_ms: Option<u64>,
 }
 
-/// Waits for something to deliver. Without a cursor it begins at `from`, or else at the latest record.
+/// Waits for batches. Starts at `cursor`, or at `from`, or by default at the end of the topic.
 pub(crate) async fn batches(
     door: Door,
     Topic(topic): Topic,
@@ -56,15 +55,15 @@ pub(crate) async fn batches(
         door.client().check_readable(&name).await?;
         return Ok(reply::head(OCTETS));
     }
-    reader.check_kept(&door, &name)?;
+    reader.check_stored_locally(&door, &name)?;
     let request = ReadOptions::default().request(&door, poll);
     let read = door.client().read(vec![request]);
     reader.connection.allow_parking();
     let mut read = door.wait_for_records(read).await?;
-    answer(&door, name, read.remove(0)?)
+    respond(&door, name, read.remove(0)?)
 }
 
-fn answer(door: &Door, topic: TopicName, polled: Batches) -> Reply {
+fn respond(door: &Door, topic: TopicName, polled: Batches) -> Reply {
     let head = BatchesAnswer {
         batches: polled.parts.iter().map(part).collect(),
         gaps: polled.gaps.iter().map(gap_answer).collect(),
@@ -73,16 +72,16 @@ fn answer(door: &Door, topic: TopicName, polled: Batches) -> Reply {
     };
     let bytes: u64 = head.batches.iter().map(|part| part.bytes).sum();
     let mut head = serde_json::to_vec(&head).map_err(|error| {
-        tracing::error!(%error, "an answer cannot be written as JSON");
+        tracing::error!(%error, "a response cannot be written as JSON");
         HttpError::new(
             ErrorCode::InternalError,
-            "the answer cannot be written as JSON",
+            "the response cannot be written as JSON",
         )
     })?;
     head.push(b'\n');
     let length = head.len() as u64 + bytes;
     let items = Item::batches(polled.parts);
-    let paced = Paced::new(door, topic, polled.cursor.topic(), head, items.collect());
+    let paced = PacedResponse::new(door, topic, polled.cursor.topic(), head, items.collect());
     let body = paced.into_body();
     let mut response = reply::plain(StatusCode::OK, OCTETS, body);
     let headers = response.headers_mut();

@@ -1,4 +1,4 @@
-//! How SSE and WebSocket begin to follow a topic.
+//! Starts the subscription of an SSE or WebSocket request.
 
 use door::Subscription;
 use http_api::{NodeRef, Partitions, list_text_or_null, owned_text_or_null};
@@ -9,7 +9,6 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::poll::{Order, partitions, read_options, start};
 
-/// The parameters of a stream.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FollowQuery {

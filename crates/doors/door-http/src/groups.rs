@@ -1,4 +1,4 @@
-//! Groups: joining, leaving, commits, and looking after them.
+//! The routes for consumer groups: join, leave, commit and administration.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -67,7 +67,7 @@ pub(crate) async fn unsubscribe(
     })
 }
 
-/// The group and the consumer of a request; `None` if it is about a node.
+/// Returns the group and the consumer of a request, or `None` if the request subscribes a node.
 fn member(
     group: Option<String>,
     consumer: Option<String>,
@@ -113,8 +113,8 @@ pub(crate) async fn commit(
     })
 }
 
-/// The group that a path is about. Clients and proxies resolve `.` and `..` in a path, so the query may have the name, and the
-/// path a dash in its place.
+/// The group that a request names. Clients and proxies normalize `.` and `..` in paths, so the name may instead be in
+/// the query, with `-` in the path.
 pub(crate) struct Group(String);
 
 #[derive(Debug, Deserialize)]

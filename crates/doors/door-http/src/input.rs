@@ -1,12 +1,13 @@
-//! Requests, checked: paths, query parameters, JSON bodies.
+//! Extractors that validate requests: paths, query parameters and JSON bodies.
 
+mod compat;
 mod content;
 mod json;
 mod params;
 mod query;
 mod reader;
-mod released;
 
+pub(crate) use compat::FirstReleaseClient;
 pub(crate) use content::{check_transfer, coding, media_type};
 #[cfg(feature = "testing")]
 pub(crate) use json::parse_json;
@@ -18,4 +19,3 @@ pub(crate) use query::{
     NoQuery, Param, Query, Topic, check_path, check_query, parse_from, topic_name,
 };
 pub(crate) use reader::Reader;
-pub(crate) use released::OfFirstRelease;

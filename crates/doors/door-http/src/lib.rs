@@ -1,15 +1,16 @@
 //! The HTTP door: JSON, long polling, SSE and WebSocket.
 //!
-//! It converts requests into calls of the broker and the answers back, and decides nothing itself.
+//! It translates between HTTP requests and the broker's API, and makes no decisions of its own.
 //!
-//! Where to start: [`handler`] answers requests; [`http_api`] has every JSON shape; the table of routes is in
-//! `route.rs`, and each family of routes has its own file.
+//! Start at [`handler`] and the route table in `route.rs`; each family of routes has its own file. The JSON types are
+//! in [`http_api`].
 
 mod access;
 mod admin;
 mod batches;
 mod brokers;
 mod convert;
+mod cors;
 mod discovery;
 mod door;
 mod error;
@@ -23,7 +24,6 @@ mod log_in;
 mod metrics;
 mod nodes;
 mod origin;
-mod origins;
 mod paced;
 mod poll;
 mod publish;

@@ -1,4 +1,4 @@
-//! Where a request of HTTP carries its login.
+//! Extracts the credentials of an HTTP request.
 
 use axum::http::request::Parts;
 use axum::http::{Method, Uri};
@@ -9,18 +9,18 @@ use login::Proof;
 
 use crate::route::HEALTH_PATHS;
 
-/// Routes for which a page cannot set headers. They take a token in the query (RFC 6750, section 2.3).
-const OF_BROWSERS: [&str; 2] = ["/topics/{topic}/stream", "/topics/{topic}/ws"];
+/// Routes for which browsers cannot set headers. They accept a token in the query (RFC 6750, section 2.3).
+const QUERY_TOKEN_ROUTES: [&str; 2] = ["/topics/{topic}/stream", "/topics/{topic}/ws"];
 const PARAMETER: &str = "access_token=";
 
-/// The client of a request to this route, unless the request needs no login. A token is taken out of the query.
+/// Returns the client to authenticate, or `None` if the request needs no login. Removes an access token from the query.
 pub(crate) fn visitor(
     door: &Door,
     request: &mut Parts,
     route: &str,
     from: &Connection,
 ) -> Option<Visitor> {
-    // A browser asks without its login whether it may send a request. No route takes that method.
+    // CORS preflight requests carry no credentials. No route handles OPTIONS, so this exposes nothing.
     if HEALTH_PATHS.contains(&route) || request.method == Method::OPTIONS {
         return None;
     }
@@ -31,7 +31,7 @@ pub(crate) fn visitor(
         user_agent(headers),
         forwarded_for(headers),
     );
-    if OF_BROWSERS.contains(&route)
+    if QUERY_TOKEN_ROUTES.contains(&route)
         && let Some(proof) = take_token(&mut request.uri)
     {
         visitor.proof = proof;

@@ -1,4 +1,4 @@
-//! `GET /metrics`: the figures of the broker and of this door, for Prometheus.
+//! `GET /metrics`: the Prometheus metrics of the broker and the doors.
 
 mod cluster;
 mod format;

@@ -1,4 +1,4 @@
-//! The nodes of the cluster: who is there, and what an operator changes about them.
+//! The routes that list, drain, activate, replace and remove nodes.
 
 use broker::{NodeChange, NodeState, NodeSyntax};
 use serde::Deserialize;
@@ -8,7 +8,7 @@ use crate::door::Door;
 use crate::input::{NoQuery, Param, Query};
 use crate::reply::{self, Reply};
 
-/// Whether records that nobody else holds may go with a node.
+/// The operator's consent to lose partitions that have no replica on another node.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LossQuery {
@@ -31,7 +31,7 @@ pub(crate) async fn activate(door: Door, Param(id): Param, _: NoQuery) -> Reply 
     change(&door, &id, NodeChange::State(NodeState::Active)).await
 }
 
-/// `POST /admin/nodes/{node}/replace`: its disk is lost, and another may take its place.
+/// `POST /admin/nodes/{node}/replace`: declares the node's disk lost, so that a node with a new disk may use its id.
 pub(crate) async fn replace(
     door: Door,
     Param(id): Param,
@@ -49,7 +49,7 @@ pub(crate) async fn remove(
     change(&door, &id, NodeChange::Remove { lose_partitions }).await
 }
 
-/// Makes the change; the answer is the cluster as it is then.
+/// Applies a change, and responds with the resulting cluster.
 async fn change(door: &Door, id: &str, change: NodeChange) -> Reply {
     let id = door.client().resolve_node(id, NodeSyntax::Strict)?;
     let cluster = door.client().change_node(id, change).await?;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use axum::http::HeaderValue;
 use serde::Deserialize;
 
-/// An allowed origin. The host may be `*.DOMAIN`, or `*` with the scheme of an app; the port may be `*`.
+/// An allowed origin. The host may be `*.DOMAIN`, or `*` for schemes other than HTTP(S). The port may be `*`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Origin {
@@ -17,14 +17,14 @@ pub struct Origin {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Port {
-    /// None, or the scheme's default, which browsers leave out.
+    /// No port, or the scheme's default port, which browsers omit.
     Default,
     Number(u16),
     Any,
 }
 
 impl Origin {
-    /// Returns whether the value of an `Origin` header is allowed by this one.
+    /// Returns whether an `Origin` header matches this origin.
     pub(crate) fn matches(&self, header: &HeaderValue) -> bool {
         let Some(sent) = header.to_str().ok().and_then(|it| Self::split(it).ok()) else {
             return false;

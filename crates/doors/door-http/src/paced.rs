@@ -1,9 +1,10 @@
-//! A large answer that its client takes at its own pace.
+//! Streams a large response at the pace of its client.
 //!
-//! Its records are read before the answer begins. They become text piece by piece, as the client takes it, so that no
-//! large answer keeps others waiting. If the node needs their memory for others meanwhile, they are read again.
+//! The records are read before the response starts, and are serialized chunk by chunk as the client reads, so that no
+//! response blocks a worker thread for long. If the records are evicted under memory pressure, they are read again from
+//! the log.
 
-mod places;
+mod locations;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -13,7 +14,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use broker::{Delivered, FetchError, Part, Poll, ReadRequest, Share, Start};
 use bytes::Bytes;
-use door::{Subscription, cost};
+use door::{Subscription, memory_cost};
 use futures_util::stream;
 use http_api::{LastAnswer, PollAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
@@ -23,77 +24,77 @@ use model::{ErrorCode, PartitionIndex, TopicId, TopicName};
 use wire::Batch;
 use wire::cursor::Cursor;
 
-use self::places::{Place, Places};
+use self::locations::{Location, Locations};
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::record_text::{Kinds, RecordText, TextPosition};
+use crate::record_text::{Encodings, RecordText, TextPosition};
 use crate::reply::{self, Reply};
 
-/// After this many bytes others are served, however fast this client is.
+/// Number of bytes after which a response yields to other tasks, however fast its client is.
 const TURN_BYTES: usize = 64 * 1024;
-/// How long a leader is waited for that has to be asked again.
-const AGAIN_WAIT: Duration = Duration::from_secs(5);
+/// Maximum wait for the partition leader when evicted records are read again.
+const REREAD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A part of an answer that can be read again.
+/// A part of a response that can be read again from the log.
 #[derive(Debug)]
 pub(crate) enum Item {
-    /// Goes out as JSON.
+    /// Sent as JSON.
     Record(Delivered),
-    /// Goes out as it is stored.
+    /// Sent as stored.
     Batch(PartitionIndex, Batch),
 }
 
-/// Items in memory: the first of those that the client has yet to take.
+/// The unsent items that are in memory: a prefix of all unsent items.
 #[derive(Debug)]
 struct Items {
     queue: VecDeque<Item>,
-    /// The text of the first, once it was begun.
+    /// The serialized form of the first item, while it is partly sent.
     text: Option<RecordText>,
-    /// Whether any of them was written since they were read.
+    /// True once a write has used these items.
     is_begun: bool,
 }
 
-/// An answer of which the client has yet to take something.
+/// The unsent remainder of a response.
 #[derive(Debug)]
-pub(crate) struct Paced {
+pub(crate) struct PacedResponse {
     door: Door,
     topic: TopicName,
     id: TopicId,
-    /// Text before the first item.
+    /// The bytes before the first item.
     begin: Vec<u8>,
-    /// Of all items that the client has not taken whole.
-    places: Places,
+    /// The log positions of all items that are not completely sent.
+    locations: Locations,
     has_batches: bool,
-    /// Text between two items.
+    /// The bytes between two items.
     separator: &'static [u8],
-    /// How much of the first it has taken.
+    /// The progress within the first item.
     taken: TextPosition,
-    /// How the first is written, once that is known.
-    kinds: Option<Kinds>,
+    /// The encodings of the first item, cached across evictions.
+    encodings: Option<Encodings>,
     items: Kept<Items>,
-    turn: Turn,
-    /// Text after the last item.
+    yield_budget: YieldBudget,
+    /// The bytes after the last item.
     end: Vec<u8>,
 }
 
-/// Bytes given to one client since others were served.
+/// The number of bytes sent since the task last yielded.
 #[derive(Debug, Default)]
-pub(crate) struct Turn(usize);
+pub(crate) struct YieldBudget(usize);
 
-/// The rest of an answer is no longer to be had.
+/// The error for evicted records that cannot be read again.
 #[derive(Debug)]
-pub(crate) struct Lost;
+pub(crate) struct RecordsLost;
 
-impl fmt::Display for Lost {
+impl fmt::Display for RecordsLost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("its next records were deleted meanwhile, or cannot be read now")
+        f.write_str("the remaining records were deleted, or are unavailable")
     }
 }
 
-impl std::error::Error for Lost {}
+impl std::error::Error for RecordsLost {}
 
-impl Paced {
-    /// An answer that begins with this text and goes on with these items.
+impl PacedResponse {
+    /// Creates a response that consists of `begin` followed by `items`.
     pub(crate) fn new(
         door: &Door,
         topic: TopicName,
@@ -101,24 +102,24 @@ impl Paced {
         begin: Vec<u8>,
         items: VecDeque<Item>,
     ) -> Self {
-        let bytes = cost(items.iter().map(Item::bytes));
+        let bytes = memory_cost(items.iter().map(Item::bytes));
         Self {
             topic,
             id,
             begin,
-            places: items.iter().map(Item::place).collect(),
+            locations: items.iter().map(Item::location).collect(),
             has_batches: matches!(items.front(), Some(Item::Batch(..))),
             separator: b"",
             taken: TextPosition::default(),
-            kinds: None,
+            encodings: None,
             items: door.budget().keep(Items::new(items), bytes),
-            turn: Turn::default(),
+            yield_budget: YieldBudget::default(),
             end: Vec::new(),
             door: door.clone(),
         }
     }
 
-    /// A large record that was taken from a follower, after this text.
+    /// Creates a response that consists of `begin` followed by one large record of a subscription.
     pub(crate) fn followed(
         door: &Door,
         subscription: &Subscription,
@@ -129,21 +130,20 @@ impl Paced {
         Self::new(door, name, id, begin, [Item::Record(record)].into())
     }
 
-    /// The same with text after the last item.
+    /// Sets the bytes that follow the last item.
     pub(crate) fn with_end(self, end: Vec<u8>) -> Self {
         Self { end, ..self }
     }
 
-    /// The whole of it as a body.
     pub(crate) fn into_body(self) -> Body {
         let step = async |mut paced: Self| Some((paced.next().await?, paced));
         Body::from_stream(Box::pin(stream::unfold(self, step)))
     }
 
-    /// The next piece, until there is none.
-    pub(crate) async fn next(&mut self) -> Option<Result<Bytes, Lost>> {
+    /// Returns the next chunk, or `None` at the end.
+    pub(crate) async fn next(&mut self) -> Option<Result<Bytes, RecordsLost>> {
         let mut piece = std::mem::take(&mut self.begin);
-        while !self.places.is_empty() && piece.len() < PIECE_BYTES {
+        while !self.locations.is_empty() && piece.len() < PIECE_BYTES {
             if self.write(&mut piece) {
                 continue;
             }
@@ -151,19 +151,19 @@ impl Paced {
                 break;
             }
             if let Err(lost) = self.read_again().await {
-                tracing::info!(topic = %self.topic, "an answer to a slow client was cut off: {lost}");
+                tracing::info!(topic = %self.topic, "aborted a response to a slow client: {lost}");
                 return Some(Err(lost));
             }
         }
-        if self.places.is_empty() {
+        if self.locations.is_empty() {
             piece.append(&mut self.end);
         }
-        let piece = self.turn.give(piece).await;
+        let piece = self.yield_budget.give(piece).await;
         (!piece.is_empty()).then_some(Ok(piece))
     }
 
-    /// Writes what is in memory, up to a whole piece; false when there is nothing. It is copied: a piece that waits for
-    /// its client must not keep all that was read with it.
+    /// Serializes buffered items into `piece` until it is full. Returns false if none are buffered. The bytes are
+    /// copied, so that a chunk waiting for the client does not keep a whole read alive.
     fn write(&mut self, piece: &mut Vec<u8>) -> bool {
         let write = |items: &mut Items| {
             let before = piece.len();
@@ -171,16 +171,16 @@ impl Paced {
                 && piece.len() < PIECE_BYTES
             {
                 let text = items.text.take();
-                let text = text.unwrap_or_else(|| item.text(&mut self.kinds));
+                let text = text.unwrap_or_else(|| item.text(&mut self.encodings));
                 if let Some(next) = text.write(self.taken, piece, PIECE_BYTES) {
                     self.taken = next;
                     items.text = Some(text);
                     break;
                 }
-                (self.taken, self.kinds) = Default::default();
-                self.places.next();
+                (self.taken, self.encodings) = Default::default();
+                self.locations.next();
                 items.queue.pop_front();
-                if !self.places.is_empty() {
+                if !self.locations.is_empty() {
                     piece.extend_from_slice(self.separator);
                 }
             }
@@ -189,52 +189,57 @@ impl Paced {
         };
         let (has_written, is_first) = self.items.with(write).unwrap_or_default();
         if is_first {
-            // It may have taken long to write a large message as JSON.
+            // Restart the eviction timer: serializing a large record may have used it up.
             self.items.renew();
         }
         has_written
     }
 
-    /// Reads the next items again, which the node has forgotten.
-    async fn read_again(&mut self) -> Result<(), Lost> {
-        let first = self.places.clone().next().ok_or(Lost)?;
+    /// Reads the next items from the log again, after they were evicted.
+    async fn read_again(&mut self) -> Result<(), RecordsLost> {
+        let first = self.locations.clone().next().ok_or(RecordsLost)?;
         let mut next = first.offset;
         let mut bytes = 0;
-        let follows = |place: &Place| {
-            let is_next = place.partition == first.partition && place.offset >= next;
-            let fits = bytes == 0 || bytes + place.bytes <= HTTP_ANSWER_SHARE_MIN;
-            next = place.offset.saturating_add(1);
-            bytes += place.bytes;
+        let follows = |location: &Location| {
+            let is_next = location.partition == first.partition && location.offset >= next;
+            let fits = bytes == 0 || bytes + location.bytes <= HTTP_ANSWER_SHARE_MIN;
+            next = location.offset.saturating_add(1);
+            bytes += location.bytes;
             is_next && fits
         };
-        let count = self.places.clone().take_while(follows).count();
+        let count = self.locations.clone().take_while(follows).count();
         let position = (first.partition, first.offset);
         let poll = Poll {
             topic: self.topic.clone(),
             partitions: Some(vec![first.partition]),
             start: Start::Cursor(Cursor::new(self.id, [position])),
             max_records: count,
-            wait: AGAIN_WAIT,
+            wait: REREAD_TIMEOUT,
         };
-        let bytes = cost(self.places.clone().take(count).map(|place| place.bytes));
-        let memory = self.door.budget().answer_memory(bytes).await;
+        let bytes = memory_cost(
+            self.locations
+                .clone()
+                .take(count)
+                .map(|location| location.bytes),
+        );
+        let memory = self.door.budget().response_memory(bytes).await;
         let found = read_items(&self.door, poll, self.has_batches).await;
-        let wanted = self.places.clone().take(count);
-        let found = found.map_err(|_| Lost)?.into_iter().zip(wanted);
-        let is_same = |(item, place): &(Item, Place)| item.place() == *place;
+        let wanted = self.locations.clone().take(count);
+        let found = found.map_err(|_| RecordsLost)?.into_iter().zip(wanted);
+        let is_same = |(item, location): &(Item, Location)| item.location() == *location;
         let items: VecDeque<_> = found.take_while(is_same).map(|(item, _)| item).collect();
         if items.is_empty() {
-            return Err(Lost);
+            return Err(RecordsLost);
         }
         self.items = self.door.budget().keep_in(memory, Items::new(items));
         Ok(())
     }
 }
 
-impl Turn {
-    /// Makes a piece ready for its connection, and lets others be served from time to time.
+impl YieldBudget {
+    /// Finishes a chunk, and yields to other tasks after every `TURN_BYTES`.
     pub(crate) async fn give(&mut self, mut piece: Vec<u8>) -> Bytes {
-        // Nothing counts the pieces that wait for a slow client, so they keep no spare room.
+        // Chunks that wait for a slow client are not counted against the budget, so drop their spare capacity.
         piece.shrink_to_fit();
         self.0 += piece.len();
         if self.0 > TURN_BYTES {
@@ -245,13 +250,13 @@ impl Turn {
     }
 }
 
-/// Takes the records of a large answer; those of a small one stay.
+/// Takes the records if they are large enough to need pacing, and otherwise leaves them in place.
 pub(crate) fn if_large(records: &mut Vec<Delivered>) -> Option<Vec<Delivered>> {
     let bytes: usize = records.iter().map(|it| it.record.size()).sum();
     (bytes > UNCOUNTED_BYTES).then(|| std::mem::take(records))
 }
 
-/// The answer with a topic's newest record; `rest` has none.
+/// Builds a paced response for a topic's last record. `rest` holds all other fields.
 pub(crate) fn last(
     door: &Door,
     topic: TopicName,
@@ -262,7 +267,7 @@ pub(crate) fn last(
     const NONE: &[u8] = b"null}";
     let mut begin = serde_json::to_vec(rest).unwrap_or_default();
     begin.truncate(begin.len().saturating_sub(NONE.len()));
-    let paced = Paced::new(door, topic, id, begin, [Item::Record(record)].into());
+    let paced = PacedResponse::new(door, topic, id, begin, [Item::Record(record)].into());
     let paced = paced.with_end(b"}".to_vec());
     Ok(reply::plain(
         StatusCode::OK,
@@ -271,7 +276,7 @@ pub(crate) fn last(
     ))
 }
 
-/// The answer to a poll with these records; `rest` has none.
+/// Builds a paced response for a poll. `rest` holds all fields except the records.
 pub(crate) fn poll(
     door: &Door,
     topic: TopicName,
@@ -282,14 +287,14 @@ pub(crate) fn poll(
     const BEGIN: &[u8] = b"{\"records\":[";
     let rest = serde_json::to_vec(rest).unwrap_or_default();
     let Some(end) = rest.strip_prefix(BEGIN) else {
-        tracing::error!("an answer cannot be written as JSON");
-        let message = "the answer cannot be written as JSON";
+        tracing::error!("a response cannot be written as JSON");
+        let message = "the response cannot be written as JSON";
         return Err(HttpError::new(ErrorCode::InternalError, message));
     };
     let items = records.into_iter().map(Item::Record).collect();
-    let paced = Paced {
+    let paced = PacedResponse {
         separator: b",",
-        ..Paced::new(door, topic, id, BEGIN.to_vec(), items).with_end(end.to_vec())
+        ..PacedResponse::new(door, topic, id, BEGIN.to_vec(), items).with_end(end.to_vec())
     };
     Ok(reply::plain(
         StatusCode::OK,
@@ -306,12 +311,12 @@ impl Item {
         })
     }
 
-    fn place(&self) -> Place {
+    fn location(&self) -> Location {
         let (partition, offset) = match self {
             Self::Record(record) => (record.partition, record.offset),
             Self::Batch(partition, batch) => (*partition, batch.header().base_offset),
         };
-        Place {
+        Location {
             partition,
             offset,
             bytes: self.bytes(),
@@ -325,10 +330,10 @@ impl Item {
         }
     }
 
-    fn text(&self, kinds: &mut Option<Kinds>) -> RecordText {
+    fn text(&self, encodings: &mut Option<Encodings>) -> RecordText {
         match self {
             Self::Batch(_, batch) => RecordText::of_bytes(batch.bytes().clone()),
-            Self::Record(record) => RecordText::new(record, kinds),
+            Self::Record(record) => RecordText::new(record, encodings),
         }
     }
 }

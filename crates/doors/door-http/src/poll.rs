@@ -22,7 +22,6 @@ use crate::input::{Params, Reader, parse_from, topic_name};
 use crate::paced;
 use crate::reply::{self, Reply};
 
-/// The parameters of a poll.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PollQuery {
@@ -44,13 +43,13 @@ pub(crate) struct PollQuery {
     order: Option<Order>,
 }
 
-/// In which order records of several partitions come.
+/// The order of records from several partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Order {
-    /// Those of each partition in their order, and all partitions in turn.
+    /// Partition by partition, each in offset order.
     Partition,
-    /// By their times, which are hybrid logical ones where the publisher gives none.
+    /// By timestamp, which comes from a hybrid logical clock unless the publisher set it.
     Hlc,
 }
 
@@ -63,12 +62,12 @@ pub(crate) fn read_options(
     options.map_err(|why| invalid(why.to_owned()))
 }
 
-/// Waits for something to deliver. Without a cursor it begins at `from`, or else at the latest
-/// record; in a group, where the group stands, or else at the earliest.
+/// Waits for records. Without a group, starts at `cursor`, at `from`, or by default at the end of the topic. In a
+/// group, starts at the committed offsets, at `from`, or by default at the beginning.
 pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQuery>) -> Reply {
-    // The waiting futures are boxed, and all that is not needed to wait is gone by then.
+    // To keep long polls small, the waiting futures are boxed, and the query is consumed before they start.
     if query.group.is_some() {
-        // Joining a group takes partitions from its other members, and a cursor commits.
+        // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
         reader.refuse_link("a browser reads for a group with POST /poll")?;
         let prefer = door.resolve_node(query.prefer.as_ref())?;
         let (poll, options) = group_poll(query, door.client().now())?;
@@ -83,7 +82,7 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
         if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
-        reader.check_kept(&door, &poll.topic)?;
+        reader.check_stored_locally(&door, &poll.topic)?;
         Box::pin(wait(&door, &reader, poll, options)).await
     }
 }
@@ -169,7 +168,7 @@ async fn wait(door: &Door, reader: &Reader, poll: Poll, options: ReadOptions) ->
     let polled = door.client().poll(options.request(door, poll));
     reader.connection.allow_parking();
     let polled = door.wait_for_records(polled).await??;
-    answer(door, topic, polled, None)
+    respond(door, topic, polled, None)
 }
 
 async fn wait_in_group(
@@ -182,10 +181,10 @@ async fn wait_in_group(
     let answered = door.client().group_poll(poll, options);
     reader.connection.allow_parking();
     let answered = door.wait_for_records(answered).await??;
-    answer(door, topic, answered.polled, Some(&answered.assignment))
+    respond(door, topic, answered.polled, Some(&answered.assignment))
 }
 
-fn answer(
+fn respond(
     door: &Door,
     topic: TopicName,
     mut polled: Polled,
@@ -206,7 +205,7 @@ fn answer(
     }
 }
 
-/// Where a reader without a group begins.
+/// Returns the start position of a reader without a group.
 pub(crate) fn start(
     now: Timestamp,
     at: Option<&str>,
@@ -220,7 +219,7 @@ pub(crate) fn start(
     }
 }
 
-/// Partitions as numbers with commas between, or as the list that JSON has.
+/// Parses comma-separated partition numbers, optionally in brackets as in JSON.
 pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, HttpError> {
     let inner = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     let text = inner.unwrap_or(text);
@@ -242,7 +241,7 @@ pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, HttpError> {
     Ok(list)
 }
 
-/// How long a member may be silent. Its bounds are the broker's.
+/// Returns the session timeout of a group member. The broker checks its bounds.
 pub(crate) fn session_timeout(millis: Option<u64>) -> Duration {
     millis.map_or(SESSION_TIMEOUT_DEFAULT, Duration::from_millis)
 }

@@ -1,4 +1,4 @@
-//! Publishing: one message as JSON, one as raw bytes, or many as NDJSON.
+//! The publish routes: one message as JSON, one as raw bytes, or many as NDJSON.
 
 mod bulk;
 mod lines;
@@ -25,8 +25,8 @@ use crate::error::HttpError;
 use crate::input::{Json, Query, Topic, coding, media_type, topic_name};
 use crate::reply::{self, Reply};
 
-/// The types of a body of many messages: none is registered, and these are all in use. A body that
-/// is not recognised as NDJSON would be one message, which is never what these types mean.
+/// The content types in use for NDJSON; none is registered. All must be recognised, or the body would become a single
+/// message.
 const NDJSON: [&str; 4] = [
     "application/x-ndjson",
     "application/ndjson",
@@ -34,7 +34,7 @@ const NDJSON: [&str; 4] = [
     "application/x-jsonlines",
 ];
 
-/// When a publish is answered, as `0`, `1` or `local`, `all`, `copies=N`.
+/// The `acks` parameter: `0`, `1` or `local`, `all`, or `copies=N`.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct AcksName(Acks);
@@ -53,7 +53,6 @@ impl From<AcksName> for Acks {
     }
 }
 
-/// The parameters of a publish of one message.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PublishQuery {
@@ -61,7 +60,7 @@ pub(crate) struct PublishQuery {
     acks: AcksName,
 }
 
-/// `POST /publish`: one message as JSON, answered with a receipt once it is on disk.
+/// `POST /publish`: publishes one JSON message, and responds with a receipt once it is acknowledged.
 pub(crate) async fn publish(
     door: Door,
     Query(query): Query<PublishQuery>,
@@ -71,10 +70,9 @@ pub(crate) async fn publish(
     let partition = request.partition.map(PartitionIndex);
     let record = request_record(request)?;
     let acks = query.acks.into();
-    answer_one(&door, topic, partition, record, memory, acks).await
+    respond_to_one(&door, topic, partition, record, memory, acks).await
 }
 
-/// The parameters of a raw publish.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RecordsQuery {
@@ -112,10 +110,10 @@ pub(crate) async fn records(
         value: Some(value),
         ..Record::default()
     };
-    answer_one(&door, topic, partition, record, memory, acks).await
+    respond_to_one(&door, topic, partition, record, memory, acks).await
 }
 
-async fn answer_one(
+async fn respond_to_one(
     door: &Door,
     topic: TopicName,
     partition: Option<PartitionIndex>,
@@ -126,21 +124,21 @@ async fn answer_one(
     let published = publish_one(door, &topic, partition, record, memory, acks);
     match published.await? {
         Some(receipt) => reply::ok(&receipt),
-        None => Ok(taken(&topic, 1)),
+        None => Ok(accepted(&topic, 1)),
     }
 }
 
-/// The answer to a publisher that does not wait for the disk.
-pub(crate) fn taken(topic: &TopicName, count: u64) -> Response {
-    let taken = BulkReceipt {
+/// Builds the 202 response for `acks=0`.
+pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
+    let accepted = BulkReceipt {
         topic: topic.to_string(),
         count,
         partitions: Vec::new(),
     };
-    reply::json(StatusCode::ACCEPTED, &taken)
+    reply::json(StatusCode::ACCEPTED, &accepted)
 }
 
-/// Publishes one record, which came in this memory. There is no receipt for a publisher that does not wait for the disk.
+/// Publishes one record, holding `memory` until it is acknowledged. Returns no receipt for `acks=0`.
 pub(crate) async fn publish_one(
     door: &Door,
     topic: &TopicName,

@@ -1,4 +1,4 @@
-//! A record as JSON, written piece by piece: a text may be six times as long as the message in it.
+//! Serializes a record to JSON incrementally, because escaping can make the JSON six times larger than the record.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,32 +8,32 @@ use http_api::{Encoding, Headers, RecordAnswer, by_name, is_text, record_answer}
 use model::Header;
 use serde::Serialize;
 
-/// A record up to this size is written at once.
+/// Records up to this size are serialized in one step.
 pub(crate) const WHOLE_BYTES_MAX: usize = 16 * 1024;
-/// Bytes of a text that are written at once, a multiple of what base64 takes together.
+/// Number of input bytes that are encoded per step. A multiple of 3, so that base64 needs no padding in between.
 const STEP_BYTES: usize = 3 * 1024;
 
-/// What is written of a record, in parts.
+/// The JSON of a record, as a list of parts that are encoded on demand.
 #[derive(Debug)]
 pub(crate) struct RecordText(Vec<Part>);
 
 #[derive(Debug)]
 enum Part {
-    /// As it is.
-    Made(Bytes),
-    /// UTF-8, with escapes where JSON wants them.
+    /// Bytes that are written unchanged.
+    Raw(Bytes),
+    /// UTF-8 that needs JSON escaping.
     Text(Bytes),
     Base64(Bytes),
 }
 
-/// How the key and the message of a record are written.
+/// The encodings of a record's key and message.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Kinds {
+pub(crate) struct Encodings {
     key: Encoding,
     message: Encoding,
 }
 
-/// Where to continue. The same record has the same places each time that it is read.
+/// A position in a [`RecordText`]. It stays valid if the record is evicted and read again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct TextPosition {
     part: usize,
@@ -41,23 +41,23 @@ pub(crate) struct TextPosition {
 }
 
 impl RecordText {
-    /// Bytes that are written as they are.
+    /// Wraps bytes that are written unchanged.
     pub(crate) fn of_bytes(bytes: Bytes) -> Self {
-        Self(vec![Part::Made(bytes)])
+        Self(vec![Part::Raw(bytes)])
     }
 
-    /// A record. It takes time to see whether a large one is text, so that is remembered in `kinds`.
-    pub(crate) fn new(delivered: &Delivered, kinds: &mut Option<Kinds>) -> Self {
+    /// Splits a record into parts. Validating a large record as UTF-8 is slow, so the result is cached in `kinds`.
+    pub(crate) fn new(delivered: &Delivered, encodings: &mut Option<Encodings>) -> Self {
         let record = &delivered.record;
         if record.size() <= WHOLE_BYTES_MAX {
             let text = json(&record_answer(delivered));
-            return Self(vec![Part::Made(text.into())]);
+            return Self(vec![Part::Raw(text.into())]);
         }
-        let kinds = kinds.get_or_insert_with(|| Kinds {
+        let encodings = encodings.get_or_insert_with(|| Encodings {
             key: encoding(record.key.as_ref()),
             message: encoding(record.value.as_ref()),
         });
-        // Without any text of a publisher, so that each place is found where it is.
+        // Serialize a template without user data, so that searching it for a field name cannot match inside a value.
         let frame = json(&RecordAnswer {
             partition: delivered.partition.0,
             offset: delivered.offset.get(),
@@ -65,26 +65,26 @@ impl RecordText {
             key: None,
             message: None,
             headers: Headers::default(),
-            key_encoding: kinds.key,
-            message_encoding: kinds.message,
+            key_encoding: encodings.key,
+            message_encoding: encodings.message,
         });
-        let mut parts = Parts {
+        let mut parts = PartsBuilder {
             parts: Vec::new(),
             rest: frame.into(),
         };
         parts.up_to(b"\"key\":", b"null");
-        parts.text_or_null(record.key.as_ref(), kinds.key);
+        parts.text_or_null(record.key.as_ref(), encodings.key);
         parts.up_to(b"\"message\":", b"null");
-        parts.text_or_null(record.value.as_ref(), kinds.message);
+        parts.text_or_null(record.value.as_ref(), encodings.message);
         parts.up_to(b"\"headers\":", b"{}");
         parts.headers(&record.headers);
-        let Parts { mut parts, rest } = parts;
-        parts.push(Part::Made(rest));
+        let PartsBuilder { mut parts, rest } = parts;
+        parts.push(Part::Raw(rest));
         Self(parts)
     }
 
-    /// Writes from a place on until the piece has `max` bytes or a little more. Gives the place to go on, or `None` when all is
-    /// written.
+    /// Writes from position `from` until `piece` has at least `max` bytes. Returns the position to resume at, or `None`
+    /// when done.
     pub(crate) fn write(
         &self,
         mut from: TextPosition,
@@ -108,12 +108,12 @@ impl RecordText {
 }
 
 impl Part {
-    /// Writes the next step; gives where the one after it begins.
+    /// Writes one step from byte `at`. Returns the start of the next step, or `None` at the end of this part.
     fn write(&self, at: usize, piece: &mut Vec<u8>, max: usize) -> Option<usize> {
-        let (Self::Made(all) | Self::Text(all) | Self::Base64(all)) = self;
+        let (Self::Raw(all) | Self::Text(all) | Self::Base64(all)) = self;
         let rest = all.get(at..).unwrap_or_default();
         let step = match self {
-            Self::Made(_) => max - piece.len(),
+            Self::Raw(_) => max - piece.len(),
             _ => STEP_BYTES,
         };
         let mut end = step.min(rest.len());
@@ -124,7 +124,7 @@ impl Part {
         }
         let step = rest.get(..end).unwrap_or_default();
         match self {
-            Self::Made(_) => piece.extend_from_slice(step),
+            Self::Raw(_) => piece.extend_from_slice(step),
             Self::Text(_) => {
                 let quoted = json(&std::str::from_utf8(step).unwrap_or_default());
                 piece.extend_from_slice(quoted.get(1..quoted.len() - 1).unwrap_or_default());
@@ -135,66 +135,66 @@ impl Part {
     }
 }
 
-/// Parts of a record that are being put together.
-struct Parts {
+/// A builder that splices a record's values into its JSON template.
+struct PartsBuilder {
     parts: Vec<Part>,
-    /// What comes behind them.
+    /// The remainder of the template.
     rest: Bytes,
 }
 
-impl Parts {
-    /// Goes on behind a name, and leaves out what stands there for the value.
+impl PartsBuilder {
+    /// Copies the template up to and including `name`, and skips the placeholder `value` after it.
     fn up_to(&mut self, name: &[u8], value: &[u8]) {
         let found = memchr::memmem::find(&self.rest, name);
         let end = found.map_or(self.rest.len(), |at| at + name.len());
-        self.parts.push(Part::Made(self.rest.split_to(end)));
+        self.parts.push(Part::Raw(self.rest.split_to(end)));
         let _ = self.rest.split_to(value.len().min(self.rest.len()));
     }
 
-    fn made(&mut self, text: impl Into<Bytes>) {
-        self.parts.push(Part::Made(text.into()));
+    fn raw(&mut self, text: impl Into<Bytes>) {
+        self.parts.push(Part::Raw(text.into()));
     }
 
     fn text_or_null(&mut self, value: Option<&Bytes>, encoding: Encoding) {
         match value {
-            None => self.made("null"),
+            None => self.raw("null"),
             Some(value) => {
-                self.made("\"");
+                self.raw("\"");
                 self.parts.push(match encoding {
                     Encoding::Utf8 => Part::Text(value.clone()),
                     Encoding::Base64 => Part::Base64(value.clone()),
                 });
-                self.made("\"");
+                self.raw("\"");
             }
         }
     }
 
     fn headers(&mut self, headers: &[Header]) {
-        self.made("{");
+        self.raw("{");
         for (index, (name, values)) in by_name(headers).into_iter().enumerate() {
-            self.made(if index == 0 { "" } else { "," });
-            self.made(json(&name));
-            self.made(":");
+            self.raw(if index == 0 { "" } else { "," });
+            self.raw(json(&name));
+            self.raw(":");
             match values.as_slice() {
                 [value] => self.header(*value),
                 values => {
                     for (index, value) in values.iter().enumerate() {
-                        self.made(if index == 0 { "[" } else { "," });
+                        self.raw(if index == 0 { "[" } else { "," });
                         self.header(*value);
                     }
-                    self.made("]");
+                    self.raw("]");
                 }
             }
         }
-        self.made("}");
+        self.raw("}");
     }
 
     fn header(&mut self, value: Option<&Bytes>) {
         let encoding = encoding(value);
         let is_text = encoding.is_utf8();
-        self.made(if is_text { "" } else { "{\"base64\":" });
+        self.raw(if is_text { "" } else { "{\"base64\":" });
         self.text_or_null(value, encoding);
-        self.made(if is_text { "" } else { "}" });
+        self.raw(if is_text { "" } else { "}" });
     }
 }
 
@@ -219,7 +219,7 @@ mod tests {
 
     use super::*;
 
-    /// Bytes that JSON has to escape, that have several in UTF-8, and that are none.
+    /// Generates text with JSON escapes and multi-byte characters, and sometimes invalid UTF-8.
     fn bytes(max: usize) -> impl Strategy<Value = Bytes> {
         const TEXTS: &[&str] = &[
             "a",
@@ -251,7 +251,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 100, ..ProptestConfig::default() })]
 
         #[test]
-        fn the_pieces_are_what_is_written_at_once(
+        fn incremental_output_equals_the_serializer_output(
             key in prop::option::of(bytes(30_000)),
             value in prop::option::of(bytes(60_000)),
             headers in prop::collection::vec(header(), 0..4),

@@ -1,4 +1,4 @@
-//! Answers as JSON.
+//! Builds responses with the standard headers.
 
 use std::convert::Infallible;
 
@@ -12,37 +12,36 @@ use serde::Serialize;
 
 use crate::error::HttpError;
 
-/// What a handler gives back.
+/// The result of a route handler.
 pub(crate) type Reply = Result<Response, HttpError>;
 
-/// An answer of 200 with this body.
+/// Builds a 200 response with a JSON body.
 pub(crate) fn ok(body: &impl Serialize) -> Reply {
     Ok(json(StatusCode::OK, body))
 }
 
-/// An answer with this status and body.
 pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
     match serde_json::to_vec(body) {
         Ok(bytes) => plain(status, "application/json", bytes),
         Err(error) => {
-            tracing::error!(%error, "an answer cannot be written as JSON");
+            tracing::error!(%error, "a response cannot be written as JSON");
             HttpError::new(
                 ErrorCode::InternalError,
-                "the answer cannot be written as JSON",
+                "the response cannot be written as JSON",
             )
             .into_response()
         }
     }
 }
 
-/// What a HEAD is told of an answer that takes a wait or a read to make: all but its length.
+/// Builds the response to a HEAD request for which the body length is unknown without reading records.
 pub(crate) fn head(content_type: &'static str) -> Response {
-    // An empty body would tell a length of 0.
+    // An empty body would produce `content-length: 0`.
     let unknown = stream::empty::<Result<Bytes, Infallible>>();
     plain(StatusCode::OK, content_type, Body::from_stream(unknown))
 }
 
-/// An answer of this type.
+/// Builds a response with this content type.
 pub(crate) fn plain(
     status: StatusCode,
     content_type: &'static str,
@@ -56,7 +55,7 @@ pub(crate) fn plain(
         header::X_CONTENT_TYPE_OPTIONS,
         HeaderValue::from_static("nosniff"),
     );
-    // Whatever is asked here may be another thing the next time.
+    // Every resource can change at any time.
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }

@@ -1,4 +1,4 @@
-//! The table of routes, and what holds for all of them.
+//! The route table, and the checks that apply to all routes.
 
 use axum::Router;
 use axum::http::request::Parts;
@@ -11,21 +11,19 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    access, admin, batches, brokers, fetch, groups, metrics, nodes, origins, poll, publish, status,
+    access, admin, batches, brokers, cors, fetch, groups, metrics, nodes, poll, publish, status,
     stream, subscriptions, ws,
 };
 
-/// One method of one path.
 pub(crate) struct Route {
-    /// In capitals.
+    /// In upper case.
     pub(crate) method: &'static str,
-    /// With variable parts in braces, as in the OpenAPI file.
+    /// With parameters in braces, as in the OpenAPI file.
     pub(crate) path: &'static str,
     router: fn() -> MethodRouter,
 }
 
-/// Everything the door answers. The router, the page at `/` and the test of the OpenAPI file all
-/// read this table.
+/// All routes. The router, the index page and the OpenAPI test read this table.
 pub(crate) const ROUTES: &[Route] = &[
     route("GET", "/", || get(status::index)),
     route("POST", "/publish", || post(publish::publish)),
@@ -101,7 +99,7 @@ pub(crate) const ROUTES: &[Route] = &[
 
 /// Routes for monitors. They need no login, and are served beyond the connection limit.
 pub(crate) const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
-/// The label of requests that match no route.
+/// The metrics label for requests that match no route.
 const UNMATCHED: &str = "unmatched";
 
 const fn route(method: &'static str, path: &'static str, router: fn() -> MethodRouter) -> Route {
@@ -112,7 +110,6 @@ const fn route(method: &'static str, path: &'static str, router: fn() -> MethodR
     }
 }
 
-/// The router of the whole table.
 pub(crate) fn router(origins: &[Origin]) -> Router {
     let table = ROUTES.iter().fold(Router::new(), |router, route| {
         router.route(route.path, (route.router)())
@@ -125,26 +122,26 @@ pub(crate) fn router(origins: &[Origin]) -> Router {
             )
         })
         .method_not_allowed_fallback(async |method: Method, uri: Uri| {
-            let message = "this path does not take this method";
+            let message = "this path does not accept this method";
             not_allowed(&method, label(uri.path()), message)
         });
-    // Every layer costs memory for each request that waits.
+    // Add the CORS layer only if needed: each layer costs memory in every waiting request.
     let table = match origins {
         [] => table,
-        allowed => table.layer(origins::cors(allowed)),
+        allowed => table.layer(cors::layer(allowed)),
     };
-    // Builds the services of the handlers once, instead of for each request.
+    // Builds the handlers' services once, instead of for each request.
     table.with_state(())
 }
 
-/// The refusal of a method, which names those that this path of the table takes.
+/// Returns a 405 error whose `allow` header lists the other methods of this route.
 pub(crate) fn not_allowed(method: &Method, path: &str, message: &str) -> HttpError {
     let methods = ROUTES.iter().filter(|route| route.path == path);
     let methods = methods.flat_map(|route| match route.method {
         "GET" => &["GET", "HEAD"][..],
         _ => std::slice::from_ref(&route.method),
     });
-    // A path may refuse a method to some clients only.
+    // Omit the refused method even if the route has it: GET and HEAD can be refused to links only.
     let reads = ["GET", "HEAD"];
     let is_read = reads.contains(&method.as_str());
     let is_refused = |name: &&&str| **name == method.as_str() || is_read && reads.contains(*name);
@@ -156,7 +153,7 @@ pub(crate) fn not_allowed(method: &Method, path: &str, message: &str) -> HttpErr
     }
 }
 
-/// What holds for every request: refuses what no route may see.
+/// Validates the host, transfer coding, path, query and origin of a request before it is routed.
 pub(crate) fn check(
     request: &Parts,
     hosts: Option<&Hosts>,
@@ -166,11 +163,11 @@ pub(crate) fn check(
     check_transfer(&request.headers)?;
     check_path(&request.uri)?;
     check_query(&request.uri)?;
-    origins::check(&request.headers, allowed)
+    cors::check(&request.headers, allowed)
 }
 
-/// The path of the table that this path matches, for the metrics. A layer of the router would know
-/// it, too, but costs every waiting request a kilobyte.
+/// Returns the route pattern that `path` matches, as a metrics label. A router layer could provide it, but would cost a
+/// kilobyte in every waiting request.
 pub(crate) fn label(path: &str) -> &'static str {
     let matches = |pattern: &str| {
         let mut parts = path.split('/');

@@ -1,4 +1,4 @@
-//! What happens to every request before and after its route.
+//! The steps that all requests share: validation, authentication, response budget and metrics.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,25 +19,25 @@ use listener::{Budget, LimitError, UNCOUNTED_BYTES};
 use listener_http::{Connection, Handler};
 use model::ErrorCode;
 
+use crate::cors::{self, is_by_link};
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::event_source::{as_retry_event, takes_only_events};
+use crate::event_source::{accepts_only_events, as_retry_event};
 use crate::hosts::Hosts;
-use crate::origins::{self, is_by_link};
 use crate::{BrokerMapListener, HostName, Origin, log_in, quiet, route};
 
-/// The door's settings. The defaults are those of a node.
+/// The settings of the HTTP door. The defaults are those of a node.
 #[derive(Debug, Clone)]
 pub struct ServerOptions {
-    /// How often a quiet stream sends a heartbeat.
+    /// The heartbeat interval of idle SSE and WebSocket streams.
     pub heartbeat: Duration,
-    /// Names with a dot by which clients call the node.
+    /// The allowed host names, besides IP addresses and names without a dot.
     pub hosts: Vec<HostName>,
-    /// Other sites whose pages may use the node.
+    /// The origins that may send cross-origin requests.
     pub origins: Vec<Origin>,
-    /// The directory with the certificate for other nodes, which `GET /status` reports.
+    /// The directory with the node-to-node certificate, which `GET /status` reports.
     pub cluster_dir: Option<PathBuf>,
-    /// Gets each map that a discovery service pushes.
+    /// Receives each broker map that a discovery service pushes.
     pub on_broker_map: Option<BrokerMapListener>,
 }
 
@@ -53,7 +53,7 @@ impl Default for ServerOptions {
     }
 }
 
-/// What answers the requests of HTTP at a door.
+/// Returns the handler for all HTTP routes.
 pub fn handler(door: door::Door, options: ServerOptions) -> Arc<dyn Handler> {
     Arc::new(Routes {
         hosts: Hosts::new(&options.hosts),
@@ -64,17 +64,17 @@ pub fn handler(door: door::Door, options: ServerOptions) -> Arc<dyn Handler> {
 
 #[derive(Clone)]
 struct Routes {
-    /// That of an anonymous client.
+    /// Has the rights of an anonymous client.
     door: Door,
     hosts: Hosts,
     router: TowerToHyperService<Router>,
 }
 
 impl Handler for Routes {
-    fn answer(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
+    fn handle(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
         let (mut parts, body) = request.into_parts();
         let label = route::label(parts.uri.path());
-        // A browser sends nothing over TLS to a name that is not in the certificate.
+        // TLS needs no host check: the browser has already matched the name against the certificate.
         let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);
         if let Err(refusal) = route::check(&parts, hosts, &self.door.options().origins) {
             return Box::pin(ready(self.refused(label, refusal, &parts.headers)));
@@ -83,15 +83,15 @@ impl Handler for Routes {
         let Some(visitor) = log_in::visitor(&self.door, &mut parts, label, from) else {
             return self.route(self.door.clone(), label, parts, body);
         };
-        if let Some(entered) = self.door.enter_now(&visitor) {
-            return self.route(self.door.with(entered), label, parts, body);
+        if let Some(authenticated) = self.door.authenticate_now(&visitor) {
+            return self.route(self.door.with(authenticated), label, parts, body);
         }
         let routes = self.clone();
         Box::pin(async move {
-            match routes.door.enter(&visitor).await {
-                Ok(entered) => {
+            match routes.door.authenticate(&visitor).await {
+                Ok(authenticated) => {
                     routes
-                        .route(routes.door.with(entered), label, parts, body)
+                        .route(routes.door.with(authenticated), label, parts, body)
                         .await
                 }
                 Err(error) => routes.refused(label, error.into(), &parts.headers),
@@ -116,17 +116,17 @@ impl Routes {
         mut parts: Parts,
         body: Body,
     ) -> BoxFuture<'static, Response> {
-        let takes_only_events = takes_only_events(&parts.headers);
+        let accepts_only_events = accepts_only_events(&parts.headers);
         let by_link = is_by_link(&parts.method, &parts.headers);
         parts.extensions.insert(door.clone());
         let answer = self.router.call(Request::from_parts(parts, body));
-        // Rare steps are boxed: every waiting request has the size of this future.
+        // Rare steps are boxed, because every waiting request holds this future.
         Box::pin(async move {
             let Ok(mut response) = match by_link {
                 true => Box::pin(quiet::answer(answer)).await,
                 false => answer.await,
             };
-            // An answer of unknown length is made in pieces, and counts itself.
+            // A response of unknown length is streamed, and accounts for its own memory.
             if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
                 response = Box::pin(counted(door.budget(), response)).await;
             }
@@ -134,34 +134,47 @@ impl Routes {
                 door.count_missing_login();
             }
             door.count_request(label, response.status());
-            match takes_only_events {
+            match accepts_only_events {
                 true => as_retry_event(response),
                 false => response,
             }
         })
     }
 
-    fn refused(&self, label: &'static str, refusal: HttpError, asked: &HeaderMap) -> Response {
+    fn refused(
+        &self,
+        label: &'static str,
+        refusal: HttpError,
+        request_headers: &HeaderMap,
+    ) -> Response {
         self.door.count_request(label, refusal.status());
-        refused(refusal, asked, &self.door.options().origins)
+        refused(refusal, request_headers, &self.door.options().origins)
     }
 }
 
-/// The answer to a request that reaches no route, in a form that browsers can read.
-pub(crate) fn refused(refusal: HttpError, asked: &HeaderMap, origins: &[Origin]) -> Response {
+/// Builds the response to a request that is refused before routing, in a form that browsers can read.
+pub(crate) fn refused(
+    refusal: HttpError,
+    request_headers: &HeaderMap,
+    origins: &[Origin],
+) -> Response {
     let mut response = refusal.into_response();
-    origins::allow(&mut response, asked, origins);
-    match takes_only_events(asked) {
+    cors::allow(&mut response, request_headers, origins);
+    match accepts_only_events(request_headers) {
         true => as_retry_event(response),
         false => response,
     }
 }
 
-/// The same answer, counted against the budget until its client has taken it.
+/// Counts a response against the budget until the client has read it.
 async fn counted(budget: &Budget, response: Response) -> Response {
     let (mut parts, body) = response.into_parts();
     let Ok(whole) = body.collect().await.map(|it| it.to_bytes()) else {
-        return HttpError::new(ErrorCode::InternalError, "the answer was not made").into_response();
+        return HttpError::new(
+            ErrorCode::InternalError,
+            "the response body could not be built",
+        )
+        .into_response();
     };
     let length = whole.len().into();
     parts.headers.insert(header::CONTENT_LENGTH, length);
@@ -169,7 +182,7 @@ async fn counted(budget: &Budget, response: Response) -> Response {
         Ok(pieces) => return Response::from_parts(parts, Body::from_stream(stream::iter(pieces))),
         Err(error) => HttpError::from(error).into_response(),
     };
-    // These let a page of another site read the refusal.
+    // Copy the CORS headers, so that a cross-origin page can read the error.
     let is_cors =
         |name: &HeaderName| *name == header::VARY || name.as_str().starts_with("access-control-");
     for (name, value) in parts.headers.iter().filter(|(name, _)| is_cors(name)) {

@@ -1,4 +1,4 @@
-//! How the node is.
+//! The routes for status, health checks and the API description.
 
 use std::borrow::Cow;
 
@@ -21,7 +21,7 @@ use crate::subscriptions::names;
 /// The committed description of this door.
 const OPENAPI: &str = include_str!("../openapi.json");
 
-/// What a node must be besides ready.
+/// With `in_sync`, the node is ready only once its replicas have caught up.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReadyQuery {
@@ -72,16 +72,16 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     })
 }
 
-/// `GET /healthz`: the process answers.
+/// `GET /healthz`: the liveness check.
 pub(crate) async fn healthz(_: NoQuery) -> Reply {
     reply::ok(&HealthAnswer {
         status: Cow::Borrowed("ok"),
     })
 }
 
-/// `GET /readyz`: the node serves. A full disk still serves readers, so it is ready and says so. One that
-/// its cluster has not registered since its start, or that no majority answers, serves readers too, but others serve them
-/// better: they may know more.
+/// `GET /readyz`: the readiness check. A node with a full disk still serves reads, so it is ready and reports the
+/// condition. A node that is not registered yet or cannot reach a majority also serves reads, but may be stale, so it
+/// is not ready.
 pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply {
     let status = door.client().readiness();
     match status.obstacle() {
@@ -111,11 +111,11 @@ pub(crate) async fn openapi(_: NoQuery) -> Reply {
     Ok(reply::plain(StatusCode::OK, "application/json", OPENAPI))
 }
 
-/// `GET /`: what there is, for a person.
+/// `GET /`: a plain-text index with examples and all routes.
 pub(crate) async fn index(door: Door, uri: Uri, headers: HeaderMap, _: NoQuery) -> Reply {
     let header = || headers.get(HOST)?.to_str().ok();
     let host = uri.authority().map(Authority::as_str).or_else(header);
-    // The examples are for a shell, so the header must not end their quotes.
+    // The host goes into shell examples, so it must not be able to close their quotes.
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:[]".contains(&byte);
     let host = host.filter(|host| host.bytes().all(is_plain));
     let scheme = if door.tls_mode() == "required" {

@@ -1,8 +1,7 @@
 //! `/topics/{topic}/stream`: server-sent events, one per record.
 //!
-//! The `id` of an event is a cursor: a browser gives it back as `Last-Event-ID`, others as `cursor`.
-//! A stream begins with an id of its own, so that a client cut off before the first record does not
-//! miss what is published meanwhile.
+//! An event's `id` is a cursor. Browsers resume with it in `Last-Event-ID`, other clients in `cursor`. A stream starts
+//! with an `id` alone, so that a client that disconnects before the first record misses nothing.
 
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use broker::GroupError;
 use bytes::Bytes;
-use door::{Item, Subscription};
+use door::{Delivery, Subscription};
 use futures_util::stream;
 use http_api::{SocketFrame, record_answer};
 use listener::PIECE_BYTES;
@@ -24,15 +23,15 @@ use crate::error::HttpError;
 use crate::event_source::EVENTS;
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, Topic};
-use crate::paced::{Lost, Paced, Turn};
+use crate::paced::{PacedResponse, RecordsLost, YieldBudget};
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::{self, Reply};
 
-/// How long a browser waits before it connects again.
+/// The reconnection delay for browsers.
 const RETRY_MS: u32 = 1000;
 const END_OF_EVENT: &[u8] = b"\n\n";
 
-/// Streams a topic from `Last-Event-ID`, `cursor` or `from`, or else from the latest record on.
+/// Streams a topic from `Last-Event-ID`, `cursor` or `from`, or by default from its end.
 pub(crate) async fn stream(
     door: Door,
     Topic(topic): Topic,
@@ -52,43 +51,43 @@ pub(crate) async fn stream(
         door.client().check_readable(&topic).await?;
         reply::head(EVENTS)
     } else {
-        reader.check_kept(&door, &topic)?;
+        reader.check_stored_locally(&door, &topic)?;
         let subscription = follow(&door, topic, query).await?;
         let client = Client {
             door,
             connection: reader.connection,
-            turn: Turn::default(),
+            yield_budget: YieldBudget::default(),
         };
         let begin = Step::Begin(client, subscription);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
         reply::plain(StatusCode::OK, EVENTS, body)
     };
-    // Proxies that would hold the stream back to fill a buffer.
+    // Disable response buffering in nginx and similar proxies.
     response
         .headers_mut()
         .insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(response)
 }
 
-/// Where a stream stands.
+/// The state of a stream.
 enum Step {
     Begin(Client, Subscription),
     Follow(Client, Subscription),
-    /// The client has yet to take a large record.
-    Tell(Box<Paced>, Client, Subscription),
+    /// A large record is being sent in chunks.
+    SendLarge(Box<PacedResponse>, Client, Subscription),
     End,
 }
 
-/// Who follows, and by which door.
+/// The client of a stream.
 struct Client {
     door: Door,
     connection: Arc<Connection>,
-    turn: Turn,
+    yield_budget: YieldBudget,
 }
 
 impl Client {
-    /// Waits for something to tell; false when it is time for a sign of life. One that has closed its side gets one at once,
-    /// which tells whether it is there.
+    /// Waits for items. Returns false when a heartbeat is due. A half-closed client gets a heartbeat at once, which
+    /// reveals whether it has disconnected.
     async fn wait(&self, subscription: &mut Subscription) -> Result<bool, GroupError> {
         tokio::select! {
             biased;
@@ -98,8 +97,8 @@ impl Client {
     }
 }
 
-/// The next block of events. Streams end when the door closes and after an error.
-async fn step(mut step: Step) -> Option<(Result<Bytes, Lost>, Step)> {
+/// Returns the next block of events. The stream ends at shutdown and after an error.
+async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
     loop {
         let (block, next) = match step {
             Step::Begin(client, subscription) => {
@@ -122,24 +121,25 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, Lost>, Step)> {
                     }
                     Ok(Ok(true)) => match next_events(&client.door, &mut subscription) {
                         Events::Small(text) => (
-                            client.turn.give(text).await,
+                            client.yield_budget.give(text).await,
                             Step::Follow(client, subscription),
                         ),
                         Events::Large(paced) => {
-                            step = Step::Tell(paced, client, subscription);
+                            step = Step::SendLarge(paced, client, subscription);
                             continue;
                         }
                     },
                     Ok(Ok(false)) => {
-                        // The topic may have become another one, from which the client is to continue.
+                        // Include the cursor: the topic may have been recreated, and the client must resume in the new
+                        // topic.
                         let id = subscription.cheap_cursor().map(|id| format!("id: {id}\n"));
                         let block = format!(": heartbeat\n{}\n", id.unwrap_or_default());
                         (Bytes::from(block), Step::Follow(client, subscription))
                     }
                 }
             }
-            Step::Tell(mut paced, client, subscription) => match paced.next().await {
-                Some(Ok(block)) => (block, Step::Tell(paced, client, subscription)),
+            Step::SendLarge(mut paced, client, subscription) => match paced.next().await {
+                Some(Ok(block)) => (block, Step::SendLarge(paced, client, subscription)),
                 Some(Err(lost)) => return Some((Err(lost), Step::End)),
                 None => {
                     step = Step::Follow(client, subscription);
@@ -152,28 +152,31 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, Lost>, Step)> {
     }
 }
 
-/// Consecutive events.
+/// A run of serialized events.
 enum Events {
     Small(Vec<u8>),
-    /// The last one is a large record.
-    Large(Box<Paced>),
+    /// A run that ends in a large record.
+    Large(Box<PacedResponse>),
 }
 
-/// About one piece of events. The rest stays with the follower, where it is counted and can be forgotten.
+/// Serializes about one chunk of events. The other items stay in the subscription, where they are counted and can be
+/// evicted.
 fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
     let mut text = Vec::new();
     while text.len() < PIECE_BYTES
         && let Some((item, id)) = subscription.pop_with_cursor()
     {
         match item {
-            Item::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
+            Delivery::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
                 begin_event(&mut text, "", id.as_deref());
-                let paced = Paced::followed(door, subscription, text, record);
+                let paced = PacedResponse::followed(door, subscription, text, record);
                 return Events::Large(Box::new(paced.with_end(END_OF_EVENT.to_vec())));
             }
-            Item::Record(record) => event(&mut text, "", id.as_deref(), &record_answer(&record)),
-            Item::Gap(gap) => event(&mut text, "gap", id.as_deref(), &gap_answer(&gap)),
-            Item::Unavailable(away) => {
+            Delivery::Record(record) => {
+                event(&mut text, "", id.as_deref(), &record_answer(&record));
+            }
+            Delivery::Gap(gap) => event(&mut text, "gap", id.as_deref(), &gap_answer(&gap)),
+            Delivery::Unavailable(away) => {
                 let unavailable = unavailable(&away);
                 let frame = SocketFrame::Unavailable { unavailable };
                 event(&mut text, "unavailable", id.as_deref(), &frame);
@@ -183,7 +186,6 @@ fn next_events(door: &Door, subscription: &mut Subscription) -> Events {
     Events::Small(text)
 }
 
-/// Writes one event.
 fn event(to: &mut Vec<u8>, name: &str, id: Option<&str>, data: &impl Serialize) {
     begin_event(to, name, id);
     if let Err(error) = serde_json::to_writer(&mut *to, data) {
@@ -192,7 +194,7 @@ fn event(to: &mut Vec<u8>, name: &str, id: Option<&str>, data: &impl Serialize) 
     to.extend_from_slice(END_OF_EVENT);
 }
 
-/// Writes an event up to its data. JSON as written here has no line ends, so one `data` line holds it.
+/// Writes an event's fields up to `data: `. Compact JSON has no newlines, so one `data` line suffices.
 fn begin_event(to: &mut Vec<u8>, name: &str, id: Option<&str>) {
     for (field, value) in [
         ("id: ", id),

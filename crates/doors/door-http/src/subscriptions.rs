@@ -1,4 +1,4 @@
-//! Subscriptions of nodes to topics.
+//! The routes that subscribe nodes to topics, and list the subscribed nodes.
 
 use http_api::{NodeRef, SubscribersAnswer, SubscriptionAnswer, TopicSubscribersAnswer};
 use model::TopicName;

@@ -1,4 +1,4 @@
-//! What the door reads of a request, as functions of bytes: for fuzz targets.
+//! The request parsers as functions of bytes, for the fuzz targets.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 use broker::Publish;
@@ -10,25 +10,25 @@ use serde::de::DeserializeOwned;
 use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{
-    NoQuery, OfFirstRelease, coding, media_type, parse_json, read_query, topic_name,
+    FirstReleaseClient, NoQuery, coding, media_type, parse_json, read_query, topic_name,
 };
 use crate::publish::{Chunk, LineBuffer, PublishQuery, RecordsQuery};
 use crate::ws::Decoder;
 use crate::{access, admin, batches, convert, fetch, follow, log_in, nodes, poll, route};
 
-/// A JSON body of any route; nothing when it is refused.
+/// Parses a JSON body. Returns `None` if it is rejected.
 #[must_use]
 pub fn read_body<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
     parse_json(body).ok()
 }
 
-/// The body of `POST /poll` as a reader alone and as a member of a group, for people.
+/// Parses the body of `POST /poll` with and without a group, and returns the debug text of each valid result.
 #[must_use]
 pub fn read_poll(body: &[u8]) -> Vec<String> {
     polls(|| parse_json(body))
 }
 
-/// The body of `POST /publish`; nothing when it is refused.
+/// Parses the body of `POST /publish`. Returns `None` if it is rejected.
 #[must_use]
 pub fn read_message(body: &[u8]) -> Option<Publish> {
     let request: PublishRequest = parse_json(body).ok()?;
@@ -39,8 +39,8 @@ pub fn read_message(body: &[u8]) -> Option<Publish> {
     })
 }
 
-/// The body of `POST /topics/{topic}/records` with many messages, which comes in pieces of this size: one publish for
-/// each partition that lines name, and what the client is told of the first bad line.
+/// Parses an NDJSON body that arrives in chunks of this size. Returns one publish per requested partition, and the
+/// error for the first bad line.
 #[must_use]
 pub fn read_messages(
     topic: &TopicName,
@@ -63,7 +63,8 @@ pub fn read_messages(
     (publishes, read.err().map(HttpError::into_body))
 }
 
-/// What a WebSocket client has sent, which comes in pieces of this size: its messages, for people, up to the first fault.
+/// Decodes WebSocket input that arrives in chunks of this size. Returns the debug text of each message, up to the first
+/// error.
 #[must_use]
 pub fn read_frames(bytes: &[u8], piece_bytes: usize) -> Vec<String> {
     let (mut decoder, mut input) = (Decoder::new(1 << 20), BytesMut::new());
@@ -84,8 +85,8 @@ pub fn read_frames(bytes: &[u8], piece_bytes: usize) -> Vec<String> {
     messages
 }
 
-/// The head of a request, as each route reads its parameters: all that were understood, for
-/// people. Nothing when HTTP has no such head, or no route may see it.
+/// Parses a request head with every route's query type, and returns the debug text of each valid result. Returns `None`
+/// if the head is not valid HTTP or fails the checks before routing.
 #[must_use]
 pub fn read_head(uri: &[u8], headers: &[(&[u8], &[u8])]) -> Option<Vec<String>> {
     let mut request = Request::new(());
@@ -108,7 +109,7 @@ fn of_headers(headers: &HeaderMap) -> Vec<String> {
     let media = media_type(headers);
     vec![format!(
         "{media:?} {is_encoded} {:?}",
-        OfFirstRelease::new(headers)
+        FirstReleaseClient::new(headers)
     )]
 }
 

@@ -1,4 +1,5 @@
-//! The door of a node that has no cluster yet: every request is told for what the node waits.
+//! The door of a node that has not joined a cluster yet. It refuses every request, and reports what the node is waiting
+//! for.
 
 use axum::Router;
 use axum::http::HeaderMap;
@@ -10,18 +11,21 @@ use crate::discovery::serve_short_requests;
 use crate::error::HttpError;
 use crate::serve::refused;
 
-/// Answers clients on `listener` for as long as the node waits, which the caller decides: `waits_for` says for what, as in
-/// "waiting for …". Pages of `origins` may read that. Connections end with their answer, so none is left
-/// when the node's own door opens there.
+/// Refuses all requests until the future is dropped. `waits_for` completes the message "waiting for …", which pages of
+/// `origins` may read. Each connection serves one request, so none is left open when the real door takes over the port.
 pub async fn serve_waiting(
     listener: &TcpListener,
     tls: Option<Tls>,
     origins: Vec<Origin>,
     waits_for: impl Fn() -> String + Clone + Send + Sync + 'static,
 ) {
-    let answer = move |asked: HeaderMap| {
-        let response = refused(HttpError::not_registered(&waits_for()), &asked, &origins);
+    let refuse = move |request_headers: HeaderMap| {
+        let response = refused(
+            HttpError::not_registered(&waits_for()),
+            &request_headers,
+            &origins,
+        );
         async { response }
     };
-    serve_short_requests(listener, tls, Router::new().fallback(answer)).await;
+    serve_short_requests(listener, tls, Router::new().fallback(refuse)).await;
 }

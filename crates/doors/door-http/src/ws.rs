@@ -1,10 +1,11 @@
-//! `GET /topics/{topic}/ws`: a WebSocket that is sent the topic's records and takes messages for it.
+//! `GET /topics/{topic}/ws`: a WebSocket that streams a topic's records and accepts messages to publish.
 //!
-//! Text frames both ways: records, gaps, receipts and errors to the client, publish lines from it. With `from=none` no
-//! records come.
-//! All is bounded: what waits for its receipt, what was read ahead, and the size of a message. Messages of clients share
-//! the memory of requests, from their first bytes until they are on disk. While one waits for memory, no other is read
-//! from its client. Large records are sent in parts, so that the rest need not be in memory while a client takes its time.
+//! All data frames are text. The node sends records, gaps, receipts and errors; the client sends messages in the NDJSON
+//! line format. With `from=none` the client only publishes.
+//!
+//! Unacknowledged messages, prefetched records and the message size are all bounded. A client's message counts against
+//! the request budget from its first byte until it is acknowledged. While a message waits for memory, the socket is not
+//! read. Large records are sent as fragments, so that a slow client does not pin them in memory.
 
 mod decoder;
 mod frame;
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use axum::Extension;
 use broker::{Delivered, GroupError, Operation, Resource};
-use door::{Item, Subscription};
+use door::{Delivery, Subscription};
 use futures_util::future::maybe_done;
 use http_api::{Receipt, SocketFrame, record_answer};
 use listener::{Keepalive, LimitError};
@@ -31,31 +32,31 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Query, Topic};
-use crate::paced::Paced;
+use crate::paced::PacedResponse;
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::Reply;
 
 #[cfg(feature = "testing")]
 pub(crate) use self::decoder::Decoder;
 use self::decoder::Message;
-use self::frame::{Fault, Kind};
+use self::frame::{FrameError, FrameKind};
 use self::handshake::Handshake;
 use self::publishes::{Progress, Publishes};
-use self::socket::{End, Socket};
+use self::socket::{ReadError, Socket};
 
-/// Records sent before receipts and incoming frames get their turn.
+/// Maximum number of records to send before receipts and incoming frames are handled.
 const RECORDS_PER_TURN: usize = 64;
-/// Heartbeat intervals in which a client must answer a ping.
+/// Number of heartbeat intervals in which a client must respond to a ping.
 const PING_TIMEOUT_INTERVALS: u64 = 3;
 /// Timeout for sending the last receipts, and for sending the close frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest reason of a close frame (RFC 6455, section 5.5).
+/// Maximum length of the reason in a close frame (RFC 6455, section 5.5).
 const CLOSE_REASON_BYTES_MAX: usize = 123;
 
 /// The value of `from` for a client that only publishes.
-const NOWHERE: &str = "none";
+const PUBLISH_ONLY: &str = "none";
 
-/// Opens the socket, once the place to begin is known.
+/// Resolves the start position, and upgrades the connection to a WebSocket.
 pub(crate) async fn socket(
     door: Door,
     Topic(topic): Topic,
@@ -64,7 +65,7 @@ pub(crate) async fn socket(
     handshake: Handshake,
 ) -> Reply {
     let subscription = match (&query.cursor, query.from.as_deref()) {
-        (None, Some(NOWHERE)) => {
+        (None, Some(PUBLISH_ONLY)) => {
             door.client()
                 .check(Operation::Write, Resource::Topic(&topic))?;
             None
@@ -73,11 +74,11 @@ pub(crate) async fn socket(
     };
     let (accept, upgraded) = handshake.into_parts();
     tokio::spawn(async move {
-        // An error means that the client did not wait for the answer.
+        // An error means that the client disconnected before the upgrade.
         let Ok(upgraded) = upgraded.await else {
             return;
         };
-        let conversation = Conversation {
+        let session = Session {
             socket: Socket::new(upgraded, &door),
             publishes: Publishes::new(door.clone(), topic.clone()),
             keepalive: Keepalive::new(PING_TIMEOUT_INTERVALS),
@@ -85,34 +86,34 @@ pub(crate) async fn socket(
             door,
             connection,
         };
-        conversation.run(&topic, subscription).await;
+        session.run(&topic, subscription).await;
     });
     Ok(Handshake::answer(accept))
 }
 
-struct Conversation {
+struct Session {
     door: Door,
     socket: Socket,
     publishes: Publishes,
     keepalive: Keepalive,
     next_ping: Instant,
-    /// Counts against the connection limit until the conversation ends.
+    /// Keeps the connection slot until the session ends.
     connection: Arc<Connection>,
 }
 
-/// An event that does not come from the topic.
+/// An event other than new records.
 enum Event {
-    Received(Result<Message, End>),
+    Received(Result<Message, ReadError>),
     Published(Progress),
     PingDue,
     Closing,
 }
 
-/// The end of the conversation: the client is gone, or was sent a close frame.
-struct Over;
+/// The end of a session: the client has disconnected, or was sent a close frame.
+struct SessionEnded;
 
-impl Conversation {
-    /// Serves the socket to its end. A client that only publishes has no follower.
+impl Session {
+    /// Serves the socket until it closes. A client that only publishes has no subscription.
     async fn run(mut self, topic: &TopicName, mut subscription: Option<Subscription>) {
         while let Ok(()) = self.forward_next(topic, &mut subscription).await {}
         let Self {
@@ -121,7 +122,7 @@ impl Conversation {
             connection,
             ..
         } = self;
-        // Messages that have arrived are published even if their client is gone.
+        // Received messages are published even if the client has disconnected.
         drop((socket, subscription, connection));
         publishes.finish().await;
     }
@@ -131,15 +132,15 @@ impl Conversation {
         &mut self,
         topic: &TopicName,
         subscription: &mut Option<Subscription>,
-    ) -> Result<(), Over> {
+    ) -> Result<(), SessionEnded> {
         let door = self.door.clone();
         let filled = self.handle_during(fill(subscription, &door, topic)).await?;
         if let Err(error) = filled {
             let (code, why) = match error.code() {
                 ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => {
-                    (code::POLICY, "the right has ended")
+                    (code::POLICY, "access was revoked or has expired")
                 }
-                _ => (code::ERROR, "reading cannot go on"),
+                _ => (code::ERROR, "reading the topic failed"),
             };
             self.feed_error(error.into()).await?;
             return self.close(code, why).await;
@@ -147,19 +148,20 @@ impl Conversation {
         if let Some(subscription) = subscription {
             self.feed_records(subscription).await?;
         }
-        self.socket.flush().await.map_err(|_| Over)
+        self.socket.flush().await.map_err(|_| SessionEnded)
     }
 
     /// Handles events until `read` completes. Restarting the read after each event would starve a client that sends
     /// faster than the node reads.
-    async fn handle_during<T>(&mut self, read: impl Future<Output = T>) -> Result<T, Over> {
+    async fn handle_during<T>(&mut self, read: impl Future<Output = T>) -> Result<T, SessionEnded> {
         let mut read = pin!(maybe_done(read));
         loop {
             let event = tokio::select! {
-                () = &mut read => return read.take_output().ok_or(Over),
+                () = &mut read => return read.take_output().ok_or(SessionEnded),
                 event = self.next_event() => event,
             };
-            // The read is polled during a blocked write too: suspended, it could hold memory that others wait for.
+            // Keep polling the read while a write is blocked. A suspended read could hold memory that other clients
+            // wait for.
             let mut handled = pin!(self.handle(event));
             tokio::select! {
                 biased;
@@ -172,7 +174,7 @@ impl Conversation {
     async fn next_event(&mut self) -> Event {
         let may_read = self.publishes.has_capacity();
         if !may_read {
-            // The answer to a ping may be among the unread input.
+            // Input is paused, so a pong may be waiting unread.
             self.keepalive.restart();
         }
         tokio::select! {
@@ -183,7 +185,7 @@ impl Conversation {
         }
     }
 
-    async fn handle(&mut self, event: Event) -> Result<(), Over> {
+    async fn handle(&mut self, event: Event) -> Result<(), SessionEnded> {
         match event {
             Event::Received(message) => self.on_message(message).await?,
             Event::Published(Progress::Begun) => return Ok(()),
@@ -191,10 +193,13 @@ impl Conversation {
             Event::PingDue => self.ping().await?,
             Event::Closing => return self.close(code::AWAY, "the node is shutting down").await,
         }
-        self.socket.flush().await.map_err(|_| Over)
+        self.socket.flush().await.map_err(|_| SessionEnded)
     }
 
-    async fn on_message(&mut self, message: Result<Message, End>) -> Result<(), Over> {
+    async fn on_message(
+        &mut self,
+        message: Result<Message, ReadError>,
+    ) -> Result<(), SessionEnded> {
         match message {
             Ok(Message::Text(text)) => {
                 self.publishes.add(text);
@@ -209,7 +214,7 @@ impl Conversation {
                 self.feed_error(HttpError::new(ErrorCode::UnsupportedMediaType, message))
                     .await
             }
-            Ok(Message::Ping(payload)) => self.feed_frame(Kind::Pong, &payload).await,
+            Ok(Message::Ping(payload)) => self.feed_frame(FrameKind::Pong, &payload).await,
             Ok(Message::Pong(payload)) => {
                 if let Ok(Ok(position)) = str::from_utf8(&payload).map(str::parse) {
                     self.keepalive.confirm(position);
@@ -217,7 +222,7 @@ impl Conversation {
                 Ok(())
             }
             Ok(Message::Close(code)) => {
-                // It may still read its receipts.
+                // The client can still read, so send its outstanding receipts first.
                 let receipts = async {
                     while let Some(progress) = self.publishes.next().await {
                         if let Progress::Done(outcome) = progress {
@@ -226,52 +231,55 @@ impl Conversation {
                     }
                     Ok(())
                 };
-                if let Ok(told) = tokio::time::timeout(CLOSE_TIMEOUT, receipts).await {
-                    told?;
+                if let Ok(sent) = tokio::time::timeout(CLOSE_TIMEOUT, receipts).await {
+                    sent?;
                 }
                 self.close(code.unwrap_or(code::NORMAL), "").await
             }
-            Err(End::Gone) => Err(Over),
-            Err(End::Fault(fault)) => {
+            Err(ReadError::Gone) => Err(SessionEnded),
+            Err(ReadError::FrameError(fault)) => {
                 let max = self.door.limits().body_bytes_max;
                 match fault {
-                    Fault::TooLarge => {
+                    FrameError::TooLarge => {
                         let why = format!("a message has at most {max} bytes (the limit is fixed)");
                         self.close(code::SIZE, &why).await
                     }
-                    Fault::NotUtf8 => self.close(code::INVALID, "text must be UTF-8").await,
-                    Fault::Protocol(why) => self.close(code::PROTOCOL, why).await,
+                    FrameError::NotUtf8 => self.close(code::INVALID, "text must be UTF-8").await,
+                    FrameError::Protocol(why) => self.close(code::PROTOCOL, why).await,
                 }
             }
         }
     }
 
-    async fn feed_outcome(&mut self, outcome: Result<Receipt, HttpError>) -> Result<(), Over> {
+    async fn feed_outcome(
+        &mut self,
+        outcome: Result<Receipt, HttpError>,
+    ) -> Result<(), SessionEnded> {
         match outcome {
             Ok(receipt) => self.feed(&SocketFrame::Receipt { receipt }).await,
             Err(refusal) => self.feed_error(refusal).await,
         }
     }
 
-    async fn feed_records(&mut self, subscription: &mut Subscription) -> Result<(), Over> {
+    async fn feed_records(&mut self, subscription: &mut Subscription) -> Result<(), SessionEnded> {
         for _ in 0..RECORDS_PER_TURN {
             let Some((item, cursor)) = subscription.pop_with_cursor() else {
                 break;
             };
             let frame = match item {
-                Item::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
+                Delivery::Record(record) if record.record.size() > WHOLE_BYTES_MAX => {
                     self.send_in_parts(subscription, record, cursor).await?;
                     continue;
                 }
-                Item::Record(ref record) => SocketFrame::Record {
+                Delivery::Record(ref record) => SocketFrame::Record {
                     record: record_answer(record),
                     cursor,
                 },
-                Item::Gap(ref gap) => SocketFrame::Gap {
+                Delivery::Gap(ref gap) => SocketFrame::Gap {
                     gap: gap_answer(gap),
                     cursor,
                 },
-                Item::Unavailable(ref away) => SocketFrame::Unavailable {
+                Delivery::Unavailable(ref away) => SocketFrame::Unavailable {
                     unavailable: unavailable(away),
                 },
             };
@@ -280,84 +288,85 @@ impl Conversation {
         Ok(())
     }
 
-    /// Sends a large record. While its client takes one part, the node may forget the rest and read it again.
+    /// Sends a large record as fragments. Between two fragments, the record may be evicted and read again.
     async fn send_in_parts(
         &mut self,
         subscription: &Subscription,
         record: Delivered,
         cursor: Option<String>,
-    ) -> Result<(), Over> {
+    ) -> Result<(), SessionEnded> {
         let end = match cursor {
             Some(cursor) => format!(",\"cursor\":\"{cursor}\"}}"),
             None => "}".to_owned(),
         };
         let begin = b"{\"record\":".to_vec();
-        let paced = Paced::followed(&self.door, subscription, begin, record);
+        let paced = PacedResponse::followed(&self.door, subscription, begin, record);
         let mut paced = paced.with_end(end.into_bytes());
-        let mut kind = Kind::Text;
+        let mut kind = FrameKind::Text;
         while let Some(part) = paced.next().await {
             let Ok(part) = part else {
-                let why = "the record was deleted while it was sent; go on with the last cursor";
+                let why = "the record was deleted while it was sent; resume from the last cursor";
                 return self.close(code::ERROR, why).await;
             };
             let fed = self.socket.feed(kind, false, &part).await;
-            fed.map_err(|_| Over)?;
-            kind = Kind::Continuation;
+            fed.map_err(|_| SessionEnded)?;
+            kind = FrameKind::Continuation;
         }
         self.feed_frame(kind, b"").await
     }
 
     /// Sends a ping with the output position as its payload, or closes the socket of a dead client.
-    async fn ping(&mut self) -> Result<(), Over> {
+    async fn ping(&mut self) -> Result<(), SessionEnded> {
         self.next_ping = Instant::now() + self.door.options().heartbeat;
         let (received, sent) = self.socket.positions();
         if !self.keepalive.tick(received, sent) {
-            let why = "the client answers no pings";
+            let why = "the client does not respond to pings";
             return self.close(code::PROTOCOL, why).await;
         }
-        self.feed_frame(Kind::Ping, sent.to_string().as_bytes())
+        self.feed_frame(FrameKind::Ping, sent.to_string().as_bytes())
             .await
     }
 
-    async fn feed_error(&mut self, refusal: HttpError) -> Result<(), Over> {
+    async fn feed_error(&mut self, refusal: HttpError) -> Result<(), SessionEnded> {
         self.feed(&SocketFrame::Error {
             error: refusal.into_body(),
         })
         .await
     }
 
-    async fn feed(&mut self, frame: &SocketFrame<'_>) -> Result<(), Over> {
+    async fn feed(&mut self, frame: &SocketFrame<'_>) -> Result<(), SessionEnded> {
         let text = serde_json::to_vec(frame).map_err(|error| {
             tracing::error!(%error, "a frame cannot be written as JSON");
-            Over
+            SessionEnded
         })?;
-        self.feed_frame(Kind::Text, &text).await
+        self.feed_frame(FrameKind::Text, &text).await
     }
 
-    async fn feed_frame(&mut self, kind: Kind, payload: &[u8]) -> Result<(), Over> {
+    async fn feed_frame(&mut self, kind: FrameKind, payload: &[u8]) -> Result<(), SessionEnded> {
         let fed = self.socket.feed(kind, true, payload).await;
-        fed.map_err(|_| Over)
+        fed.map_err(|_| SessionEnded)
     }
 
-    /// Sends a close frame. Further input is discarded for a moment: otherwise the kernel would reset the connection,
-    /// and the client might lose the frame.
-    async fn close(&mut self, code: u16, reason: &str) -> Result<(), Over> {
+    /// Sends a close frame, then discards input for a moment. Otherwise the kernel would reset the connection, and the
+    /// client might lose the frame.
+    async fn close(&mut self, code: u16, reason: &str) -> Result<(), SessionEnded> {
         let reason = reason.as_bytes();
         let reason = reason.get(..CLOSE_REASON_BYTES_MAX).unwrap_or(reason);
-        let farewell = async {
+        let close_frame = async {
             let payload = [&code.to_be_bytes(), reason].concat();
-            self.socket.feed(Kind::Close, true, &payload).await?;
+            self.socket.feed(FrameKind::Close, true, &payload).await?;
             self.socket.flush().await?;
             self.connection.close_after_flush();
             self.socket.flush().await
         };
         // The connection ends either way.
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, farewell).await;
-        Err(Over)
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, close_frame).await;
+        Err(SessionEnded)
     }
 }
 
-/// Waits until the follower may have items. Fails when the client loses its right to read or, if it only publishes, to write.
+/// Waits until the subscription may have items. Fails when the client loses its right to read or, if it only publishes,
+/// to write.
 async fn fill(
     subscription: &mut Option<Subscription>,
     door: &Door,

@@ -1,14 +1,14 @@
-//! The address of a client behind trusted reverse proxies, from `X-Forwarded-For`.
+//! Finds the address of a client behind trusted reverse proxies.
 //!
-//! Each proxy appends the address from which it got the request, and the client may have written anything before that. So
-//! the list is read from the right, and only for as long as the last hop is a trusted proxy.
+//! Each proxy appends the address of its peer to a list (`X-Forwarded-For`), and the client can forge the entries
+//! before that. So the list is read from the right, and only as long as the previous hop is a trusted proxy.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use ipnet::{IpNet, Ipv4Net};
 
-/// The address or network of proxies whose `X-Forwarded-For` is believed.
+/// The address or network of proxies that are trusted to report client addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedProxy(IpNet);
 
@@ -38,9 +38,9 @@ impl FromStr for TrustedProxy {
     }
 }
 
-/// Returns the client that these lines of `X-Forwarded-For` name, or `None` if `peer` is not trusted or names none.
+/// Returns the client address from these address lists, or `None` if `peer` is not trusted or reports no address.
 ///
-/// An entry that is no address ends the search at the proxy that wrote it. The port is 0 unless the proxy reports it.
+/// An invalid entry ends the search at the proxy that wrote it. The port is 0 unless the proxy reports it.
 pub fn forwarded_client<'a>(
     trusted: &[TrustedProxy],
     peer: IpAddr,

@@ -1,6 +1,7 @@
-//! What all doors on one port share: the listener with its budgets, the login of a request, and following a topic.
+//! The protocol-neutral part of all doors: the listener and its budgets, authentication, subscriptions and errors.
 //!
-//! A door turns a request into a [`Visitor`], and gets a [`Door`] with that client's rights.
+//! A door turns a request into a [`Visitor`], authenticates it, and gets a [`Door`] with that client's rights. It
+//! reports failures as a [`Refusal`].
 
 mod counters;
 mod forwarded;
@@ -25,18 +26,18 @@ pub use counters::RequestCounter;
 pub use forwarded::{TrustedProxy, forwarded_client};
 pub use read_options::{ReadOptions, parse_start};
 pub use refusal::{Details, Refusal};
-pub use subscription::{Item, Member, Subscription, cost};
+pub use subscription::{Delivery, MemberSettings, Subscription, memory_cost};
 pub use visitor::Visitor;
 
-/// The node as one request sees it. Cheap to clone.
+/// A handle to the node, with the rights of one client. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Door {
-    shared: Arc<Shared>,
+    shared: Arc<DoorState>,
     client: Arc<Client>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct DoorState {
     name: String,
     address: SocketAddr,
     listener: Listener,
@@ -50,12 +51,12 @@ struct Shared {
 }
 
 impl Door {
-    /// The door of the node with this name, which listens on this address.
+    /// Creates the door of the node with this name and client address.
     pub fn new(name: String, address: SocketAddr, client: Client, listener: Listener) -> Self {
         Self::behind(Vec::new(), name, address, client, listener)
     }
 
-    /// Creates a door that takes the addresses of clients from these proxies.
+    /// Creates a door that trusts these proxies to report client addresses.
     pub fn behind(
         trusted_proxies: Vec<TrustedProxy>,
         name: String,
@@ -64,7 +65,7 @@ impl Door {
         listener: Listener,
     ) -> Self {
         let budget = Budget::new(&listener);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(DoorState {
             readers: Readers::new(listener.limits().connections_max),
             share: Share::of(budget.memory().answers.clone()),
             request_counters: Mutex::default(),
@@ -80,7 +81,7 @@ impl Door {
         Self { shared, client }
     }
 
-    /// Includes the certificates for other nodes in the warnings and the expiry.
+    /// Includes the node-to-node certificates in [`Self::warnings`] and [`Self::certificates_expire`].
     #[must_use]
     pub fn with_node_certificates(self, report: Arc<Report>) -> Self {
         self.shared.node_certificates.get_or_init(|| report);
@@ -89,8 +90,8 @@ impl Door {
 
     /// Serves `port` until `shutdown` completes.
     ///
-    /// Then the port closes, waiting reads are answered with `shutting_down`, streams end, and requests under way may finish
-    /// within the drain timeout. The broker stays open.
+    /// Then the port closes, long polls fail with `shutting_down`, streams end, and requests in flight get the drain
+    /// timeout to finish. The broker stays open.
     pub async fn serve(
         self,
         port: TcpListener,
@@ -106,75 +107,72 @@ impl Door {
         self.listener().close().await;
     }
 
-    /// The door of a client that can be let in without waiting, which nearly every one is.
-    pub fn enter_now(&self, visitor: &Visitor) -> Option<Self> {
+    /// Authenticates a client without waiting. Returns `None` if that needs [`Self::authenticate`], which is rare.
+    pub fn authenticate_now(&self, visitor: &Visitor) -> Option<Self> {
         let principal = self
             .client
             .recognise(&visitor.proof, Some(visitor.address.ip()))?;
         Some(self.of(visitor, principal))
     }
 
-    /// Checks a client's login, and gives the door with its rights.
-    pub async fn enter(&self, visitor: &Visitor) -> Result<Self, AccessError> {
+    /// Authenticates a client, and returns a door with its rights.
+    pub async fn authenticate(&self, visitor: &Visitor) -> Result<Self, AccessError> {
         let principal = self
             .client
             .log_in(&visitor.proof, Some(visitor.address.ip()));
         Ok(self.of(visitor, principal.await?))
     }
 
-    /// Counts a request that was admitted without a login, and then refused because its operation needs one.
+    /// Counts an anonymous request that was refused because its operation needs a login.
     pub fn count_missing_login(&self) {
         if self.client.caller().principal.user().is_none() {
             self.shared.logins_missing.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Returns the refused logins that the broker does not count: missing ones, and certificates that TLS has refused.
+    /// Returns the number of failed logins that the broker does not count: missing logins and rejected client
+    /// certificates.
     pub fn logins_refused(&self) -> u64 {
         self.shared.logins_missing.load(Ordering::Relaxed) + self.listener().certificates_refused()
     }
 
-    /// The broker, with the rights of the request's caller.
+    /// Returns the broker client, which has the rights of the request's caller.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// The node's name in answers.
+    /// Returns the node's name.
     pub fn name(&self) -> &str {
         &self.shared.name
     }
 
-    /// Time, memory and connections for clients.
     pub fn limits(&self) -> &Limits {
         self.listener().limits()
     }
 
-    /// The connections.
     pub fn listener(&self) -> &Listener {
         &self.shared.listener
     }
 
-    /// The memory for requests and answers.
     pub fn budget(&self) -> &Budget {
         &self.shared.budget
     }
 
-    /// The slots for clients that wait.
     pub fn readers(&self) -> &Readers {
         &self.shared.readers
     }
 
-    /// About how much a reader takes at once: less while many clients have yet to take their answers.
+    /// Returns the approximate byte limit of one read. It shrinks while many responses wait for slow clients.
     pub fn share(&self) -> &Share {
         &self.shared.share
     }
 
-    /// Whether clients use TLS, as every API says it.
+    /// Returns the TLS mode as the status APIs name it.
     pub fn tls_mode(&self) -> &'static str {
         Tls::mode(self.listener().tls())
     }
 
-    /// What the operator should know about the protection of this port.
+    /// Returns security warnings for the operator: an exposed port, or problems with certificates.
     pub fn warnings(&self) -> Vec<String> {
         let is_exposed = !self.shared.address.ip().is_loopback();
         let has_proxy = !self.shared.trusted_proxies.is_empty();
@@ -199,17 +197,17 @@ impl Door {
         exposure.into_iter().chain(certificates).collect()
     }
 
-    /// Returns the earliest expiry of the node's certificates and authorities, for clients and for other nodes.
+    /// Returns the earliest expiry among the node's client-facing and node-to-node certificates, including CAs.
     pub fn certificates_expire(&self) -> Option<Timestamp> {
         self.certificates().filter_map(|it| it.expires()).min()
     }
 
-    /// Waits for a read in one of the slots for readers, unless the door closes first.
+    /// Runs a long poll in a reader slot. Fails if shutdown begins first.
     pub async fn wait_for_records<T>(&self, read: BoxFuture<'_, T>) -> Result<T, LimitError> {
         self.unless_closing(self.readers().wait(read)).await?
     }
 
-    /// The result of `wait`, or a refusal if the door closes first.
+    /// Awaits `wait`. Fails if shutdown begins first.
     pub async fn unless_closing<F: Future>(&self, wait: F) -> Result<F::Output, LimitError> {
         tokio::select! {
             biased;

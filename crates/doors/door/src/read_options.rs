@@ -1,11 +1,11 @@
-//! Where a read begins, which copy it reads, and in which order.
+//! The start position, the replica and the order of a read.
 
 use broker::{NodeError, NodeSyntax, Order, Poll, ReadRequest, Start};
 use model::{NodeId, StartAt, Timestamp};
 
 use crate::Door;
 
-/// The default is the leaders, and partition by partition.
+/// The replica and the order of a read. The default reads from the leaders, partition by partition.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ReadOptions {
     copy: Option<NodeId>,
@@ -13,7 +13,7 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    /// Reads the copies of the node `prefer`, or by time.
+    /// Creates options that either read from the replicas on node `prefer` or merge the partitions by time.
     pub const fn new(prefer: Option<NodeId>, by_time: bool) -> Result<Self, &'static str> {
         match (prefer, by_time) {
             (Some(_), true) => Err("give 'prefer' or 'order=hlc', not both"),
@@ -21,12 +21,12 @@ impl ReadOptions {
         }
     }
 
-    /// The poll with these options, within the door's share of memory.
+    /// Builds the read request for `poll`, limited to the door's current share of memory.
     pub fn request(self, door: &Door, poll: Poll) -> ReadRequest {
         let mut request = ReadRequest::from(poll);
         request.copy = self.copy;
         match self.by_time {
-            // Sorting needs a record of each partition, however small the door's share is.
+            // Merging by time needs a record from each partition, so the share of memory does not apply.
             true => request.order = Order::Time,
             false => request.max_bytes = door.share().clone(),
         }
@@ -35,14 +35,14 @@ impl ReadOptions {
 }
 
 impl Door {
-    /// Returns the id of the node that a request refers to, if any.
+    /// Resolves an optional node name or id from a request.
     pub fn resolve_node(&self, node: Option<impl ToString>) -> Result<Option<NodeId>, NodeError> {
         let resolve = |node: String| self.client().resolve_node(&node, NodeSyntax::Lenient);
         node.map(|it| resolve(it.to_string())).transpose()
     }
 }
 
-/// Parses the start of a read: one of [`model::STARTS`].
+/// Parses the start position of a read, in one of the forms of [`model::STARTS`].
 pub fn parse_start(text: &str, now: Timestamp) -> Option<Start> {
     Some(match model::parse_start(text, now)? {
         StartAt::Earliest => Start::Earliest,

@@ -1,4 +1,4 @@
-//! Follows a topic record by record, each with the cursor that continues after it: for SSE, WebSocket and gRPC.
+//! A subscription delivers a topic record by record, each with a cursor to resume from. Used by all streaming reads.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -17,72 +17,70 @@ use wire::cursor::Cursor;
 
 use crate::{Door, ReadOptions};
 
-/// Most records fetched at once: they wait here until the client has taken them.
-const RECORDS_AHEAD_MAX: usize = 1024;
-/// Up to this number of partitions, every record comes with a cursor; above, the last of each burst does.
+/// Maximum number of records that are prefetched and buffered for the client.
+const PREFETCH_RECORDS_MAX: usize = 1024;
+/// Up to this number of partitions, every record comes with a cursor. With more, only the last record of each fetch
+/// does.
 const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
-/// While partitions are away, it is looked this often whether they are back.
-const AWAY_WAIT: Duration = Duration::from_secs(2);
-/// What a record takes besides its own bytes, about.
-const BYTES_BESIDE: usize = 128;
+/// Maximum wait of a poll while partitions are unavailable, so that their recovery is noticed soon.
+const UNAVAILABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Approximate memory overhead of one buffered record.
+const OVERHEAD_BYTES: usize = 128;
 
-/// A reader's position in a topic.
+/// A client's position in a topic, with a buffer of prefetched records.
 #[derive(Debug)]
 pub struct Subscription {
     door: Door,
     source: Source,
-    /// After the last item taken.
+    /// The position after the last item that was popped.
     cursor: Cursor,
-    /// Read already. If the node needs the memory for others, they are read again from `cursor` on.
-    ahead: Kept<VecDeque<Item>>,
-    /// To be told before them.
-    news: Option<Item>,
-    /// After the last item of `ahead`.
+    /// Prefetched items. If they are evicted under memory pressure, they are read again from `cursor`.
+    prefetched: Kept<VecDeque<Delivery>>,
+    /// A change of the unavailable partitions, to be delivered before the prefetched items.
+    availability_change: Option<Delivery>,
+    /// The position after the last prefetched item.
     end: Cursor,
-    /// The partitions that the reader knows to be away.
-    away: Vec<PartitionIndex>,
-    /// When the broker has last answered.
+    /// The partitions that were last reported as unavailable.
+    unavailable: Vec<PartitionIndex>,
+    /// The time of the broker's last response.
     polled: Instant,
     _slot: ReaderSlot,
 }
 
-/// The next read, but for its position and its wait.
+/// The template for each poll. The position and the wait are filled in per poll.
 #[derive(Debug)]
 enum Source {
     Alone(Poll, ReadOptions),
-    Member(GroupPoll, MemberOptions, Assignment),
+    InGroup(GroupPoll, MemberOptions, Assignment),
 }
 
-/// A reader in a group.
+/// The settings of a subscription in a consumer group.
 #[derive(Debug)]
-pub struct Member {
-    /// The group.
+pub struct MemberSettings {
     pub group: String,
-    /// Its name there.
     pub consumer: String,
-    /// What it reads.
     pub topic: TopicName,
-    /// Where a partition begins that the group never committed.
+    /// The start position for partitions without a committed offset.
     pub start: Start,
-    /// How long it stays a member after its stream has ended.
+    /// The time for which the consumer stays a member after its stream has ended.
     pub session_timeout: Duration,
-    /// The read options. The follower sets `after`.
+    /// The subscription overwrites `after` in these options.
     pub options: MemberOptions,
 }
 
-/// What a reader is told.
+/// An event that a subscription delivers.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Item {
-    /// The next record.
+pub enum Delivery {
     Record(Delivered),
-    /// Records that cannot be read any more.
+    /// A range of records that were deleted or damaged.
     Gap(Gap),
-    /// All partitions that cannot be read now, which are others than before.
+    /// The full list of unavailable partitions, sent whenever it changes.
     Unavailable(Vec<Unavailable>),
 }
 
 impl Subscription {
-    /// Finds where to begin, so that nothing published after this returns is missed.
+    /// Subscribes without a group. Resolves the start position at once, so that no record published after this call is
+    /// missed.
     pub async fn alone(
         door: &Door,
         slot: ReaderSlot,
@@ -96,7 +94,7 @@ impl Subscription {
             check_partitions(&topic, wanted, &cursor)?;
         }
         let cursor = only(cursor, partitions.as_deref());
-        let (max_records, wait) = (RECORDS_AHEAD_MAX, Duration::ZERO);
+        let (max_records, wait) = (PREFETCH_RECORDS_MAX, Duration::ZERO);
         let poll = Poll {
             topic,
             partitions,
@@ -107,8 +105,9 @@ impl Subscription {
         Ok(Self::new(door, slot, Source::Alone(poll, options), cursor))
     }
 
-    /// Follows as a member of a group, from its commits on. The first [`fill`](Self::fill) joins. It never commits.
-    pub fn in_group(door: &Door, slot: ReaderSlot, member: Member) -> Self {
+    /// Subscribes as a group member, starting at the committed offsets. The first [`fill`](Self::fill) joins the group.
+    /// The subscription never commits.
+    pub fn in_group(door: &Door, slot: ReaderSlot, member: MemberSettings) -> Self {
         let poll = GroupPoll {
             group: member.group,
             consumer: member.consumer,
@@ -117,10 +116,10 @@ impl Subscription {
             session_timeout: member.session_timeout,
             done: None,
             auto_commit: false,
-            max_records: RECORDS_AHEAD_MAX,
+            max_records: PREFETCH_RECORDS_MAX,
             wait: Duration::ZERO,
         };
-        let source = Source::Member(poll, member.options, Assignment::default());
+        let source = Source::InGroup(poll, member.options, Assignment::default());
         Self::new(door, slot, source, Cursor::awaiting())
     }
 
@@ -130,50 +129,49 @@ impl Subscription {
             source,
             end: cursor.clone(),
             cursor,
-            ahead: Kept::gone(),
-            news: None,
-            away: Vec::new(),
+            prefetched: Kept::gone(),
+            availability_change: None,
+            unavailable: Vec::new(),
             polled: Instant::now(),
             _slot: slot,
         }
     }
 
-    /// What is followed.
     pub const fn topic(&self) -> &TopicName {
         match &self.source {
             Source::Alone(poll, _) => &poll.topic,
-            Source::Member(poll, ..) => &poll.topic,
+            Source::InGroup(poll, ..) => &poll.topic,
         }
     }
 
-    /// The position after what was taken.
+    /// Returns the position after the last item that was popped.
     pub const fn cursor(&self) -> &Cursor {
         &self.cursor
     }
 
-    /// The same as text, unless that is long.
+    /// Returns the encoded cursor, unless the topic has too many partitions to send it with every record.
     pub fn cheap_cursor(&self) -> Option<String> {
         let is_cheap = self.cursor.positions().len() <= CURSOR_PER_RECORD_PARTITIONS_MAX;
         is_cheap.then(|| self.cursor.encode())
     }
 
-    /// What a member holds.
+    /// Returns the assigned partitions, if this is a group member.
     pub const fn assignment(&self) -> Option<&Assignment> {
         match &self.source {
             Source::Alone(..) => None,
-            Source::Member(.., assignment) => Some(assignment),
+            Source::InGroup(.., assignment) => Some(assignment),
         }
     }
 
-    /// Waits until there is an item to take; false when the wait is over first, or a member's assignment has changed. May
-    /// be dropped while it waits.
+    /// Waits until [`pop`](Self::pop) has an item. Returns false if `wait` elapses first, or the assignment changes.
+    /// Cancel safe.
     pub async fn fill(&mut self, wait: Duration) -> Result<bool, GroupError> {
         if self.has_more() {
             return Ok(true);
         }
-        let wait = match self.away.is_empty() {
+        let wait = match self.unavailable.is_empty() {
             true => wait,
-            false => wait.min(AWAY_WAIT),
+            false => wait.min(UNAVAILABLE_RECHECK_INTERVAL),
         };
         let (mut polled, assignment, memory) = Box::pin(self.read(wait)).await?;
         self.polled = Instant::now();
@@ -185,52 +183,55 @@ impl Subscription {
         if polled.records.is_empty() && polled.gaps.is_empty() {
             self.cursor.clone_from(&self.end);
         }
-        self.ahead = self.door.budget().keep_in(memory, in_order(polled));
-        let away: Vec<_> = unavailable.iter().map(|it| it.partition).collect();
-        if self.away != away {
-            self.away = away;
-            self.news = Some(Item::Unavailable(unavailable));
+        self.prefetched = self.door.budget().keep_in(memory, in_order(polled));
+        let indexes: Vec<_> = unavailable.iter().map(|it| it.partition).collect();
+        if self.unavailable != indexes {
+            self.unavailable = indexes;
+            self.availability_change = Some(Delivery::Unavailable(unavailable));
         }
         Ok(self.has_more())
     }
 
-    /// The next item.
-    pub fn pop(&mut self) -> Option<Item> {
-        if let Some(news) = self.news.take() {
-            return Some(news);
+    /// Returns the next buffered item, and advances the cursor past it.
+    pub fn pop(&mut self) -> Option<Delivery> {
+        if let Some(availability_change) = self.availability_change.take() {
+            return Some(availability_change);
         }
-        let next = |ahead: &mut VecDeque<Item>| Some((ahead.pop_front()?, ahead.is_empty()));
-        let (item, is_last) = self.ahead.with(next)??;
+        let next = |prefetched: &mut VecDeque<Delivery>| {
+            Some((prefetched.pop_front()?, prefetched.is_empty()))
+        };
+        let (item, is_last) = self.prefetched.with(next)??;
         match &item {
             _ if is_last => {
-                self.ahead = Kept::gone();
+                self.prefetched = Kept::gone();
                 self.cursor.clone_from(&self.end);
             }
-            Item::Record(record) => self
+            Delivery::Record(record) => self
                 .cursor
                 .set(record.partition, record.offset.saturating_add(1)),
-            Item::Gap(gap) => self.cursor.set(gap.partition, gap.to),
-            Item::Unavailable(_) => {}
+            Delivery::Gap(gap) => self.cursor.set(gap.partition, gap.to),
+            Delivery::Unavailable(_) => {}
         }
         Some(item)
     }
 
-    /// The same and, when it is cheap or the last of a burst, the text of the cursor that continues after it.
-    pub fn pop_with_cursor(&mut self) -> Option<(Item, Option<String>)> {
+    /// Pops an item with the encoded cursor after it. A long cursor is included only with the last buffered item.
+    pub fn pop_with_cursor(&mut self) -> Option<(Delivery, Option<String>)> {
         let item = self.pop()?;
-        let is_last = !matches!(item, Item::Unavailable(_)) && !self.has_more();
+        let is_last = !matches!(item, Delivery::Unavailable(_)) && !self.has_more();
         let last = || is_last.then(|| self.cursor.encode());
         Some((item, self.cheap_cursor().or_else(last)))
     }
 
-    /// Keeps a member in its group while its client takes nothing. Returns only when that fails. May be dropped.
+    /// Sends group heartbeats while the client is not reading. Completes only if a heartbeat fails. Cancel safe.
     pub async fn keep_membership(&mut self) -> GroupError {
-        let Source::Member(poll, options, held) = &self.source else {
+        let Source::InGroup(poll, options, held) = &self.source else {
             return pending().await;
         };
         loop {
             sleep_until(self.polled + (poll.session_timeout / 3).min(HEARTBEAT_INTERVAL_MAX)).await;
-            // A poll is a sign of life, and takes part in a rebalance. Its record is read again later.
+            // A poll serves as the heartbeat, and takes part in rebalances. The record that it returns is read again
+            // later.
             let beat = GroupPoll {
                 max_records: 1,
                 ..poll.clone()
@@ -240,10 +241,11 @@ impl Subscription {
                 ..options.clone()
             };
             match self.door.client().group_poll(beat, options).await {
-                Ok(answer) if answer.assignment == *held || answer.assignment.generation == 0 => {}
-                // Records that were read ahead and not sent may be another member's now.
+                Ok(response)
+                    if response.assignment == *held || response.assignment.generation == 0 => {}
+                // The assignment has changed, so the prefetched records may now belong to another member.
                 Ok(_) => {
-                    self.ahead = Kept::gone();
+                    self.prefetched = Kept::gone();
                     self.end.clone_from(&self.cursor);
                 }
                 Err(error) => return error,
@@ -252,39 +254,40 @@ impl Subscription {
         }
     }
 
-    /// Sets the cursor before the items of an answer. False if it says nothing, because the group is still forming.
+    /// Moves the cursor to the position before the polled items. Returns false if the group has no assignment yet.
     fn move_to(&mut self, polled: &Polled, assignment: Assignment) -> bool {
         match &mut self.source {
             Source::Alone(..) if polled.cursor.topic() == self.cursor.topic() => {}
             Source::Alone(poll, _) => {
-                // The topic was created, created again, or has changed its mode: read the new one from its start.
+                // The topic was created, recreated, or switched its mode: read the new topic from its start.
                 let is_new =
                     !self.door.client().has_topic(&self.cursor) || polled.cursor.awaits_topic();
                 self.cursor = Cursor::new(polled.cursor.topic(), []);
                 poll.partitions = poll.partitions.take().filter(|_| is_new);
             }
-            Source::Member(..) if assignment.generation == 0 => return false,
-            Source::Member(.., held) => {
+            Source::InGroup(..) if assignment.generation == 0 => return false,
+            Source::InGroup(.., held) => {
                 *held = assignment;
-                self.cursor = before(polled);
+                self.cursor = rewound(polled);
             }
         }
         true
     }
 
-    /// Reads records, and reserves memory for them. A reader that has to wait for memory holds no records, and reads again.
+    /// Polls, and reserves memory for the records. If it must wait for memory, it drops the records and polls again
+    /// afterwards.
     async fn read(&self, wait: Duration) -> Result<(Polled, Assignment, Hold), GroupError> {
         let (budget, mut memory) = (self.door.budget(), None);
         loop {
             let (polled, assignment) = self.poll(wait).await?;
-            let bytes = cost(polled.records.iter().map(|it| it.record.size()));
+            let bytes = memory_cost(polled.records.iter().map(|it| it.record.size()));
             let enough = bytes.min(budget.memory().answers.bytes_max());
             let taken = memory.take().filter(|it: &Hold| it.bytes() >= enough);
-            if let Some(memory) = taken.or_else(|| budget.answer_memory_now(bytes)) {
+            if let Some(memory) = taken.or_else(|| budget.response_memory_now(bytes)) {
                 return Ok((polled, assignment, memory));
             }
             drop(polled);
-            memory = Some(budget.answer_memory(bytes).await);
+            memory = Some(budget.response_memory(bytes).await);
         }
     }
 
@@ -304,7 +307,7 @@ impl Subscription {
                 let request = options.request(&self.door, poll);
                 Ok((client.poll(request).await?, Assignment::default()))
             }
-            Source::Member(poll, options, _) => {
+            Source::InGroup(poll, options, _) => {
                 let poll = GroupPoll {
                     wait,
                     ..poll.clone()
@@ -313,29 +316,30 @@ impl Subscription {
                     after: Some(cursor),
                     ..options.clone()
                 };
-                let answer = client.group_poll(poll, options).await?;
-                Ok((answer.polled, answer.assignment))
+                let response = client.group_poll(poll, options).await?;
+                Ok((response.polled, response.assignment))
             }
         }
     }
 
     fn has_more(&self) -> bool {
-        self.news.is_some() || self.ahead.with(|ahead| !ahead.is_empty()) == Some(true)
+        self.availability_change.is_some()
+            || self.prefetched.with(|prefetched| !prefetched.is_empty()) == Some(true)
     }
 }
 
-/// What items of these sizes take in memory. Those larger than any batch are parts of decompressed ones, whose memory is
-/// counted already. It is enough that they can be forgotten.
-pub fn cost(sizes: impl Iterator<Item = usize>) -> usize {
-    let cost = |bytes| match bytes {
-        ..=BATCH_BYTES_MAX => bytes + BYTES_BESIDE,
+/// Returns the memory to reserve for items of these sizes. An item larger than any batch is a slice of a decompressed
+/// batch, whose memory is already counted; it is charged just enough to be evictable.
+pub fn memory_cost(sizes: impl Iterator<Item = usize>) -> usize {
+    let memory_cost = |bytes| match bytes {
+        ..=BATCH_BYTES_MAX => bytes + OVERHEAD_BYTES,
         _ => UNCOUNTED_BYTES + 1,
     };
-    sizes.map(cost).sum()
+    sizes.map(memory_cost).sum()
 }
 
-/// The cursor of an answer, moved back to its first item in each partition.
-fn before(polled: &Polled) -> Cursor {
+/// Returns the poll's cursor, rewound to the first record or gap of each partition.
+fn rewound(polled: &Polled) -> Cursor {
     let records = polled.records.iter().map(|it| (it.partition, it.offset));
     let mut cursor = polled.cursor.clone();
     for (partition, at) in records.chain(polled.gaps.iter().map(|it| (it.partition, it.from))) {
@@ -376,20 +380,20 @@ fn only(cursor: Cursor, wanted: Option<&[PartitionIndex]>) -> Cursor {
     }
 }
 
-/// Records with the gaps where they belong: before the first record of their partition that
-/// follows them, so that a cursor in between is never past something untold.
-fn in_order(polled: Polled) -> VecDeque<Item> {
+/// Merges gaps and records. Each gap precedes the next record of its partition, so that no cursor skips an unreported
+/// gap.
+fn in_order(polled: Polled) -> VecDeque<Delivery> {
     let mut gaps = polled.gaps;
     gaps.sort_by_key(|gap| (gap.partition, gap.from));
     let mut items = VecDeque::with_capacity(polled.records.len() + gaps.len());
     for record in polled.records {
         let is_before = |gap: &Gap| gap.partition == record.partition && gap.to <= record.offset;
         while let Some(at) = gaps.iter().position(is_before) {
-            items.push_back(Item::Gap(gaps.remove(at)));
+            items.push_back(Delivery::Gap(gaps.remove(at)));
         }
-        items.push_back(Item::Record(record));
+        items.push_back(Delivery::Record(record));
     }
-    items.extend(gaps.into_iter().map(Item::Gap));
+    items.extend(gaps.into_iter().map(Delivery::Gap));
     items
 }
 
@@ -427,17 +431,17 @@ mod tests {
             unavailable: Vec::new(),
             cursor: Cursor::new(TopicId::from_bytes([0; 16]), []),
         };
-        let items: Vec<Item> = in_order(polled).into();
+        let items: Vec<Delivery> = in_order(polled).into();
         assert_eq!(
             items,
             [
-                Item::Record(record(1, 0)),
-                Item::Gap(gap(0, 0, 5)),
-                Item::Record(record(0, 5)),
-                Item::Record(record(1, 1)),
-                Item::Gap(gap(1, 2, 9)),
-                Item::Record(record(1, 9)),
-                Item::Gap(gap(2, 0, 3)),
+                Delivery::Record(record(1, 0)),
+                Delivery::Gap(gap(0, 0, 5)),
+                Delivery::Record(record(0, 5)),
+                Delivery::Record(record(1, 1)),
+                Delivery::Gap(gap(1, 2, 9)),
+                Delivery::Record(record(1, 9)),
+                Delivery::Gap(gap(2, 0, 3)),
             ]
         );
     }

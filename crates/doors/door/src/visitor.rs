@@ -1,4 +1,4 @@
-//! The login and the address that a request presents.
+//! The credentials and the address that a request presents.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use login::Proof;
 use crate::Door;
 use crate::forwarded::{forwarded_client, is_trusted};
 
-/// A client whose login is not checked yet.
+/// A client that is not authenticated yet.
 #[derive(Debug)]
 pub struct Visitor {
-    /// Its login. A header takes precedence over the certificate of the connection.
+    /// Credentials in the request take precedence over the connection's client certificate.
     pub proof: Proof,
     pub(crate) address: SocketAddr,
     pub(crate) agent: Option<Arc<str>>,

@@ -1,4 +1,5 @@
-//! Receives and decompresses bodies. Only what has arrived takes memory, and slow ones give way when others need it.
+//! Receives and decompresses request bodies. Only received bytes count against the budget, and slow uploads lose their
+//! memory when other clients need it.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -14,31 +15,29 @@ use memory::{Full, Hold, Upload};
 use model::limits::HTTP_BODY_RATE_MIN;
 use wire::Compression;
 
-/// A decompressed body is handed on in pieces of this size.
+/// Size of the chunks in which a decompressed body is returned.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// How a body is compressed.
+/// The content encoding of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Coding {
-    /// Not at all.
     Plain,
-    /// With gzip.
     Gzip,
 }
 
-/// A body's pieces; each must come in time, and find memory.
+/// Reads a request body in chunks, within the body timeout and the memory budget.
 #[derive(Debug)]
 pub struct BodyReader<'a> {
     body: Body,
     budget: &'a Budget,
-    /// For what has come and is not served yet.
+    /// The reservation for received bytes that [`Self::serve`] has not yet handed to the caller.
     memory: Upload,
-    /// Read, and without memory yet.
+    /// A chunk that was received but has no reservation yet.
     waiting: Option<Bytes>,
 }
 
 impl<'a> BodyReader<'a> {
-    /// The whole body, decompressed, and the memory that it takes. It has at most `limit` bytes before and after
+    /// Returns the whole body, decompressed, with its memory reservation. `limit` applies both before and after
     /// decompression.
     pub async fn whole(
         body: Body,
@@ -53,7 +52,7 @@ impl<'a> BodyReader<'a> {
         }
     }
 
-    /// Reads a body piece by piece. A compressed one is received whole first.
+    /// Creates a reader of decompressed chunks. A compressed body is received in full first.
     pub async fn pieces(
         body: Body,
         coding: Coding,
@@ -65,14 +64,14 @@ impl<'a> BodyReader<'a> {
         let limit = budget.limits().body_bytes_max;
         let (bytes, memory) = Self::whole(body, coding, budget, limit).await?;
         let pieces = (0..bytes.len()).step_by(PIECE_BYTES).map(move |at| {
-            // Held until the last piece was taken.
+            // Keeps the reservation until the last chunk is consumed.
             let _memory = &memory;
             Ok::<_, Infallible>(bytes.slice(at..bytes.len().min(at + PIECE_BYTES)))
         });
         Ok(Self::new(Body::from_stream(stream::iter(pieces)), budget))
     }
 
-    /// Reads a body that is not compressed as a whole.
+    /// Creates a reader that returns the body as it arrives, without decompressing it.
     pub fn new(body: Body, budget: &'a Budget) -> Self {
         Self {
             body,
@@ -82,7 +81,7 @@ impl<'a> BodyReader<'a> {
         }
     }
 
-    /// The next piece, or `None` at the end. May be dropped while it waits: nothing is lost.
+    /// Returns the next chunk, or `None` at the end of the body. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<Bytes>, LimitError> {
         if self.waiting.is_none() {
             self.waiting = self.next_piece().await?;
@@ -92,21 +91,22 @@ impl<'a> BodyReader<'a> {
         Ok(self.waiting.take())
     }
 
-    /// Returns once others need the memory of what has come and is not served yet.
+    /// Completes when other clients need the memory that this reader holds.
     pub fn is_wanted(&self) -> impl Future<Output = ()> + Send {
         self.memory.is_wanted()
     }
 
-    /// Nothing more is read. The connection learns of it at once.
+    /// Drops the body, so that the connection sees at once that the rest will not be read.
     pub fn end(&mut self) {
         self.body = Body::empty();
     }
 
-    /// The memory of what is served now. What is left begins to count as new.
+    /// Splits off the reservation for `bytes` that the caller now processes. The slow-upload timer restarts for the
+    /// rest.
     pub fn serve(&mut self, bytes: usize) -> Hold {
         let served = self.memory.serve(bytes);
         if self.memory.bytes() == 0 {
-            // A client that holds nothing must not be asked to give way.
+            // Start a new reservation, so that a client that holds no memory is not evicted.
             self.memory = self.budget.upload();
         }
         served
@@ -117,11 +117,11 @@ impl<'a> BodyReader<'a> {
         if announced > limit {
             return Err(LimitError::BodyTooLarge(limit));
         }
-        // Others cannot use this memory meanwhile, so the whole body has a time limit too.
+        // The body holds memory while it arrives, so its total time is limited too.
         let slowest = Duration::from_secs((limit / HTTP_BODY_RATE_MIN) as u64);
-        let patience = self.budget.limits().body_timeout.saturating_add(slowest);
+        let total_timeout = self.budget.limits().body_timeout.saturating_add(slowest);
         let read = self.gather(announced, limit);
-        let whole = tokio::time::timeout(patience, read).await;
+        let whole = tokio::time::timeout(total_timeout, read).await;
         Ok((
             whole.map_err(|_| LimitError::BodyTimeout)??,
             self.memory.finish(),
@@ -151,8 +151,8 @@ impl<'a> BodyReader<'a> {
     }
 
     async fn grow(&mut self, bytes: usize) -> Result<(), LimitError> {
-        let patience = self.budget.limits().memory_timeout;
-        let grown = self.memory.grow(bytes, patience).await;
+        let timeout = self.budget.limits().memory_timeout;
+        let grown = self.memory.grow(bytes, timeout).await;
         grown.map_err(|Full| self.budget.exhausted())
     }
 
@@ -177,13 +177,15 @@ impl<'a> BodyReader<'a> {
     }
 }
 
-/// Decompresses bytes that came in this memory, to at most `limit` bytes.
+/// Decompresses gzip data to at most `limit` bytes. Releases the reservation of the input, and returns one for the
+/// output.
 pub async fn gunzip(
     (packed, packed_memory): (Bytes, Hold),
     budget: &Budget,
     limit: usize,
 ) -> Result<(Bytes, Hold), LimitError> {
-    // The result may be a thousand times as large, and its size is not known in advance.
+    // Reserve the limit: the output can be a thousand times larger than the input, and its size is not known in
+    // advance.
     let mut memory = budget.reserve(limit).await?;
     let unpack = move || {
         let _held = packed_memory;

@@ -1,4 +1,4 @@
-//! The state of one connection, shared by its socket and the requests on it.
+//! The HTTP state of one connection, shared by its socket and its requests.
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -7,36 +7,36 @@ use hyper::Version;
 
 use tokio::sync::Notify;
 
-/// A client's connection. It counts against the limit until its last reference is dropped.
+/// An HTTP connection. It counts against the connection limit until its last reference is dropped.
 #[derive(Debug)]
 pub struct Connection {
     accepted: listener::Connection,
     phase: AtomicU8,
-    /// Whether the request is of HTTP/1.0, which knows no interim answers.
-    pub(crate) is_old: AtomicBool,
-    /// Whether all that hyper was given has been written to the socket.
+    /// True if the current request uses HTTP/1.0, which has no interim (1xx) responses.
+    pub(crate) is_http_10: AtomicBool,
+    /// True if hyper has written all its output to the socket.
     is_flushed: AtomicBool,
     /// Notified when the client has closed its sending side.
     pub(crate) half_closed: Notify,
 }
 
-/// What a connection does, which decides how long it may be silent.
+/// The state of a connection, which selects its read timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Phase {
-    /// A request's head is coming, or the connection is new.
+    /// A request head is arriving, or the connection is new.
     Head,
-    /// A request is being served, and nothing of its answer was sent.
+    /// A request is being handled, and its response has not started.
     Serving,
-    /// The same for one that waits for records, perhaps for minutes.
+    /// Like `Serving`, but the request is a long poll that may wait for minutes.
     Waiting,
-    /// Its answer is on its way.
-    Answering,
+    /// The response is being sent.
+    Responding,
     /// Between two requests.
     Idle,
-    /// It speaks another protocol now, with its own sign of life.
+    /// The connection uses WebSocket or HTTP/2, which have their own pings.
     Upgraded,
-    /// Its last bytes are sent.
+    /// The connection closes after its last bytes are sent.
     Closing,
 }
 
@@ -45,7 +45,7 @@ impl Connection {
         Self {
             accepted,
             phase: AtomicU8::new(Phase::Head as u8),
-            is_old: AtomicBool::new(false),
+            is_http_10: AtomicBool::new(false),
             is_flushed: AtomicBool::new(true),
             half_closed: Notify::new(),
         }
@@ -56,15 +56,14 @@ impl Connection {
             0 => Phase::Head,
             1 => Phase::Serving,
             2 => Phase::Waiting,
-            3 => Phase::Answering,
+            3 => Phase::Responding,
             4 => Phase::Idle,
             5 => Phase::Upgraded,
             _ => Phase::Closing,
         }
     }
 
-    /// Returns once the client has closed its sending side. It may wait for more, or be gone: something that is sent to it
-    /// soon tells.
+    /// Completes once the client has closed its sending side. Only a write can reveal whether the client still reads.
     pub async fn half_closed(&self) {
         self.half_closed.notified().await;
     }
@@ -76,13 +75,13 @@ impl Connection {
         }
     }
 
-    /// Lets the next flush close the connection cleanly.
+    /// Makes the next flush shut down the connection.
     pub fn close_after_flush(&self) {
         self.enter(Phase::Closing);
     }
 
     pub(crate) fn begin_request(&self, version: Version) {
-        self.is_old
+        self.is_http_10
             .store(version < Version::HTTP_11, Ordering::Release);
         self.enter(Phase::Serving);
     }
@@ -97,7 +96,7 @@ impl Connection {
 
     pub(crate) fn enter(&self, phase: Phase) {
         self.phase.store(phase as u8, Ordering::Release);
-        // hyper may have buffered an answer that the socket has not seen yet.
+        // hyper may have buffered a response that it has not written yet.
         self.set_flushed(false);
     }
 }

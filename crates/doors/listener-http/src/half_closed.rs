@@ -1,9 +1,8 @@
-//! Clients that close their sending side once they have asked, and wait for the answer.
+//! Distinguishes clients that half-close after their request from clients that have disconnected.
 //!
-//! The end of what a client sends looks the same if the client is gone. Only something that is sent to it tells: for a
-//! closed socket, its machine answers with a reset. An answer that comes at once is all that is needed.
-//! While a client waits for longer, it is sent `100 Continue`, which every client of HTTP/1.1 passes over (RFC 9110, section
-//! 15.2). A stream sends a heartbeat. So a long poll whose client is gone holds its slot for a moment only.
+//! Both look like end of input. Only a write reveals the difference, because a closed socket responds with a TCP reset.
+//! If the response takes long, the client is sent `100 Continue`, which HTTP/1.1 clients must ignore (RFC 9110, section
+//! 15.2). Event streams send a heartbeat instead. So an abandoned long poll frees its slot quickly.
 
 use std::io;
 use std::pin::Pin;
@@ -18,75 +17,77 @@ use tokio::time::{Instant, Sleep};
 use crate::connection::{Connection, Phase};
 
 const INTERIM: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
-/// An answer that comes within this time needs no interim one.
-const PROMPT: Duration = Duration::from_millis(500);
-/// The first and the longest pause between two looks whether there was a reset.
-const LOOK_MIN: Duration = Duration::from_millis(50);
-const LOOK_MAX: Duration = Duration::from_secs(5);
-/// A client of HTTP/1.0 is asked by its system only, which knows for a minute longer than the client is there.
+/// Time that the response may take before the client is probed.
+const PROBE_DELAY: Duration = Duration::from_millis(500);
+/// Bounds of the exponential backoff between checks for a TCP reset.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// TCP keepalive interval for HTTP/1.0 clients, which cannot be sent an interim response. Detection is slower: their
+/// kernel keeps acknowledging for about a minute after the socket is closed.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// Whether a client has closed its sending side, and what is known of it since.
+/// The probe of a half-closed connection; `None` until the client closes its sending side.
 #[derive(Default)]
-pub(crate) struct HalfClosed(Option<Box<Since>>);
+pub(crate) struct HalfClosed(Option<Box<Probe>>);
 
-struct Since {
-    /// Until the next look.
+struct Probe {
+    /// Expires at the next check.
     timer: Pin<Box<Sleep>>,
     pause: Duration,
-    is_asked: bool,
+    is_sent: bool,
 }
 
 impl HalfClosed {
-    /// Why the client is gone, once that is known. To be asked while a request is served, when all that there is to send was
-    /// sent.
+    /// Returns an error once the client is known to have disconnected. Call it during a request, after all output is
+    /// flushed.
     pub(crate) fn poll_gone(
         &mut self,
         cx: &mut Context<'_>,
         stream: &mut Stream,
         connection: &Connection,
     ) -> Poll<io::Error> {
-        let since = match &mut self.0 {
-            Some(since) => since,
+        let probe = match &mut self.0 {
+            Some(probe) => probe,
             None => {
                 if let Err(error) = ready!(stream.poll_end(cx)) {
                     return Poll::Ready(error);
                 }
                 connection.half_closed.notify_one();
-                self.0.insert(Box::new(Since {
-                    timer: Box::pin(tokio::time::sleep(PROMPT)),
-                    pause: LOOK_MIN,
-                    is_asked: false,
+                self.0.insert(Box::new(Probe {
+                    timer: Box::pin(tokio::time::sleep(PROBE_DELAY)),
+                    pause: CHECK_INTERVAL_MIN,
+                    is_sent: false,
                 }))
             }
         };
         loop {
-            ready!(since.timer.as_mut().poll(cx));
-            // A reset is all that can go wrong now.
+            ready!(probe.timer.as_mut().poll(cx));
+            // The only possible socket error at this point is a reset.
             if let Ok(Some(error)) | Err(error) = stream.tcp().take_error() {
                 return Poll::Ready(error);
             }
             if matches!(connection.phase(), Phase::Serving | Phase::Waiting)
-                && !std::mem::replace(&mut since.is_asked, true)
-                && let Err(error) = ask(cx, stream, connection.is_old.load(Ordering::Acquire))
+                && !std::mem::replace(&mut probe.is_sent, true)
+                && let Err(error) =
+                    send_probe(cx, stream, connection.is_http_10.load(Ordering::Acquire))
             {
                 return Poll::Ready(error);
             }
-            since.timer.as_mut().reset(Instant::now() + since.pause);
-            since.pause = (since.pause * 2).min(LOOK_MAX);
+            probe.timer.as_mut().reset(Instant::now() + probe.pause);
+            probe.pause = (probe.pause * 2).min(CHECK_INTERVAL_MAX);
         }
     }
 }
 
-/// Sends something that changes nothing for a client that is there.
-fn ask(cx: &mut Context<'_>, stream: &mut Stream, is_old: bool) -> io::Result<()> {
-    if is_old {
+/// Sends a probe that a connected client ignores.
+fn send_probe(cx: &mut Context<'_>, stream: &mut Stream, is_http_10: bool) -> io::Result<()> {
+    if is_http_10 {
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
         return SockRef::from(stream.tcp()).set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE));
     }
     match stream.poll_write_untimed(cx, INTERIM)? {
         Poll::Ready(written) if written < INTERIM.len() => Err(io::ErrorKind::WriteZero.into()),
-        // If it is not sent, the client has yet to take an earlier answer.
+        // A blocked write is fine: the client has not yet read an earlier response, which serves as the probe.
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! What the listener needs of a door.
+//! The interface between the HTTP server and a door.
 
 use std::sync::Arc;
 
@@ -10,16 +10,16 @@ use listener::LimitError;
 
 use crate::Connection;
 
-/// A door's side of HTTP.
+/// A door's handler for HTTP/1 and HTTP/2 requests.
 pub trait Handler: Send + Sync {
-    /// Answers a request.
-    fn answer(
+    fn handle(
         &self,
         request: Request<Body>,
         from: &Arc<Connection>,
     ) -> BoxFuture<'static, Response<Body>>;
 
-    /// The answer to a connection that cannot be served, given the headers that have arrived. Its body must be complete.
+    /// Returns the error response for a connection that cannot be served, given the request headers received so far.
+    /// The body must be available without waiting.
     fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response<Body>;
 
     /// Returns the paths that are served even beyond the connection limit, so that a busy node does not look dead to a monitor.
@@ -28,21 +28,21 @@ pub trait Handler: Send + Sync {
     }
 }
 
-/// Lets a door refuse every request, except for these paths.
-pub(crate) struct Refusing {
+/// A handler that refuses all requests except those for the paths in `except`.
+pub(crate) struct RefusingHandler {
     pub(crate) door: Arc<dyn Handler>,
     pub(crate) why: LimitError,
     pub(crate) except: Vec<&'static str>,
 }
 
-impl Handler for Refusing {
-    fn answer(
+impl Handler for RefusingHandler {
+    fn handle(
         &self,
         request: Request<Body>,
         from: &Arc<Connection>,
     ) -> BoxFuture<'static, Response<Body>> {
         match self.except.contains(&request.uri().path()) {
-            true => self.door.answer(request, from),
+            true => self.door.handle(request, from),
             false => Box::pin(ready(self.door.refuse(self.why, request.headers()))),
         }
     }

@@ -1,4 +1,4 @@
-//! HTTP/1 on one connection: hyper parses, a door's handler answers.
+//! HTTP/1 on one connection: hyper parses the requests, and a door's handler responds.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -25,18 +25,18 @@ use crate::parking::Exchange;
 use crate::socket::Socket;
 use crate::{Connection, Handler, Reuse};
 
-/// Largest read buffer of a connection: a head must fit, and large bodies come in such pieces.
+/// Maximum size of hyper's read buffer. It must hold a request head, and it bounds the chunks of a body.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
 
-/// Serves a connection to its end.
+/// Serves a connection until it ends.
 pub(crate) async fn serve(mut socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
     let exchange = Arc::new(Exchange::default());
-    // Boxed, so that a parked connection does not keep the memory of hyper's.
+    // Boxed, so that a parked connection does not retain the memory of hyper's future.
     while let Some(parked) = Box::pin(run_hyper(socket, &exchange, &handler, reuse)).await {
         socket = parked;
         if exchange.parked(&mut socket).await.is_none() {
             if socket.connection.listener.is_closing() {
-                // Lets the last answer arrive before the process ends.
+                // Linger, so that the last response arrives before the process exits.
                 let _ = socket.shutdown().await;
             }
             return;
@@ -54,8 +54,8 @@ async fn run_hyper(
     let connection = Arc::clone(&socket.connection);
     let service = service_fn(|request: Request<Incoming>| {
         connection.begin_request(request.version());
-        exchange.begin(request, |request| handler.answer(request, &connection));
-        poll_fn(|cx| exchange.poll_answer(cx))
+        exchange.begin(request, |request| handler.handle(request, &connection));
+        poll_fn(|cx| exchange.poll_response(cx))
             .map(|response| Ok::<_, Infallible>(TrackedBody::of(response, &connection)))
     });
     let keeps_alive = reuse == Reuse::KeepAlive && !connection.listener.is_closing();
@@ -84,7 +84,7 @@ async fn run_hyper(
             return Some(socket);
         }
         Some(Ok(())) => {}
-        // What a client does to its own connection is not worth a warning.
+        // Errors that a client causes on its own connection do not deserve a warning.
         Some(Err(error)) => tracing::debug!(%error, "a connection ended"),
     }
     None
@@ -96,14 +96,15 @@ fn builder(keeps_alive: bool) -> Builder {
         .keep_alive(keeps_alive)
         .max_buf_size(BUFFER_BYTES_MAX)
         .max_header_size(HTTP_HEAD_BYTES_MAX)
-        // A client that only closed its sending side gets its answer. `half_closed` finds those that are gone.
+        // Respond to clients that have only closed their sending side. The `half_closed` module detects real
+        // disconnects.
         .half_close(true)
-        // The socket's own timers replace it: they know the connection's phase.
+        // `Socket` enforces this timeout itself, because it knows the connection's phase.
         .header_read_timeout(None);
     builder
 }
 
-/// The bytes of the refusal of a request with this head, as far as that was read.
+/// Serializes the handler's refusal without hyper. `head` is the part of the request that was read, and may be empty.
 pub(crate) fn refusal(handler: &dyn Handler, why: LimitError, head: &[u8]) -> Vec<u8> {
     let (parts, body) = handler.refuse(why, &headers_in(head)).into_parts();
     let body = body.collect().now_or_never().and_then(Result::ok);
@@ -134,33 +135,33 @@ fn headers_in(head: &[u8]) -> HeaderMap {
     headers
 }
 
-/// An answer's body. The request is over as soon as hyper has taken all of it: hyper drops it only after it has begun to
-/// wait for the next request.
+/// A response body that marks the connection idle as soon as hyper has taken its last frame. Waiting for the body to be
+/// dropped would be too late: by then hyper already waits for the next request.
 struct TrackedBody {
     body: Body,
-    answering: Option<Answering>,
+    responding: Option<Responding>,
 }
 
-/// Ends a request when it is dropped.
-struct Answering(Arc<Connection>);
+/// A guard that marks the connection idle on drop.
+struct Responding(Arc<Connection>);
 
 impl TrackedBody {
     fn of(response: Response<Body>, connection: &Arc<Connection>) -> Response<Self> {
         connection.enter(match response.status() {
             StatusCode::SWITCHING_PROTOCOLS => Phase::Upgraded,
-            _ => Phase::Answering,
+            _ => Phase::Responding,
         });
-        let answering = Answering(Arc::clone(connection));
+        let responding = Responding(Arc::clone(connection));
         response.map(|body| Self {
-            answering: (!body.is_end_stream()).then_some(answering),
+            responding: (!body.is_end_stream()).then_some(responding),
             body,
         })
     }
 }
 
-impl Drop for Answering {
+impl Drop for Responding {
     fn drop(&mut self) {
-        if self.0.phase() == Phase::Answering {
+        if self.0.phase() == Phase::Responding {
             self.0.enter(Phase::Idle);
         }
     }
@@ -176,7 +177,7 @@ impl HttpBody for TrackedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, axum_core::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         if matches!(frame, Poll::Ready(None)) || self.body.is_end_stream() {
-            self.answering = None;
+            self.responding = None;
         }
         frame
     }

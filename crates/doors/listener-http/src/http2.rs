@@ -35,17 +35,18 @@ use crate::connection::Phase;
 use crate::socket::Socket;
 use crate::{Connection, Handler, Reuse};
 
-/// Ping intervals in which a client must answer. A dead client must not stay in its group.
+/// Number of ping intervals in which a client must respond. Short, so that a dead consumer leaves its group soon.
 const PING_TIMEOUT_INTERVALS: u64 = 2;
 /// Time for a client without requests to react to GOAWAY.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Protocol errors of single streams after which a connection ends. Their resets queue up if the client does not read.
+/// Number of stream errors after which the connection is closed. Their RST_STREAM frames queue up if the client does
+/// not read.
 const STREAM_ERRORS_MAX: usize = 16_384;
 
-/// Serves a connection to its end.
+/// Serves a connection until it ends.
 pub(crate) async fn serve(socket: Box<Socket>, handler: Arc<dyn Handler>, reuse: Reuse) {
     if let Err(error) = run(socket, handler, reuse).await {
-        // What a client does to its own connection is not worth a warning.
+        // Errors that a client causes on its own connection do not deserve a warning.
         tracing::debug!(%error, "a connection ended");
     }
 }
@@ -103,10 +104,10 @@ fn builder(limits: &Limits) -> Builder {
         .max_header_list_size(narrow(HTTP_HEAD_BYTES_MAX))
         .max_send_buffer_size(UNCOUNTED_BYTES)
         .initial_window_size(window)
-        // Room for all stream windows, so that a stream that is not read never holds up another.
+        // Room for all stream windows, so that an unread stream never blocks another.
         .initial_connection_window_size(window.saturating_mul(HTTP2_STREAMS_MAX))
         .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
-        // These two limit queues that every turn empties, so clients cannot reach them.
+        // These two settings limit queues that every turn empties, so they are set out of a client's reach.
         .max_pending_accept_reset_streams(4 * FRAMES_PER_TURN)
         .data_frame_budget(usize::MAX);
     builder
@@ -165,14 +166,14 @@ impl Server<'_> {
             .unwrap_or(Ok(()))
     }
 
-    /// Reads a limited number of frames, and takes all requests and data among them out of the library.
+    /// Reads up to `FRAMES_PER_TURN` frames, then drains all new requests and body data from `h2`.
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
         self.meter.begin_turn();
         while let Poll::Ready(accepted) = self.h2.poll_accept(cx) {
             let Some((request, mut respond)) = accepted.transpose()? else {
                 return Poll::Ready(Ok(()));
             };
-            // A request that was cancelled before it was accepted costs no task.
+            // Spawn no task for a request that the client has already cancelled.
             if respond.poll_reset(cx).is_pending() {
                 self.accept(request, respond);
             }
@@ -186,7 +187,7 @@ impl Server<'_> {
 
     fn accept(&mut self, request: Request<RecvStream>, respond: SendResponse<Chunk>) {
         let (mut parts, stream) = request.into_parts();
-        // Doors find the host where HTTP/1 has it (RFC 9113, section 8.3.1).
+        // Copy `:authority` to `host`, where doors look for it (RFC 9113, section 8.3.1).
         let authority = parts.uri.authority();
         if let Some(host) = authority.and_then(|it| HeaderValue::from_str(it.as_str()).ok()) {
             parts.headers.insert(HOST, host);
@@ -195,13 +196,13 @@ impl Server<'_> {
         if content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
             self.meter.expect_prompt_reads();
         }
-        let ticket = Arc::new(self.requests.begin());
-        let (body, upload) = upload::split(stream, &parts.headers, &ticket);
+        let guard = Arc::new(self.requests.begin());
+        let (body, upload) = upload::split(stream, &parts.headers, &guard);
         self.uploads.extend(upload);
-        parts.extensions.insert(StreamingSlot(Arc::clone(&ticket)));
+        parts.extensions.insert(StreamingSlot(Arc::clone(&guard)));
         let method = parts.method.clone();
         let request = Request::from_parts(parts, body);
-        let response = self.handler.answer(request, self.connection);
-        tokio::spawn(response::send(response, method, respond, ticket));
+        let response = self.handler.handle(request, self.connection);
+        tokio::spawn(response::send(response, method, respond, guard));
     }
 }

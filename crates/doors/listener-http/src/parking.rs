@@ -1,8 +1,8 @@
-//! Parks a connection while its request waits for records.
+//! Parks an HTTP/1 connection during a long poll, to save memory.
 //!
-//! hyper keeps two buffers of 8 KiB for each connection, which is most of what a long poll would cost. So a waiting
-//! request gives up its hyper connection and keeps only the socket. Once the answer is ready, a new hyper connection reads
-//! a stand-in for the request's head, and sends the answer in the way that the client has asked for.
+//! hyper keeps two 8 KiB buffers per connection, which would be most of the cost of a long poll. So a waiting request
+//! drops its hyper connection and keeps only the socket. When the response is ready, a new hyper connection reads a
+//! placeholder request with the same HTTP version and keep-alive setting, and sends the response to it.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -28,38 +28,40 @@ const KEEP_ALIVE_HEAD: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 const CLOSE_HEAD: &[u8] = b"GET / HTTP/1.1\r\nconnection: close\r\n\r\n";
 const HTTP_10_HEAD: &[u8] = b"GET / HTTP/1.0\r\n\r\n";
 
-/// What a connection is doing. It outlives the hyper connections that serve it.
+/// The request state of a socket. It outlives the hyper connections that serve the socket.
 #[derive(Default)]
 pub(crate) struct Exchange(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     request: Option<InFlight>,
-    /// Whether the last request was parked. Thousands of them may be answered at once, and all are idle after that.
+    /// True if the last request was parked. Thousands of polls can complete at once, so their idle connections are
+    /// parked too.
     parks_when_idle: bool,
     has_served: bool,
 }
 
-/// A request whose answer hyper has not taken yet.
+/// A request whose response hyper has not taken yet.
 struct InFlight {
-    answer: MaybeDone<BoxFuture<'static, Response<Body>>>,
-    stand_in: Option<&'static [u8]>,
-    /// The bytes of its body that the door has not read. A new hyper connection would take them for the next request.
+    response: MaybeDone<BoxFuture<'static, Response<Body>>>,
+    placeholder: Option<&'static [u8]>,
+    /// The number of body bytes that the door has not read. A new hyper connection would parse them as the next
+    /// request.
     unread: Option<Arc<AtomicU64>>,
 }
 
 impl Exchange {
-    /// Starts to answer a request, unless it is the stand-in for a parked one.
+    /// Starts handling a request, unless it is the placeholder for a parked request.
     pub(crate) fn begin(
         &self,
         request: Request<Incoming>,
-        answer: impl FnOnce(Request<Body>) -> BoxFuture<'static, Response<Body>>,
+        response: impl FnOnce(Request<Body>) -> BoxFuture<'static, Response<Body>>,
     ) {
         let mut state = self.0.lock();
         if state.request.is_some() {
             return;
         }
-        let stand_in = stand_in_for(&request);
+        let placeholder = placeholder_for(&request);
         let length = request.body().size_hint().lower();
         let unread = (length > 0).then(|| Arc::new(AtomicU64::new(length)));
         let request = request.map(|body| match &unread {
@@ -69,21 +71,22 @@ impl Exchange {
         state.parks_when_idle = false;
         state.has_served = true;
         state.request = Some(InFlight {
-            answer: maybe_done(answer(request)),
-            stand_in,
+            response: maybe_done(response(request)),
+            placeholder,
             unread,
         });
     }
 
-    /// Hands the answer to hyper.
-    pub(crate) fn poll_answer(&self, cx: &mut Context<'_>) -> Poll<Response<Body>> {
+    /// Polls for the response, and hands it to hyper.
+    pub(crate) fn poll_response(&self, cx: &mut Context<'_>) -> Poll<Response<Body>> {
         ready!(self.poll_ready(cx));
         let request = self.0.lock().request.take();
-        let answer = request.and_then(|mut it| Pin::new(&mut it.answer).take_output());
-        answer.map_or(Poll::Pending, Poll::Ready)
+        let response = request.and_then(|mut it| Pin::new(&mut it.response).take_output());
+        response.map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// Whether hyper holds nothing but unparsed input, and is not needed for a while.
+    /// Returns whether hyper can be dropped: it has no unsent output, and the connection is waiting or idle after a
+    /// long poll.
     pub(crate) fn may_park(&self, connection: &Connection) -> bool {
         let state = self.0.lock();
         let is_needless = match &state.request {
@@ -93,18 +96,18 @@ impl Exchange {
         is_needless && connection.is_flushed()
     }
 
-    /// Whether a listener that closes may end the connection at once. A new hyper connection would take a stray line break
-    /// for the start of its first request, and wait for the rest.
+    /// Returns whether shutdown may close the connection at once. A graceful shutdown could hang here: a new hyper
+    /// connection mistakes a stray line break for the start of its first request, and waits for the rest.
     pub(crate) fn is_between_requests(&self, connection: &Connection) -> bool {
         let is_quiet = matches!(connection.phase(), Phase::Head | Phase::Idle);
         is_quiet && connection.is_flushed() && self.0.lock().has_served
     }
 
-    /// Waits until there is work for hyper again. `None` if the connection is over.
+    /// Waits until the response is ready or the next request begins. Returns `None` if the connection has ended.
     pub(crate) async fn parked(&self, socket: &mut Socket) -> Option<()> {
-        let stand_in = self.0.lock().request.as_ref().and_then(|it| it.stand_in);
-        self.0.lock().parks_when_idle = stand_in == Some(KEEP_ALIVE_HEAD);
-        let Some(stand_in) = stand_in else {
+        let placeholder = self.0.lock().request.as_ref().and_then(|it| it.placeholder);
+        self.0.lock().parks_when_idle = placeholder == Some(KEEP_ALIVE_HEAD);
+        let Some(placeholder) = placeholder else {
             if socket.connection.listener.is_closing() {
                 return None;
             }
@@ -113,7 +116,7 @@ impl Exchange {
         };
         poll_fn(|cx| match self.poll_ready(cx) {
             Poll::Ready(()) => Poll::Ready(Some(())),
-            // A flush finds out whether the client is gone.
+            // Flushing detects a disconnected client.
             Poll::Pending => match ready!(Pin::new(&mut *socket).poll_flush(cx)) {
                 Ok(()) => Poll::Pending,
                 Err(_) => Poll::Ready(None),
@@ -121,13 +124,13 @@ impl Exchange {
         })
         .await?;
         socket.connection.enter(Phase::Serving);
-        socket.unread(stand_in);
+        socket.unread(placeholder);
         Some(())
     }
 
     fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<()> {
         match &mut self.0.lock().request {
-            Some(request) => Pin::new(&mut request.answer).poll(cx),
+            Some(request) => Pin::new(&mut request.response).poll(cx),
             None => Poll::Pending,
         }
     }
@@ -136,12 +139,13 @@ impl Exchange {
 impl InFlight {
     fn can_resume(&self) -> bool {
         let is_read = |unread: &Arc<AtomicU64>| unread.load(Ordering::Acquire) == 0;
-        self.stand_in.is_some() && self.unread.as_ref().is_none_or(is_read)
+        self.placeholder.is_some() && self.unread.as_ref().is_none_or(is_read)
     }
 }
 
-/// A head that hyper answers in the same way as this request. Unusual requests have none, and are not parked.
-fn stand_in_for(request: &Request<Incoming>) -> Option<&'static [u8]> {
+/// Returns a request head for which hyper frames the response as it would for `request`. Unusual requests have none,
+/// and are not parked.
+fn placeholder_for(request: &Request<Incoming>) -> Option<&'static [u8]> {
     let is_usual = matches!(*request.method(), Method::GET | Method::POST)
         && !request.headers().contains_key(UPGRADE)
         && request.body().size_hint().exact().is_some();

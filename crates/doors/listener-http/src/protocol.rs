@@ -1,28 +1,27 @@
-//! Recognises the protocol of a connection by its first bytes.
+//! Detects the protocol of a connection from its first bytes.
 
 use listener::TLS_HANDSHAKE;
 
-/// How an HTTP/2 client begins (RFC 9113, section 3.4).
+/// The HTTP/2 connection preface (RFC 9113, section 3.4).
 pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The fatal alert `handshake_failure` (RFC 8446, section 6).
 pub(crate) const TLS_REFUSAL: &[u8] = b"\x15\x03\x03\0\x02\x02\x28";
 
-/// What a client speaks.
+/// The protocol that a client starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// HTTP/1, or anything unknown: its parser answers that with status 400.
+    /// HTTP/1, or an unknown protocol, which the HTTP/1 parser rejects with status 400.
     Http1,
-    /// HTTP/2, which gRPC uses too.
+    /// HTTP/2, including gRPC.
     Http2,
-    /// TLS.
     Tls,
 }
 
 impl Protocol {
-    /// This many bytes always decide.
+    /// Maximum number of bytes that detection needs.
     pub const BYTES_MAX: usize = HTTP2_PREFACE.len();
 
-    /// The protocol that begins with these bytes; `None` if more are needed.
+    /// Returns the protocol that starts with these bytes, or `None` if more bytes are needed.
     pub fn of(first: &[u8]) -> Option<Self> {
         match first {
             // A handshake record, its version and length, and the type of a ClientHello.
@@ -36,7 +35,7 @@ impl Protocol {
     }
 }
 
-/// Whether a connection begins with one of the prefixes; `None` if more bytes are needed.
+/// Returns whether `first` starts with one of the prefixes, or `None` if more bytes are needed.
 pub(crate) fn starts_with_any(first: &[u8], prefixes: &[impl AsRef<[u8]>]) -> Option<bool> {
     let prefixes = || prefixes.iter().map(AsRef::as_ref);
     let does = prefixes().any(|prefix| first.starts_with(prefix));
@@ -49,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_byte_of_each_row_decides() {
+    fn a_protocol_is_detected_as_soon_as_it_is_unambiguous() {
         let rows: [(&[u8], _); 7] = [
             (b"G", Protocol::Http1),
             (b"PO", Protocol::Http1),

@@ -10,7 +10,7 @@ use listener::{Connection, LimitError, Service, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::handler::Refusing;
+use crate::handler::RefusingHandler;
 use crate::protocol::{TLS_REFUSAL, starts_with_any};
 use crate::socket::Socket;
 use crate::{Handler, Protocol, http1, http2};
@@ -75,7 +75,7 @@ impl HttpService {
 
     fn refusing(&self, why: LimitError, except: Vec<&'static str>) -> Arc<dyn Handler> {
         let door = Arc::clone(&self.handler);
-        Arc::new(Refusing { door, why, except })
+        Arc::new(RefusingHandler { door, why, except })
     }
 }
 

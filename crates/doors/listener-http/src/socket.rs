@@ -1,13 +1,8 @@
-//! A socket that knows how long its client may be silent.
+//! A stream with HTTP's read timeouts, which depend on the connection's [`Phase`].
 //!
-//! Reading: a head must be whole within a time counted from its first byte (of the first head: from
-//! the start of the connection); between requests the idle time holds; while a request is served
-//! nothing is expected, but for the [end](super::half_closed) of the client. Writing: a client that
-//! takes nothing for a time is given up.
-//!
-//! Closing: a close with unread input would make the kernel reset the connection, which can destroy
-//! the answer on its way (the usual end of a request whose body was refused). So the rest of the
-//! input is read and thrown away for a while first.
+//! A request head must be complete within the header timeout, counted from its first byte (for the first request, from
+//! the start of the connection). The idle timeout applies between requests. While a request is handled there is no read
+//! timeout, but the socket watches for a [disconnect](super::half_closed).
 
 use std::future::poll_fn;
 use std::io;
@@ -25,7 +20,7 @@ use crate::half_closed::HalfClosed;
 pub(crate) struct Socket {
     stream: Stream,
     pub(crate) connection: Arc<Connection>,
-    /// Bytes that were looked at, and are still to be read.
+    /// Bytes that were received ahead, and that the next read returns first.
     ahead: Vec<u8>,
     /// The phase for which the read timer runs.
     timed: Phase,
@@ -35,7 +30,7 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Boxed, because the task of a connection would hold several copies.
+    /// Creates a boxed socket, because the connection's task would otherwise hold several copies of it.
     pub(crate) fn new(stream: Stream, connection: listener::Connection) -> Box<Self> {
         let mut read_timer = Timer::default();
         read_timer.start(connection.listener.limits().header_timeout);
@@ -51,8 +46,8 @@ impl Socket {
         })
     }
 
-    /// Receives the first bytes until `decide` has an answer; they can still be read afterwards. `None` if the client leaves,
-    /// its time for a head runs out, or the listener closes.
+    /// Reads ahead until `decide` returns a value, without consuming the bytes. Returns `None` if the client
+    /// disconnects, the read timeout expires, or the listener closes.
     pub(crate) async fn look_ahead<T>(&mut self, decide: impl Fn(&[u8]) -> Option<T>) -> Option<T> {
         loop {
             if let Some(decision) = decide(&self.ahead) {
@@ -70,16 +65,16 @@ impl Socket {
         }
     }
 
-    /// Lets these bytes be read next.
+    /// Pushes bytes back, so that the next read returns them first.
     pub(crate) fn unread(&mut self, bytes: &[u8]) {
         self.ahead = [bytes, &self.ahead].concat();
     }
 
-    /// Bytes have arrived. Between two requests they begin a head.
+    /// Switches an idle connection to the header timeout. Called when bytes arrive.
     fn begin_head(&mut self) {
         if self.timed == Phase::Idle {
             self.connection.enter(Phase::Head);
-            self.follow_phase();
+            self.sync_read_timer();
         }
     }
 
@@ -88,7 +83,7 @@ impl Socket {
     }
 
     /// Starts or stops the read timer when the phase has changed since the last call.
-    fn follow_phase(&mut self) {
+    fn sync_read_timer(&mut self) {
         let phase = self.connection.phase();
         if phase == self.timed {
             return;
@@ -101,9 +96,8 @@ impl Socket {
         }
     }
 
-    /// An error once the client has been silent for too long. One that still takes an answer is not
-    /// silent: the write timer watches it.
-    fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Returns an error once the read timeout has expired. While a write is blocked, the write timeout applies instead.
+    fn poll_read_timeout(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Poll::Ready(result) = self.read_timer.poll(cx) {
             if !self.stream.is_write_blocked() {
                 return Poll::Ready(result);
@@ -121,12 +115,12 @@ impl AsyncRead for Socket {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        this.follow_phase();
+        this.sync_read_timer();
         let filled = buf.filled().len();
         if !this.ahead.is_empty() {
             let count = this.ahead.len().min(buf.remaining());
             buf.put_slice(this.ahead.drain(..count).as_slice());
-            // The rest of the head comes in the same read, or hyper would double its buffer.
+            // Append the rest of the head in the same read, or hyper would double its buffer.
             if buf.remaining() > 0 {
                 let _ = Pin::new(&mut this.stream).poll_read(cx, buf)?;
             }
@@ -139,7 +133,7 @@ impl AsyncRead for Socket {
                 }
                 Poll::Ready(result)
             }
-            Poll::Pending => this.poll_silence(cx),
+            Poll::Pending => this.poll_read_timeout(cx),
         }
     }
 }
@@ -169,11 +163,11 @@ impl AsyncWrite for Socket {
         true
     }
 
-    /// The last thing that hyper does after an answer: it does not read again before there is
-    /// something to read. So the idle time begins here.
+    /// Flushes, and starts the idle timeout. That must happen here: after a response, hyper does not read again until
+    /// the socket is readable.
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        this.follow_phase();
+        this.sync_read_timer();
         let flushed = Pin::new(&mut this.stream).poll_flush(cx)?;
         this.connection.set_flushed(flushed.is_ready());
         ready!(flushed);
@@ -181,14 +175,14 @@ impl AsyncWrite for Socket {
             return Pin::new(this).poll_shutdown(cx);
         }
         if this.timed == Phase::Idle {
-            return match this.poll_silence(cx) {
+            return match this.poll_read_timeout(cx) {
                 Poll::Ready(silent) => Poll::Ready(silent),
                 Poll::Pending => Poll::Ready(Ok(())),
             };
         }
         if matches!(
             this.timed,
-            Phase::Serving | Phase::Waiting | Phase::Answering
+            Phase::Serving | Phase::Waiting | Phase::Responding
         ) && let Poll::Ready(gone) =
             this.half_closed
                 .poll_gone(cx, &mut this.stream, &this.connection)

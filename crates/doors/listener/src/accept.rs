@@ -1,4 +1,4 @@
-//! The accept loop. It survives a shortage of file descriptors, and answers health checks beyond the limit of connections.
+//! The accept loop, the connection limit and graceful shutdown. The loop survives a shortage of file descriptors.
 
 use std::fs::File;
 use std::io;
@@ -17,47 +17,46 @@ use tokio::time::{sleep, timeout};
 use crate::transport::Transport;
 use crate::{Connection, LimitError, Limits, Service, Stream, Tls};
 
-/// Pause after an accept that failed for lack of a resource.
-const BACK_OFF: Duration = Duration::from_millis(50);
-/// Connections refused before the loop tries again to get a descriptor.
+/// Delay after an accept that failed for lack of a resource.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Maximum number of queued connections to refuse before the loop reopens its spare descriptor.
 const REFUSED_AT_ONCE_MAX: usize = 32;
 /// Timeout for the TLS handshake of a connection beyond the limit.
 const OVER_LIMIT_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
-/// "Too many open files", of the process and of the system: the same on every Unix.
+/// The errno values for "too many open files" in the process and in the system. They are the same on every Unix.
 const EMFILE: i32 = 24;
 const ENFILE: i32 = 23;
 
-/// A limited set of client connections. Cheap to clone.
+/// Client connections that share their limits and their shutdown, on one or more ports. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Listener(Arc<Shared>);
+pub struct Listener(Arc<ListenerState>);
 
 #[derive(Debug)]
-struct Shared {
+struct ListenerState {
     limits: Limits,
     tls: Option<Tls>,
     slots: Arc<Semaphore>,
-    /// For connections beyond the limit, which may only send a health check.
+    /// Extra slots in which the service can refuse connections beyond the limit, or respond to their health checks.
     reserve: Arc<Semaphore>,
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
     certificates_refused: AtomicU64,
 }
 
-/// Why an accept failed.
+/// The cause of a failed accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Trouble {
-    /// The client is gone already; nothing is wrong here.
-    OneClient,
-    /// There is no file descriptor left.
+enum AcceptFailure {
+    /// The client has already disconnected. The node is fine.
+    ClientGone,
+    /// No file descriptor is left.
     Descriptors,
-    /// The system lacks something else.
-    Node,
+    /// The system lacks another resource.
+    OtherResource,
 }
 
 impl Listener {
-    /// A listener without connections.
     pub fn new(limits: Limits, tls: Option<Tls>) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(ListenerState {
             limits,
             tls,
             slots: Arc::new(Semaphore::new(limits.connections_max)),
@@ -82,18 +81,21 @@ impl Listener {
         }
     }
 
-    /// Tells all connections to finish, and waits for them within the drain timeout.
+    /// Signals shutdown to all connections, and waits up to the drain timeout for them to end.
     pub async fn close(&self) {
         self.0.closing.send_replace(true);
         let all = u32::try_from(self.limits().connections_max).unwrap_or(u32::MAX);
         let drained = timeout(self.limits().drain_timeout, self.0.slots.acquire_many(all));
         if drained.await.is_err() {
             let left = self.connections();
-            tracing::warn!(left, "connections did not end in time and are cut");
+            tracing::warn!(
+                left,
+                "closing client connections that did not finish within the drain timeout"
+            );
         }
     }
 
-    /// Returns once the listener is closing.
+    /// Completes once shutdown has begun.
     pub async fn closing(&self) {
         // The sender lives as long as `self`.
         let _ = self.0.closing.subscribe().wait_for(|it| *it).await;
@@ -103,27 +105,25 @@ impl Listener {
         *self.0.closing.borrow()
     }
 
-    /// Its limits.
     pub fn limits(&self) -> &Limits {
         &self.0.limits
     }
 
-    /// Its certificates, if it has any.
     pub fn tls(&self) -> Option<&Tls> {
         self.0.tls.as_ref()
     }
 
-    /// Connections that are open now.
+    /// Returns the number of open connections.
     pub fn connections(&self) -> u64 {
         (self.limits().connections_max - self.0.slots.available_permits()) as u64
     }
 
-    /// Clients that were disconnected because they did not take their answers.
+    /// Returns the number of clients that were disconnected for reading too slowly.
     pub fn clients_cut_off(&self) -> u64 {
         self.0.cut_off.load(Ordering::Relaxed)
     }
 
-    /// Returns how many handshakes have failed because of the client's certificate.
+    /// Returns the number of TLS handshakes that failed because of the client certificate.
     pub fn certificates_refused(&self) -> u64 {
         self.0.certificates_refused.load(Ordering::Relaxed)
     }
@@ -220,35 +220,35 @@ async fn recover(
     service: &impl Service,
     spare: &mut Option<File>,
 ) {
-    match trouble(error) {
-        Trouble::OneClient => {
-            tracing::debug!(%error, "a client gave up before it was accepted");
+    match classify(error) {
+        AcceptFailure::ClientGone => {
+            tracing::debug!(%error, "a client disconnected before it was accepted");
             tokio::task::yield_now().await;
         }
-        Trouble::Node => {
-            // Memory, mostly. The next accept would fail the same way at once.
+        AcceptFailure::OtherResource => {
+            // Usually out of memory. An immediate retry would fail the same way.
             tracing::warn!(%error, "accept failed");
-            sleep(BACK_OFF).await;
+            sleep(RETRY_DELAY).await;
         }
-        Trouble::Descriptors => {
+        AcceptFailure::Descriptors => {
             tracing::warn!(%error, "no file descriptor left for a connection");
             if spare.take().is_none() || refuse_queued(port, service).await == 0 {
-                sleep(BACK_OFF).await;
+                sleep(RETRY_DELAY).await;
             }
             *spare = spare_descriptor();
         }
     }
 }
 
-/// A descriptor to give up when there is no other, so that queued clients can be refused instead of left hanging.
+/// Opens a descriptor to close when none is left, so that queued clients can be refused instead of hanging.
 fn spare_descriptor() -> Option<File> {
     File::open("/dev/null").ok()
 }
 
-/// Refuses queued connections one after the other, and gives their number.
+/// Accepts and refuses queued connections, and returns their number.
 async fn refuse_queued(port: &TcpListener, service: &impl Service) -> usize {
     for count in 0..REFUSED_AT_ONCE_MAX {
-        match timeout(BACK_OFF, port.accept()).await {
+        match timeout(RETRY_DELAY, port.accept()).await {
             Ok(Ok((stream, _))) => refuse(&stream, service, LimitError::Descriptors),
             _ => return count,
         }
@@ -256,25 +256,26 @@ async fn refuse_queued(port: &TcpListener, service: &impl Service) -> usize {
     REFUSED_AT_ONCE_MAX
 }
 
-/// Best effort, before anything is read. It bypasses the runtime, which does not know yet that the socket is writable.
+/// Sends the service's refusal, best effort. Writes directly to the socket, because tokio does not know yet that it is
+/// writable.
 fn refuse(stream: &TcpStream, service: &impl Service, why: LimitError) {
     let _ = SockRef::from(stream).send(&service.refusal(why));
 }
 
-fn trouble(error: &io::Error) -> Trouble {
+fn classify(error: &io::Error) -> AcceptFailure {
     use io::ErrorKind::{
         ConnectionAborted, ConnectionRefused, ConnectionReset, HostUnreachable, Interrupted,
         NetworkDown, NetworkUnreachable, TimedOut,
     };
     match (error.raw_os_error(), error.kind()) {
-        (Some(EMFILE | ENFILE), _) => Trouble::Descriptors,
-        // Linux passes on what the network said of the connection that was waiting (accept(2)).
+        (Some(EMFILE | ENFILE), _) => AcceptFailure::Descriptors,
+        // Linux reports pending network errors of the new connection as errors of accept(2).
         (
             _,
             ConnectionAborted | ConnectionRefused | ConnectionReset | HostUnreachable | Interrupted
             | NetworkDown | NetworkUnreachable | TimedOut,
-        ) => Trouble::OneClient,
-        _ => Trouble::Node,
+        ) => AcceptFailure::ClientGone,
+        _ => AcceptFailure::OtherResource,
     }
 }
 
@@ -283,24 +284,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_client_that_is_gone_lets_the_next_accept_follow_at_once() {
+    fn accept_errors_are_classified_by_cause() {
         const ENOMEM: i32 = 12;
         let cases = [
             (
                 io::Error::from(io::ErrorKind::ConnectionAborted),
-                Trouble::OneClient,
+                AcceptFailure::ClientGone,
             ),
             (
                 io::Error::from(io::ErrorKind::NetworkDown),
-                Trouble::OneClient,
+                AcceptFailure::ClientGone,
             ),
-            (io::Error::from_raw_os_error(EMFILE), Trouble::Descriptors),
-            (io::Error::from_raw_os_error(ENFILE), Trouble::Descriptors),
-            (io::Error::from_raw_os_error(ENOMEM), Trouble::Node),
-            (io::Error::other("?"), Trouble::Node),
+            (
+                io::Error::from_raw_os_error(EMFILE),
+                AcceptFailure::Descriptors,
+            ),
+            (
+                io::Error::from_raw_os_error(ENFILE),
+                AcceptFailure::Descriptors,
+            ),
+            (
+                io::Error::from_raw_os_error(ENOMEM),
+                AcceptFailure::OtherResource,
+            ),
+            (io::Error::other("?"), AcceptFailure::OtherResource),
         ];
         for (error, expected) in cases {
-            assert_eq!(trouble(&error), expected, "{error}");
+            assert_eq!(classify(&error), expected, "{error}");
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Bytes that arrive in small pieces, kept in blocks. They take about as much memory as has arrived.
+//! A growing byte buffer made of fixed-size blocks, so that it never allocates much more than it holds.
 
 use bytes::{Bytes, BytesMut};
 
-/// The size of a block, a power of two.
+/// Must be a power of two.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// A row of bytes that grows at its end.
+/// An append-only byte buffer.
 #[derive(Debug, Default)]
 pub struct Blocks {
     blocks: Vec<Vec<u8>>,
@@ -13,27 +13,25 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Whether nothing has arrived.
     pub const fn is_empty(&self) -> bool {
         self.length == 0
     }
 
-    /// Bytes that have arrived.
     pub const fn len(&self) -> usize {
         self.length
     }
 
-    /// Bytes of memory that it takes.
+    /// Returns the number of allocated bytes.
     pub fn held(&self) -> usize {
         let last = self.blocks.last().map_or(0, Vec::capacity);
         self.blocks.len().saturating_sub(1) * BLOCK_BYTES + last
     }
 
-    /// Adds bytes, changed on their way if need be.
+    /// Appends bytes, and applies `change` to each copied part, for example to unmask it.
     pub fn push(&mut self, mut bytes: &[u8], mut change: impl FnMut(&mut [u8])) {
         self.length += bytes.len();
         while !bytes.is_empty() {
-            // Only the first block grows: most bodies are small.
+            // Only the first block starts small, because most bodies are small.
             let is_first = self.blocks.is_empty();
             let has_space = |block: &&mut Vec<u8>| block.len() < BLOCK_BYTES;
             let block = match self.blocks.last_mut().filter(has_space) {
@@ -43,7 +41,7 @@ impl Blocks {
             };
             let (here, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - block.len()));
             let begin = block.len();
-            // Left to itself, it would double beyond the size that is counted.
+            // `Vec`'s own doubling could exceed the block size that `held` assumes.
             block.reserve_exact((begin + here.len()).next_power_of_two() - begin);
             block.extend_from_slice(here);
             change(block.get_mut(begin..).unwrap_or_default());
@@ -51,7 +49,7 @@ impl Blocks {
         }
     }
 
-    /// All of it in one piece. Each block is given back once it is copied.
+    /// Joins the blocks into one buffer, freeing each block once it is copied.
     pub fn into_buffer(self) -> BytesMut {
         let mut blocks = self.blocks.into_iter();
         if blocks.len() <= 1 {
@@ -62,7 +60,6 @@ impl Blocks {
         whole
     }
 
-    /// See [`Self::into_buffer`].
     pub fn into_bytes(self) -> Bytes {
         self.into_buffer().freeze()
     }
@@ -73,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_whole_is_what_came() {
+    fn pushed_bytes_are_returned_in_order() {
         let mut blocks = Blocks::default();
         let mut expected = Vec::new();
         for size in [0, 1, 40_000, 20_000, 70_000, BLOCK_BYTES, 5, 200_000] {

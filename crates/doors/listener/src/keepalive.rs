@@ -1,9 +1,9 @@
-//! Decides when a client that is pinged at a fixed interval counts as dead. Used by WebSocket and HTTP/2.
+//! Detects dead clients with pings at a fixed interval. Used by WebSocket and HTTP/2.
 //!
-//! Time is counted in pings, so a pause of the node is never held against the client. A ping travels behind the data
-//! that was sent before it, so that data extends the timeout.
+//! Time is counted in pings, so a stall of the node never times out a client. A ping queues behind the data that was
+//! sent before it, so unread data extends the timeout.
 
-/// Bytes that the slowest reader consumes between two pings.
+/// Bytes that the slowest supported client reads per ping interval.
 const BYTES_PER_PING: u64 = 4096;
 /// Upper bound of the extension: an hour at the default interval.
 const EXTRA_PINGS_MAX: u64 = 240;
@@ -11,7 +11,7 @@ const EXTRA_PINGS_MAX: u64 = 240;
 /// The liveness of one connection. Positions are byte counts since its start.
 #[derive(Debug)]
 pub struct Keepalive {
-    /// Intervals without input after which a client with nothing to read is dead.
+    /// Number of intervals without input after which a client with no unread data counts as dead.
     intervals_max: u64,
     intervals_left: u64,
     /// The input position at the last tick.
@@ -21,7 +21,7 @@ pub struct Keepalive {
 }
 
 impl Keepalive {
-    /// Creates the state of a client that has `intervals_max` intervals to answer a ping.
+    /// Creates the state of a client that has `intervals_max` intervals to respond to a ping.
     pub const fn new(intervals_max: u64) -> Self {
         Self {
             intervals_max,
@@ -43,7 +43,7 @@ impl Keepalive {
         self.intervals_left > 0
     }
 
-    /// Records the answer to the ping that was sent at this output position.
+    /// Records the pong for the ping that was sent at this output position.
     pub const fn confirm(&mut self, sent: u64) {
         self.confirmed = sent;
     }
@@ -58,7 +58,7 @@ impl Keepalive {
 mod tests {
     use super::*;
 
-    /// Counts the pings that a silent client gets.
+    /// Counts the pings that a silent client receives before it counts as dead.
     fn pings(keepalive: &mut Keepalive, received: u64, sent: u64) -> usize {
         (0..1000)
             .take_while(|_| keepalive.tick(received, sent))

@@ -8,106 +8,97 @@ use thiserror::Error;
 
 use crate::UNCOUNTED_BYTES;
 
-/// How much time, memory and how many connections clients may take. The defaults are those of a node.
+/// Timeouts, memory and connection limits for clients. The defaults are those of a node.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Time to send a request's head.
+    /// Timeout for the TLS handshake, and for receiving a request head.
     pub header_timeout: Duration,
-    /// Longest pause within a body.
+    /// Maximum time between two chunks of a request body.
     pub body_timeout: Duration,
-    /// Longest pause between two requests.
+    /// Maximum time between two requests on a connection.
     pub idle_timeout: Duration,
-    /// Time between two pings of HTTP/2.
+    /// Interval of HTTP/2 pings.
     pub ping_interval: Duration,
-    /// Longest time in which a client takes nothing of an answer.
+    /// Maximum time that a write may wait for the client to read.
     pub write_timeout: Duration,
-    /// Time for a large request, or a large answer that cannot be read again, while others wait for the memory.
+    /// Time after which a slow upload, or a large response that cannot be read again, loses its memory to waiting
+    /// clients.
     pub slow_timeout: Duration,
-    /// How long a request waits for memory.
+    /// Maximum time that a request waits for memory.
     pub memory_timeout: Duration,
-    /// Time for connections to finish once the listener closes.
+    /// Grace period for open connections at shutdown.
     pub drain_timeout: Duration,
-    /// Largest body, and largest message within a stream.
+    /// Maximum size of a request body, and of one message within a stream.
     pub body_bytes_max: usize,
-    /// Most connections at once, 1 or more.
+    /// At least 1.
     pub connections_max: usize,
-    /// Memory for requests and answers.
+    /// Sizes of the memory pools.
     pub memory: Plan,
 }
 
-/// Why a request was given up. Doors map it to their own status.
+/// A request or connection that the listener's limits reject. Doors map it to their own status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum LimitError {
-    /// No memory for the request became free in time.
+    /// No request memory became free in time. Holds the pool size.
     #[error(
-        "requests take at most {0} bytes of the node's memory, and others have them; try again, or give the node more memory"
+        "the node's memory for requests ({0} bytes) is in use by other requests; try again, or give the node more memory"
     )]
     RequestMemory(usize),
-    /// The same for its answer.
     #[error(
-        "many clients have yet to take their answers, and the node has no memory for this one; try again, or give the node more memory"
+        "the node has no memory for this response, because many clients have not read theirs yet; try again, or give the node more memory"
     )]
     AnswerMemory,
-    /// A slow upload lost its memory.
+    /// A slow upload lost its memory to other clients.
     #[error(
-        "this came slowly, and others need the memory for it; try again, or send it in smaller parts"
+        "the request came slowly, and other requests need its memory; try again, or send it in smaller parts"
     )]
     TooSlow,
-    /// The body stopped coming.
     #[error("the rest of the body did not arrive in time (the limit is fixed); send it again")]
     BodyTimeout,
-    /// The connection ended within the body.
     #[error("the body ended too early, or its chunks are invalid")]
     BodyBroken,
-    /// The body exceeds this size.
     #[error("the body is larger than {0} bytes (the limit is fixed); send it in smaller parts")]
     BodyTooLarge(usize),
-    /// The same after decompression.
     #[error(
         "the body is larger than {0} bytes after decompression (the limit is fixed); send it in smaller parts"
     )]
     ExpandsTooMuch(usize),
-    /// The body is not compressed as its head says.
-    #[error("the body is not valid gzip, as 'content-encoding' says")]
+    #[error("the body is not valid gzip, although 'content-encoding' says so")]
     InvalidGzip,
-    /// The thread that decompresses has failed.
+    /// The decompression thread panicked.
     #[error("the body could not be decompressed")]
     DecompressionFailed,
-    /// All connections are in use.
     #[error(
         "the node takes at most {0} client connections, and has as many; use fewer, or another node. Below {most}, \
          raise `ulimit -n` or give the node more memory", most = model::limits::HTTP_CONNECTIONS_MAX
     )]
     Connections(usize),
-    /// All connections for readers are in use.
+    /// All reader slots are in use.
     #[error(
         "{0} clients read from the node or wait for records, and it keeps its other connections for short requests; \
          use another node, or try again later. Their number depends on the node's memory and on `ulimit -n`"
     )]
     Readers(usize),
-    /// The connection has as many streaming calls as it can.
     #[error(
         "this connection has {max} streaming calls, and keeps its other streams for short ones (the limit is fixed); end \
          some, or open another channel",
         max = model::limits::HTTP2_STREAMING_CALLS_MAX
     )]
     StreamingCalls,
-    /// No file descriptor is left.
     #[error(
         "the node may not open more files, and a connection is one; use fewer connections, or raise the limit \
          (`ulimit -n`) and restart the node"
     )]
     Descriptors,
-    /// The port takes TLS only.
     #[error("this node takes encrypted connections only; use https://")]
     PlainText,
-    /// The listener is closing.
-    #[error("the node is shutting down; ask another one, or try again")]
+    #[error("the node is shutting down; use another node, or try again")]
     Closing,
 }
 
 impl Limits {
-    /// How much a client of HTTP/2 may send on one stream before the door has read it.
+    /// Returns the HTTP/2 flow-control window of one stream: the bytes that a client may send ahead of the door's
+    /// reads.
     pub fn stream_window(&self) -> usize {
         self.memory.unsent.max(UNCOUNTED_BYTES)
     }

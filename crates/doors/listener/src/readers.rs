@@ -1,5 +1,5 @@
-//! Slots for clients that wait for records. They hold their connections for minutes, so they may not take all of them:
-//! a publisher must always find one.
+//! Limits the number of clients that wait for records. They hold their connections for minutes, and must leave some
+//! free for publishers.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,24 +10,24 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::LimitError;
 
-/// How long a read may take without a slot: enough to answer with records that are there.
-const PROMPT: Duration = Duration::from_millis(100);
+/// Timeout for a read without a slot: long enough to return records that already exist.
+const SLOTLESS_READ_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The connections that may wait for records.
+/// The slots for long polls and subscriptions.
 #[derive(Debug)]
 pub struct Readers {
     slots: Arc<Semaphore>,
     max: usize,
 }
 
-/// One slot, free again once this is dropped.
+/// A reader slot, released on drop.
 #[derive(Debug)]
 pub struct ReaderSlot {
     _permit: OwnedSemaphorePermit,
 }
 
 impl Readers {
-    /// For a listener that takes at most `connections_max` connections.
+    /// Creates the slots for a listener with this connection limit.
     pub fn new(connections_max: usize) -> Self {
         let max = http_readers_among(connections_max);
         Self {
@@ -36,7 +36,7 @@ impl Readers {
         }
     }
 
-    /// A slot for a client that will wait.
+    /// Acquires a slot without waiting.
     pub fn slot(&self) -> Result<ReaderSlot, LimitError> {
         let permit = Arc::clone(&self.slots).try_acquire_owned();
         permit
@@ -44,12 +44,11 @@ impl Readers {
             .map_err(|_| LimitError::Readers(self.max))
     }
 
-    /// What `read` gives for the current request of a connection, which is parked meanwhile. Without a free slot, it is
-    /// refused if it has to wait.
+    /// Runs `read` in a slot. If no slot is free, fails unless `read` completes promptly.
     pub async fn wait<T>(&self, read: impl Future<Output = T>) -> Result<T, LimitError> {
         match self.slot() {
             Ok(_slot) => Ok(read.await),
-            Err(full) => tokio::time::timeout(PROMPT, pin!(read))
+            Err(full) => tokio::time::timeout(SLOTLESS_READ_TIMEOUT, pin!(read))
                 .await
                 .map_err(|_| full),
         }

@@ -18,8 +18,8 @@ use tokio::time::Sleep;
 use crate::transport::Transport;
 use crate::{Listener, Timer};
 
-/// How long, and how much, a closing connection still listens: many clients read why a body was refused only once they have
-/// sent all of it.
+/// Limits on the time and the bytes that a closing connection discards. Many clients read an error response only after
+/// they have sent their whole request.
 pub const LINGER: Duration = Duration::from_secs(2);
 const LINGER_BYTES_MAX: usize = 2 * HTTP_BODY_BYTES_MAX;
 const LINGER_READ_BYTES: usize = 4096;
@@ -71,7 +71,7 @@ impl Stream {
         self.transport.io().poll_write(cx, bytes)
     }
 
-    /// Ready once the client has closed its side. What it has sent before stays where it is, and is read later.
+    /// Completes once the client has closed its sending side. Consumes no input.
     pub fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let unread = match &mut self.transport {
             Transport::Plain(tcp) => ready!(tcp.poll_peek(cx, &mut ReadBuf::new(&mut [0]))),
@@ -81,7 +81,7 @@ impl Stream {
         };
         match unread {
             Ok(1..) => Poll::Pending,
-            // Many clients close without telling TLS.
+            // Many clients close without sending a TLS `close_notify`.
             Err(error) if error.kind() != ErrorKind::UnexpectedEof => Poll::Ready(Err(error)),
             _ => Poll::Ready(Ok(())),
         }
@@ -108,7 +108,7 @@ impl Stream {
             .peer_addr()
             .map(|it| it.to_string())
             .unwrap_or_default();
-        tracing::info!(%client, seconds = time.as_secs(), "a client that took nothing of its answer is disconnected");
+        tracing::info!(%client, seconds = time.as_secs(), "disconnecting a client that stopped reading its response");
         self.listener.count_cut_off();
         Poll::Ready(stalled.map(|()| T::default()))
     }
@@ -166,7 +166,7 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// Closes a connection that has no [`Stream`].
+/// Performs a lingering close on a connection that has no [`Stream`].
 pub(crate) async fn linger(mut tcp: TcpStream) {
     let (_, mut linger) = (tcp.shutdown().await, Linger::new());
     poll_fn(|cx| linger.poll(cx, &mut tcp)).await;
@@ -180,7 +180,7 @@ impl Linger {
         }
     }
 
-    /// Reads and drops what still comes. Errors are an end like any other here.
+    /// Reads and discards input until it ends, fails, or exceeds the linger limits.
     fn poll(&mut self, cx: &mut Context<'_>, tcp: &mut TcpStream) -> Poll<()> {
         let mut scratch = [0_u8; LINGER_READ_BYTES];
         while self.bytes < LINGER_BYTES_MAX && self.timer.as_mut().poll(cx).is_pending() {

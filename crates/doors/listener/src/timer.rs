@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-/// A timer that takes memory only while it runs.
+/// A timer that allocates only while it runs.
 #[derive(Debug, Default)]
 pub struct Timer(Option<Pin<Box<Sleep>>>);
 
@@ -27,7 +27,7 @@ impl Timer {
         self.0.is_some()
     }
 
-    /// An error once the time is over.
+    /// Returns a `TimedOut` error once the timer has expired. A stopped timer stays pending.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.0 {
             Some(sleep) => sleep

@@ -1,4 +1,4 @@
-//! The bytes of a connection, plain or through TLS.
+//! The transport of a connection: plain TCP or TLS.
 
 use std::io;
 use std::pin::Pin;
@@ -15,20 +15,20 @@ use crate::stream::linger;
 /// The content type of the first TLS record.
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
-/// Encrypted bytes that wait for the socket. Progress within them does not count as taking an answer.
+/// Limit of rustls's send buffer. Small, because a client that only drains this buffer does not reset the write
+/// timeout.
 const UNSENT_BYTES_MAX: usize = 32 * 1024;
 
-/// TLS on a port.
+/// The TLS settings of a listener.
 #[derive(Debug, Clone)]
 pub struct Tls {
-    /// The certificates.
     pub server: ServerTls,
-    /// Whether plain connections are refused.
+    /// Refuse plain-text connections.
     pub is_required: bool,
 }
 
 impl Tls {
-    /// Whether the clients of a port use TLS, as every API says it.
+    /// Returns the TLS mode as the status APIs name it.
     pub const fn mode(tls: Option<&Self>) -> &'static str {
         match tls {
             None => "off",
@@ -49,7 +49,7 @@ pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Transport {
-    /// Waits for the first byte, and makes the handshake if that begins one.
+    /// Peeks at the first byte, and performs the TLS handshake if the client starts one.
     pub(crate) async fn accept(tcp: TcpStream, tls: &Tls, listener: &Listener) -> io::Result<Self> {
         let mut first = [0];
         tcp.peek(&mut first).await?;
@@ -73,7 +73,7 @@ impl Transport {
         matches!(self, Self::Tls(_))
     }
 
-    /// The verified certificate of the client.
+    /// Returns the subject of the verified client certificate.
     pub(crate) fn certificate(&self) -> Option<Subject> {
         match self {
             Self::Plain(_) => None,
@@ -95,7 +95,7 @@ impl Transport {
         }
     }
 
-    /// Whether written bytes wait for a flush.
+    /// Returns whether rustls holds bytes that are not written to the socket yet.
     pub(crate) fn has_unsent(&self) -> bool {
         matches!(self, Self::Tls(stream) if stream.get_ref().1.wants_write())
     }

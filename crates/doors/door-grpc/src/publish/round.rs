@@ -1,4 +1,4 @@
-//! Publishes the messages of one round with few calls of the broker, and keeps their order in each partition.
+//! Publishes the messages of one round in few broker calls, preserving their order within each partition.
 
 use std::collections::BTreeMap;
 
@@ -11,26 +11,26 @@ use crate::error::GrpcError;
 
 type Outcome = Result<grpc_api::Receipt, GrpcError>;
 
-/// Messages that can be published at the same time, because no two of its lanes share a partition.
+/// Messages whose broker calls can run concurrently, because no two calls write to the same partition.
 #[derive(Debug, Default)]
-struct Wave(BTreeMap<TopicName, Lanes>);
+struct Wave(BTreeMap<TopicName, TopicLanes>);
 
-/// The messages of one topic, by the partition that they name. Either all name one, or none does.
+/// A wave's messages for one topic, by requested partition. Either all of them name a partition, or none does.
 #[derive(Debug)]
-struct Lanes {
+struct TopicLanes {
     acks: Acks,
     lanes: BTreeMap<Option<PartitionIndex>, Lane>,
 }
 
-/// The messages of one call of the broker.
+/// The messages of one broker call.
 #[derive(Debug, Default)]
 struct Lane {
-    /// Their positions in the round.
+    /// The index of each record within the round.
     positions: Vec<usize>,
     records: Vec<Record>,
 }
 
-/// One outcome for each message, in their order.
+/// Publishes a round, and returns one outcome per message, in order.
 pub(super) async fn publish(
     client: &Client,
     messages: Vec<Result<Message, GrpcError>>,
@@ -64,7 +64,7 @@ impl Wave {
     }
 
     fn add(&mut self, position: usize, message: Message) {
-        let topic = self.0.entry(message.topic).or_insert_with(|| Lanes {
+        let topic = self.0.entry(message.topic).or_insert_with(|| TopicLanes {
             acks: message.acks,
             lanes: BTreeMap::new(),
         });
@@ -75,7 +75,7 @@ impl Wave {
 
     async fn publish(self, client: &Client, to: &mut Vec<(usize, Outcome)>) {
         let mut calls = Vec::new();
-        for (topic, Lanes { acks, lanes }) in &self.0 {
+        for (topic, TopicLanes { acks, lanes }) in &self.0 {
             for (partition, lane) in lanes {
                 calls.push(lane.publish(client, topic, *partition, *acks));
             }
@@ -93,7 +93,7 @@ impl Lane {
         acks: Acks,
     ) -> Vec<(usize, Outcome)> {
         let mut outcomes = Vec::with_capacity(self.records.len());
-        // The next part is the last.
+        // A stack of the parts that remain to be published.
         let mut parts = vec![&self.records[..]];
         while let Some(part) = parts.pop() {
             let publish = Publish {
@@ -102,7 +102,7 @@ impl Lane {
             };
             let Published { receipts, refusal } = match client.publish_each(publish, acks).await {
                 Ok(published) => published,
-                // Nothing was written, and the others must not fail with the record that is at fault.
+                // Nothing was written. Bisect, so that only the offending record fails.
                 Err(error)
                     if matches!(
                         error.code(),

@@ -1,4 +1,4 @@
-//! Topics.
+//! Conversions for topics and their settings.
 
 use std::time::Duration;
 
@@ -17,7 +17,6 @@ use super::cluster::{Addresses, node_names, numbers};
 use crate::error::HttpError;
 use crate::input::topic_name;
 
-/// The topic to create.
 pub(crate) fn new_topic(
     request: &CreateTopicRequest,
     default_mode: Mode,
@@ -44,7 +43,6 @@ pub(crate) fn new_topic(
     })
 }
 
-/// What is to change.
 pub(crate) fn changes(request: &ConfigRequest) -> Reconfiguration {
     Reconfiguration {
         partitions: request.partitions,
@@ -64,12 +62,11 @@ pub(crate) fn changes(request: &ConfigRequest) -> Reconfiguration {
     }
 }
 
-/// A size past the address space is past every limit too, and refused for that by the broker.
+/// Converts a size, saturating: a size beyond `usize` exceeds every limit, so the broker rejects it.
 fn clamped(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// The promise of this name.
 pub(crate) const fn mode_of(name: ModeName) -> Mode {
     match name {
         ModeName::Leader => Mode::Leader,
@@ -77,7 +74,6 @@ pub(crate) const fn mode_of(name: ModeName) -> Mode {
     }
 }
 
-/// The name of a promise.
 pub(crate) const fn mode_name(mode: Mode) -> ModeName {
     match mode {
         Mode::Leader => ModeName::Leader,
@@ -108,7 +104,7 @@ pub(crate) fn topic_answer(topic: &TopicDescription, client: &Client) -> TopicAn
     }
 }
 
-/// Converts a topic for which the other nodes were asked, so that its totals and publishers are known.
+/// Converts a topic with its totals and publishers, which must have been collected from the other nodes.
 pub(crate) fn topic_details(topic: &TopicDescription, client: &Client) -> TopicAnswer {
     let predecessors = topic.predecessors.iter().map(|it| PredecessorAnswer {
         id: it.id.to_string(),
@@ -128,7 +124,6 @@ pub(crate) fn topic_details(topic: &TopicDescription, client: &Client) -> TopicA
     }
 }
 
-/// Who has published to a topic until now.
 fn publishers(topic: &TopicDescription, now: Timestamp) -> Vec<PublisherAnswer> {
     let publishers = topic.publishers.iter().map(|publisher| PublisherAnswer {
         client: publisher.client.clone(),
@@ -140,7 +135,7 @@ fn publishers(topic: &TopicDescription, now: Timestamp) -> Vec<PublisherAnswer> 
     publishers.collect()
 }
 
-/// The partitions whose leaders do not say what they hold.
+/// Returns the partitions whose leaders did not report their offsets.
 fn silent(topic: &TopicDescription) -> Vec<UnavailableAnswer> {
     let silent = topic.all_partitions().filter_map(|partition| {
         Some(UnavailableAnswer {
@@ -178,7 +173,7 @@ fn effective(topic: &TopicDescription) -> TopicConfig {
     }
 }
 
-/// Programs of earlier releases do not know the field.
+/// Omits the default value, because clients of earlier releases do not know the field.
 fn cleanup(topic: &TopicDescription) -> Option<CleanupName> {
     topic.is_compacted.then_some(CleanupName::Compact)
 }
@@ -191,12 +186,12 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What a publisher of batches must know of a topic.
+/// Returns the topic properties that a producer of raw batches needs.
 pub(crate) fn producer_topic(topic: &TopicDescription, is_new: bool) -> ProducerTopic {
     ProducerTopic {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
-        // A gossiped one takes all that comes to a node in one log.
+        // A gossip topic appends everything that a node receives to that node's origin log.
         partitions: match topic.mode {
             Mode::Gossip => 1,
             Mode::Leader => u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
@@ -207,7 +202,6 @@ pub(crate) fn producer_topic(topic: &TopicDescription, is_new: bool) -> Producer
     }
 }
 
-/// A topic in a list.
 pub(crate) fn topic_summary(topic: &TopicDescription) -> TopicSummary {
     let (partitions, totals) = (&topic.partitions, topic.totals());
     let placement = partitions.iter().map(|partition| PlacementAnswer {
@@ -231,7 +225,6 @@ pub(crate) fn topic_summary(topic: &TopicDescription) -> TopicSummary {
     }
 }
 
-/// A partition.
 pub(crate) fn partition_answer(
     partition: &PartitionDescription,
     addresses: &Addresses,

@@ -1,4 +1,4 @@
-//! The cluster.
+//! Conversions for the cluster and its nodes.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,10 +9,10 @@ use http_api::{ClusterAnswer, DiskAnswer, NodeAnswer, NodeNameMap};
 
 use model::NodeId;
 
-/// Binary digits that a node id is shown with at least.
+/// Minimum number of digits in the binary form of a node id.
 const BINARY_DIGITS_MIN: u32 = 3;
 
-/// The cluster as this node sees it.
+/// Returns this node's view of the cluster.
 pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
     let (overview, names) = (monitor.overview(), monitor.node_names());
     let ids = overview.nodes.iter().map(|node| node.id.0);
@@ -36,16 +36,15 @@ pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
     }
 }
 
-/// Returns the names that identify nodes.
+/// Returns the node names that are unique in the cluster.
 pub(crate) fn node_names(client: &Client) -> NodeNameMap {
     let names = client.node_names().unambiguous().into_iter();
     NodeNameMap(names.map(|(node, name)| (node.0, name)).collect())
 }
 
-/// Where clients reach the nodes.
+/// The client address of each node.
 pub(crate) type Addresses = BTreeMap<NodeId, String>;
 
-/// The numbers of nodes.
 pub(crate) fn numbers(nodes: &[NodeId]) -> Vec<u16> {
     nodes.iter().map(|node| node.0).collect()
 }

@@ -1,4 +1,4 @@
-//! Groups.
+//! Conversions for consumer groups.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,6 @@ use http_api::{
 
 use super::records::by_topic;
 
-/// All groups.
 pub(crate) fn groups_answer(list: GroupList) -> GroupsAnswer {
     let silent = |it: SilentCoordinator| SilentCoordinatorAnswer {
         node: it.node.map(|node| node.0),
@@ -21,7 +20,6 @@ pub(crate) fn groups_answer(list: GroupList) -> GroupsAnswer {
     }
 }
 
-/// A group.
 pub(crate) fn group_answer(group: GroupDescription) -> GroupAnswer {
     let positions = group.commits.iter().chain(&group.uncommitted);
     GroupAnswer {

@@ -1,4 +1,4 @@
-//! Records, receipts, gaps and cursors.
+//! Conversions for records, receipts, gaps and cursors.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,7 +17,6 @@ use wire::cursor::Cursor;
 use super::mode_name;
 use crate::error::HttpError;
 
-/// The record that a single publish asks for.
 pub(crate) fn request_record(request: PublishRequest) -> Result<Record, HttpError> {
     let key = request
         .key
@@ -32,7 +31,7 @@ pub(crate) fn request_record(request: PublishRequest) -> Result<Record, HttpErro
     })
 }
 
-/// The record of one line. Text that the line borrowed from `block` becomes a slice of it.
+/// Converts an NDJSON line to a record. Strings that the line borrows from `block` become slices of it, without a copy.
 pub(crate) fn line_record(line: PublishLine<'_>, block: &Bytes) -> Result<Record, HttpError> {
     let field = |name, text: Option<Cow<'_, str>>, encoding| {
         text.map(|text| decode(name, bytes_of(text, block), encoding))
@@ -67,7 +66,7 @@ fn decode(field: &str, bytes: Bytes, encoding: Encoding) -> Result<Bytes, HttpEr
     }
 }
 
-/// All headers of one name share its bytes.
+/// Flattens JSON headers into record headers. Headers with the same name share one allocation for it.
 fn headers(headers: Headers) -> Result<Vec<Header>, HttpError> {
     let mut all = Vec::new();
     for (name, values) in headers.0 {
@@ -99,7 +98,6 @@ fn invalid(message: String) -> HttpError {
     HttpError::new(ErrorCode::InvalidRequest, message)
 }
 
-/// An acknowledgement.
 pub(crate) fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> Receipt {
     Receipt {
         topic: topic.to_string(),
@@ -113,7 +111,6 @@ pub(crate) fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> Receipt {
     }
 }
 
-/// The acknowledgement of a batch of `records` records.
 pub(crate) fn batch_receipt(
     topic: &TopicName,
     of_batch: &broker::Receipt,
@@ -126,7 +123,6 @@ pub(crate) fn batch_receipt(
     }
 }
 
-/// A loss.
 pub(crate) fn gap_answer(gap: &Gap) -> GapAnswer {
     GapAnswer {
         partition: gap.partition.0,
@@ -139,7 +135,6 @@ pub(crate) fn gap_answer(gap: &Gap) -> GapAnswer {
     }
 }
 
-/// The partitions that an answer lacks.
 pub(crate) fn unavailable(partitions: &[Unavailable]) -> Vec<UnavailableAnswer> {
     let answer = |it: &Unavailable| UnavailableAnswer {
         partition: it.partition.0,
@@ -149,12 +144,10 @@ pub(crate) fn unavailable(partitions: &[Unavailable]) -> Vec<UnavailableAnswer> 
     partitions.iter().map(answer).collect()
 }
 
-/// What a member holds, by topic.
 pub(crate) fn assignment(assignment: &Assignment) -> BTreeMap<String, Vec<u32>> {
     by_topic(&assignment.partitions)
 }
 
-/// Partitions by topic.
 pub(super) fn by_topic(
     partitions: &[(TopicName, Vec<model::PartitionIndex>)],
 ) -> BTreeMap<String, Vec<u32>> {
@@ -165,7 +158,6 @@ pub(super) fn by_topic(
         .collect()
 }
 
-/// The cursor that this text is.
 pub(crate) fn cursor(text: &str) -> Result<Cursor, HttpError> {
     text.parse().map_err(|error: wire::cursor::CursorError| {
         HttpError::new(ErrorCode::InvalidCursor, error.to_string())
@@ -220,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_record_is_refused() {
+    fn invalid_record_fields_are_refused() {
         let cases = [
             r#"{"message":"!","message_encoding":"base64"}"#,
             r#"{"message":"","key":"AA=","key_encoding":"base64"}"#,
@@ -237,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_text_as_retry_event_as_they_were() {
+    fn binary_fields_survive_a_json_round_trip() {
         let record = Record {
             key: Some(Bytes::from_static(b"\xff")),
             value: Some(Bytes::from_static(b"\0\xfe")),

@@ -1,4 +1,4 @@
-//! What the head of a request says about its body.
+//! The request headers that describe the body: content type, content encoding and transfer encoding.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use listener_http::Coding;
@@ -6,10 +6,10 @@ use model::ErrorCode;
 
 use crate::error::HttpError;
 
-/// The type of the body in lower case, without parameters; `None` when it is not given.
+/// Returns the content type in lower case, without parameters.
 pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(header::CONTENT_TYPE)?;
-    // A type that is not text is no type that is known.
+    // A value that is not ASCII must count as an unknown type, not as a missing one.
     let text = value.to_str().unwrap_or("unreadable");
     Some(
         text.split(';')
@@ -20,7 +20,8 @@ pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
     )
 }
 
-/// Refuses transfer codings besides `chunked`: the body would be taken as it was coded.
+/// Rejects transfer codings other than `chunked`. hyper does not decode them, so the body would be stored still
+/// encoded.
 pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
     let mut codings = listed(headers, &header::TRANSFER_ENCODING);
     match (codings.next().as_deref(), codings.next()) {
@@ -35,7 +36,7 @@ pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
     }
 }
 
-/// How the body is compressed, if it can be read.
+/// Returns the content encoding, or an error if it is not supported.
 pub(crate) fn coding(headers: &HeaderMap) -> Result<Coding, HttpError> {
     let codings = listed(headers, &header::CONTENT_ENCODING);
     let codings: Vec<String> = codings.filter(|coding| coding != "identity").collect();
@@ -51,7 +52,7 @@ pub(crate) fn coding(headers: &HeaderMap) -> Result<Coding, HttpError> {
     }
 }
 
-/// The elements of a list, which may be spread over several headers, in lower case.
+/// Returns the lower-case elements of a comma-separated header, which may be repeated.
 fn listed(headers: &HeaderMap, name: &HeaderName) -> impl Iterator<Item = String> {
     let values = headers.get_all(name).iter();
     let texts = values.map(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase());

@@ -1,4 +1,4 @@
-//! JSON of requests: what is refused, and with which code.
+//! Parses JSON request bodies, and chooses the error code for invalid ones.
 
 use axum::extract::{FromRequest, Request};
 use files::text::{IsUtf16, utf_8_text};
@@ -13,14 +13,13 @@ use super::content::{coding, media_type};
 use crate::door::Door;
 use crate::error::HttpError;
 
-/// What `curl -d` calls every body that it is not told about.
+/// The content type that `curl -d` sends by default.
 const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
 
-/// A JSON body. A body without a type counts as JSON, and so does the type that `curl -d` sends of
-/// itself; any other is refused. A foreign page's form could send that type too, but a browser
-/// names its origin, and the router refuses foreign ones.
+/// A JSON body with its memory reservation, which the handler must keep while it uses the value.
 ///
-/// Its memory is held for as long as the handler lives, which works with what was in it.
+/// A missing content type and the default of `curl -d` count as JSON. A cross-site HTML form can send that type too,
+/// but the origin check rejects it.
 #[derive(Debug)]
 pub(crate) struct Json<T>(pub(crate) T, pub(crate) Hold);
 
@@ -38,7 +37,7 @@ impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
         drop(parts);
         let limit = door.limits().body_bytes_max;
         let (bytes, mut memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
-        // Parsing copies its strings.
+        // Parsing copies the strings, so reserve twice the size.
         door.budget().grow(&mut memory, 2 * bytes.len()).await?;
         let value = parse_json(&bytes)?;
         memory.shrink_to(bytes.len());
@@ -63,7 +62,7 @@ pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, HttpErr
     parse_repairing(bytes).map_err(|(text, error)| json_refusal(&text, &error))
 }
 
-/// Refuses a list where an object belongs: the parser would take its values for the fields, by their order.
+/// Rejects a JSON array where an object is expected. serde would otherwise fill the fields by position.
 pub(crate) fn refuse_list(text: &[u8]) -> Result<(), HttpError> {
     match text.trim_ascii_start().first() {
         Some(b'[') => {
@@ -75,7 +74,7 @@ pub(crate) fn refuse_list(text: &[u8]) -> Result<(), HttpError> {
     }
 }
 
-/// A text without the byte order mark that some editors and languages write before it.
+/// Strips the byte order mark that some editors and languages write. Rejects UTF-16.
 pub(crate) fn json_text(bytes: &[u8]) -> Result<&[u8], HttpError> {
     utf_8_text(bytes).map_err(|IsUtf16| {
         let message = "this text is UTF-16: send JSON as UTF-8";
@@ -83,7 +82,7 @@ pub(crate) fn json_text(bytes: &[u8]) -> Result<&[u8], HttpError> {
     })
 }
 
-/// What is wrong with JSON: the text, or what it says.
+/// Converts a parser error: `invalid_json` for bad syntax, `invalid_request` for bad content.
 pub(crate) fn json_refusal(text: &[u8], error: &serde_json::Error) -> HttpError {
     let code = if error.is_data() {
         ErrorCode::InvalidRequest
@@ -93,7 +92,7 @@ pub(crate) fn json_refusal(text: &[u8], error: &serde_json::Error) -> HttpError 
     HttpError::new(code, explained(text, error))
 }
 
-/// Whether brackets nest deeper than [`JSON_DEPTH_MAX`]. The text need not be valid JSON.
+/// Returns whether brackets nest deeper than [`JSON_DEPTH_MAX`]. The text need not be valid JSON.
 fn is_too_deep(json: &[u8]) -> bool {
     let mut depth = 0_usize;
     let mut in_string = false;

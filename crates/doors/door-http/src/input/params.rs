@@ -1,4 +1,4 @@
-//! Parameters that are too long for a query may come in a body.
+//! Parameters from either the query or a JSON body. A cursor can be too long for a query.
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::Method;
@@ -12,7 +12,7 @@ use super::query::Query;
 use crate::door::Door;
 use crate::error::HttpError;
 
-/// The parameters of a request: its query, or the JSON object that a POST has for a body.
+/// The parameters of a request, from the JSON body of a POST or else from the query.
 #[derive(Debug)]
 pub(crate) struct Params<T>(pub(crate) T);
 
@@ -29,13 +29,13 @@ impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
         if request.uri().query().is_some_and(|query| !query.is_empty()) {
             return Err(in_both());
         }
-        // The memory is given back: a poll may wait for minutes, and keeps only what it needs of the body.
+        // Release the reservation now: a poll may wait for minutes, and keeps little of the body.
         let Json(params, _) = Json::from_request(request, &()).await?;
         Ok(Self(params))
     }
 }
 
-/// Refuses a body that says something, for a request whose parameters are in its query.
+/// Rejects a body other than nothing or `{}`, for a request whose parameters are in the query.
 pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), HttpError> {
     let coding = coding(request.headers())?;
     let limit = door.limits().body_bytes_max;

@@ -1,4 +1,4 @@
-//! Paths and query parameters.
+//! Extractors for path and query parameters.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path};
@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::error::HttpError;
 
-/// The query parameters as a `T`, which refuses those it does not know.
+/// The query, deserialized as `T`. `T` should deny unknown fields.
 #[derive(Debug)]
 pub(crate) struct Query<T>(pub(crate) T);
 
@@ -46,7 +46,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Topic {
     }
 }
 
-/// The one variable part of the path, decoded.
+/// The route's only path parameter, percent-decoded.
 #[derive(Debug)]
 pub(crate) struct Param(pub(crate) String);
 
@@ -62,20 +62,19 @@ impl<S: Send + Sync> FromRequestParts<S> for Param {
             )),
             Err(_) => Err(HttpError::new(
                 ErrorCode::InternalError,
-                "the route has no variable part",
+                "the route has no path parameter",
             )),
         }
     }
 }
 
-/// A topic's name.
 pub(crate) fn topic_name(text: &str) -> Result<TopicName, HttpError> {
     text.parse().map_err(|error: model::TopicNameError| {
         HttpError::new(ErrorCode::InvalidTopicName, error.to_string())
     })
 }
 
-/// Refuses paths that try to climb, or hide a NUL: no route has use for them.
+/// Rejects a path with a `.` or `..` segment or an encoded NUL.
 pub(crate) fn check_path(uri: &Uri) -> Result<(), HttpError> {
     let bad = |part: &str| {
         let plain = part.to_ascii_lowercase().replace("%2e", ".");
@@ -84,14 +83,14 @@ pub(crate) fn check_path(uri: &Uri) -> Result<(), HttpError> {
     if uri.path().split('/').any(bad) {
         return Err(HttpError::new(
             ErrorCode::InvalidPath,
-            "the path holds '.', '..' or NUL",
+            "the path contains '.', '..' or NUL",
         ));
     }
     Ok(())
 }
 
-/// Refuses a query whose escapes are not UTF-8. The parser would put a replacement character in
-/// their place: two keys that differ would become one.
+/// Rejects a query that is not UTF-8 after percent-decoding. The parser would insert replacement characters, and so
+/// make different keys equal.
 pub(crate) fn check_query(uri: &Uri) -> Result<(), HttpError> {
     let query = uri.query().unwrap_or_default();
     if query.contains('%') && String::from_utf8(unescaped(query.as_bytes())).is_err() {
@@ -101,7 +100,7 @@ pub(crate) fn check_query(uri: &Uri) -> Result<(), HttpError> {
     Ok(())
 }
 
-/// The bytes that percent-encoded text stands for. A `%` without two digits stands for itself.
+/// Percent-decodes `text`. A `%` without two hex digits is kept.
 fn unescaped(text: &[u8]) -> Vec<u8> {
     percent_encoding::percent_decode(text).collect()
 }
@@ -119,7 +118,7 @@ impl FromRequestParts<()> for NoQuery {
     }
 }
 
-/// Reads the parameter `from`.
+/// Parses the `from` parameter.
 pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, HttpError> {
     let invalid = || HttpError::new(ErrorCode::InvalidFrom, format!("'from' is {STARTS}"));
     door::parse_start(text, now).ok_or_else(invalid)

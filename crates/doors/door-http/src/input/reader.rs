@@ -1,4 +1,4 @@
-//! The client of a route that reads records.
+//! The request properties that the routes for reading records need.
 
 use std::sync::Arc;
 
@@ -8,34 +8,40 @@ use axum::http::request::Parts;
 use listener_http::Connection;
 use model::{ErrorCode, TopicName};
 
+use crate::cors::is_by_link;
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::origins::is_by_link;
 use crate::route::{label, not_allowed};
 
-/// How a client asks for records. It keeps nothing of the request's head, which shares the connection's read buffer.
+/// The connection and method of a read request. It borrows nothing from the request head, which would pin hyper's read
+/// buffer.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) connection: Arc<Connection>,
     method: Method,
-    /// The route, if a link or an image on some page has asked for it.
+    /// The route, if a browser may have sent the request for a link or an image.
     link_to: Option<&'static str>,
 }
 
 impl Reader {
-    /// A HEAD waits for nothing and commits nothing.
+    /// Returns whether this is a HEAD request, which must neither wait nor commit.
     pub(crate) fn is_head(&self) -> bool {
         self.method == Method::HEAD
     }
 
-    /// Refuses a link, for this reason.
+    /// Fails with this message if the request may come from a link or an image.
     pub(crate) fn refuse_link(&self, why: &str) -> Result<(), HttpError> {
         let refusal = |route| Err(not_allowed(&self.method, route, why));
         self.link_to.map_or(Ok(()), refusal)
     }
 
-    /// A link [leaves no trace](crate::quiet), so a node that does not keep the topic would find nothing for it.
-    pub(crate) fn check_kept(&self, door: &Door, topic: &TopicName) -> Result<(), HttpError> {
+    /// Rejects a request from a link if this node does not store the gossip topic. Such a request must not subscribe
+    /// the node, so it would find no records.
+    pub(crate) fn check_stored_locally(
+        &self,
+        door: &Door,
+        topic: &TopicName,
+    ) -> Result<(), HttpError> {
         if self.link_to.is_none() || door.client().can_read_quietly(topic)? {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Figures of the cluster, as this node sees it when the page is asked for.
+//! Metrics for this node's current view of the cluster.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use model::NodeId;
 
 use super::page::Page;
 
-/// Largest cluster whose nodes tell of each other's disks.
+/// Maximum cluster size in which each node exports the disk metrics of all nodes.
 const NODES_SHOWN_MAX: usize = 32;
 
-/// Takes one figure of the health of a node.
-type Figure = fn(&NodeHealth) -> Option<u64>;
+/// A function that extracts one metric value from a node's health report.
+type Extractor = fn(&NodeHealth) -> Option<u64>;
 
-const OF_DISKS: [(&str, &str, Figure); 3] = [
+const DISK_METRICS: [(&str, &str, Extractor); 3] = [
     (
         "node_disk_used_bytes",
         "Bytes in use on the file system with the data of a node",
@@ -58,16 +58,16 @@ pub(super) fn write(page: &mut Page, monitor: &Monitor) {
         .value(if millis < 0 { -ahead } else { ahead });
 }
 
-/// The disk of this node, and those that others have reported.
+/// Writes the disk metrics of this node and of the nodes that have reported theirs.
 fn disks(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
-    // In a large cluster each node shows only its own, or there would be too many series.
+    // In a large cluster each node exports only its own disk, to limit the number of series.
     let is_shown = |id: &NodeId| *id == overview.me || overview.nodes.len() <= NODES_SHOWN_MAX;
     let ids = overview.nodes.iter().map(|node| node.id).filter(is_shown);
     let known = Vec::from_iter(ids.filter_map(|id| Some((id, monitor.health_of(id)?))));
-    for (name, help, figure) in OF_DISKS {
+    for (name, help, extract) in DISK_METRICS {
         page.gauge(name, help);
         for (id, health) in &known {
-            if let Some(value) = figure(health) {
+            if let Some(value) = extract(health) {
                 page.labelled(&[("node", id)], value);
             }
         }

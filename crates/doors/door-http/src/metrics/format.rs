@@ -1,14 +1,14 @@
-//! The two text formats of Prometheus, and which of them a client gets.
+//! Content negotiation between the Prometheus text format and OpenMetrics.
 
 use axum::http::{HeaderMap, header};
 
-/// The media type of the older format.
+/// The content type of the Prometheus text format.
 pub(super) const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-/// Scrapers from before the standard ask for this version. It differs in nothing that is written here.
+/// The draft version that older scrapers request. The output is the same as for 1.0.0.
 const OPEN_METRICS_DRAFT: &str = "application/openmetrics-text; version=0.0.1; charset=utf-8";
 
-/// The type of the page that a client prefers. OpenMetrics goes only to clients that name it.
+/// Returns the content type that the client prefers. OpenMetrics is sent only on explicit request.
 pub(super) fn wanted(headers: &HeaderMap) -> &'static str {
     let accepts = headers.get_all(header::ACCEPT).iter();
     let accepts = accepts.filter_map(|accept| accept.to_str().ok());
@@ -23,7 +23,7 @@ pub(super) fn wanted(headers: &HeaderMap) -> &'static str {
     best.1
 }
 
-/// What this node has for one element of the header, and how much the client likes that.
+/// Returns the quality value and the matching content type for one media range of the `accept` header.
 fn offered(range: &str) -> Option<(f32, &'static str)> {
     let mut parts = range.split(';').map(str::trim);
     let media = parts.next().unwrap_or_default().to_ascii_lowercase();
@@ -78,7 +78,7 @@ mod tests {
                 "text/plain;q=0.3, application/openmetrics-text;q=0.5",
                 OPEN_METRICS,
             ),
-            // Prometheus 2 and 3, and one from before the standard.
+            // Prometheus 2, Prometheus 3, and a version from before OpenMetrics 1.0.
             (
                 "application/openmetrics-text;version=1.0.0;q=0.5,application/openmetrics-text;version=0.0.1;q=0.4,\
                  text/plain;version=0.0.4;q=0.3,*/*;q=0.2",

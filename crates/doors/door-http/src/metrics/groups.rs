@@ -1,4 +1,5 @@
-//! How far groups are behind. Each node tells of those that it coordinates, so all nodes together tell of each once.
+//! Consumer lag metrics. Each node exports only the groups that it coordinates, so every group appears once per
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,18 +10,17 @@ use tokio::time::timeout;
 
 use super::page::Page;
 
-/// Most partitions of groups that have a figure of their own, for each is a time series; the others are counted.
+/// Maximum number of lag series. Further partitions are only counted.
 const SERIES_MAX: usize = 2_000;
-/// How long other nodes have to say where their partitions end. The page shows the figures from before, if they take
-/// longer.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout for fetching end offsets from other nodes. After a timeout, the previous values are exported.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The lag of each group in each partition, as of the last look.
+/// The lag of each group in each partition, as of the last refresh.
 #[derive(Debug, Default)]
-pub(crate) struct Lags(Mutex<Known>);
+pub(crate) struct Lags(Mutex<LagSnapshot>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct LagSnapshot {
     rows: Vec<Row>,
     left_out: usize,
 }
@@ -34,20 +34,20 @@ struct Row {
 }
 
 impl Lags {
-    /// Looks how far the groups of this node are.
+    /// Fetches the current lag of the groups that this node coordinates.
     pub(super) async fn refresh(&self, monitor: &Monitor) {
-        let Ok(groups) = timeout(PATIENCE, monitor.local_groups()).await else {
+        let Ok(groups) = timeout(REFRESH_TIMEOUT, monitor.local_groups()).await else {
             return;
         };
-        *self.0.lock() = Known::of(&groups);
+        *self.0.lock() = LagSnapshot::of(&groups);
     }
 
     pub(super) fn write(&self, page: &mut Page) {
-        let known = self.0.lock();
+        let snapshot = self.0.lock();
         let help =
             "Messages that a group has not finished, of the groups that this node coordinates";
         page.gauge("group_lag", help);
-        for row in &known.rows {
+        for row in &snapshot.rows {
             let (group, topic, index) = (&row.group, &row.topic, &row.partition);
             page.labelled(
                 &[("group", group), ("topic", topic), ("partition", index)],
@@ -56,13 +56,13 @@ impl Lags {
         }
         let help = "Partitions of groups that have no hark_group_lag because there are too many";
         page.gauge("group_lags_left_out", help)
-            .value(known.left_out);
+            .value(snapshot.left_out);
     }
 }
 
-impl Known {
+impl LagSnapshot {
     fn of(groups: &[GroupDescription]) -> Self {
-        // A topic that has changed its mode has two partitions of one number for as long as the old one is read.
+        // Sum the lags: after a mode switch, a topic and its predecessor can both have a partition with the same index.
         let mut lags: BTreeMap<_, u64> = BTreeMap::new();
         for group in groups {
             for position in group.commits.iter().chain(&group.uncommitted) {
@@ -73,7 +73,7 @@ impl Known {
             }
         }
         let mut lags: Vec<_> = lags.into_iter().collect();
-        // A group that is behind must not be hidden by one that reads thousands of partitions.
+        // Nonzero lags first, so that a group with thousands of idle partitions cannot crowd them out.
         lags.sort_by_key(|(_, lag)| *lag == 0);
         let left_out = lags.len().saturating_sub(SERIES_MAX);
         let rows = lags.into_iter().take(SERIES_MAX);
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn groups_that_are_behind_come_first_and_each_partition_once() {
         let many = u32::try_from(SERIES_MAX).unwrap();
-        let known = Known::of(&[
+        let snapshot = LagSnapshot::of(&[
             group("a", (0..many).map(|partition| (partition, 0))),
             group("b", [(0, 3), (0, 4), (1, 0)].into_iter()),
         ]);
@@ -130,7 +130,7 @@ mod tests {
             partition: "0".to_owned(),
             lag: 7,
         };
-        assert_eq!(known.rows.first(), Some(&first));
-        assert_eq!((known.rows.len(), known.left_out), (SERIES_MAX, 2));
+        assert_eq!(snapshot.rows.first(), Some(&first));
+        assert_eq!((snapshot.rows.len(), snapshot.left_out), (SERIES_MAX, 2));
     }
 }

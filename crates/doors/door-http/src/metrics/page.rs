@@ -1,4 +1,5 @@
-//! Writes the two text formats of Prometheus. The older one names a counter in full in its description, and has no end mark.
+//! Writes the Prometheus text format or OpenMetrics. The former includes `_total` in a counter's HELP and TYPE lines,
+//! and has no `# EOF`.
 
 use std::fmt::{Debug, Display, Write as _};
 
@@ -7,7 +8,7 @@ use std::fmt::{Debug, Display, Write as _};
 pub(super) struct Page {
     text: String,
     is_open_metrics: bool,
-    /// The full name of the metric that was described last.
+    /// The full name of the current metric.
     name: String,
 }
 
@@ -19,12 +20,12 @@ impl Page {
         }
     }
 
-    /// Begins a metric that only grows.
+    /// Starts a counter.
     pub(super) fn counter(&mut self, name: &str, help: &str) -> &mut Self {
         self.describe("counter", name, "_total", help)
     }
 
-    /// Begins a metric that goes up and down.
+    /// Starts a gauge.
     pub(super) fn gauge(&mut self, name: &str, help: &str) -> &mut Self {
         self.describe("gauge", name, "", help)
     }
@@ -34,7 +35,7 @@ impl Page {
         let _ = writeln!(self.text, "{} {number:?}", self.name);
     }
 
-    /// Adds one of its samples.
+    /// Adds a labelled sample to the current metric.
     pub(super) fn labelled(&mut self, labels: &[(&str, &dyn Display)], number: impl Debug) {
         let labels = labels.iter().map(|(name, value)| {
             let value = value.to_string().replace('\\', r"\\").replace('\n', r"\n");

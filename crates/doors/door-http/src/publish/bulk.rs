@@ -1,8 +1,7 @@
-//! A body of many messages: published in chunks while it still comes in, in bounded memory.
+//! Publishes an NDJSON body in chunks while it arrives, in bounded memory.
 //!
-//! One chunk is on its way to the disk while the next is read and parsed. There are never two on
-//! their way: the broker may accept parts of a large publish while others wait for memory, and a
-//! second chunk could then overtake the first within a partition.
+//! One chunk is in flight while the next is read and parsed. Never two: the broker may accept parts of a large publish
+//! while other parts wait for memory, so a second chunk could overtake the first within a partition.
 
 use std::collections::BTreeMap;
 
@@ -15,20 +14,19 @@ use listener_http::BodyReader;
 use model::{ErrorCode, PartitionIndex, TopicName};
 use tokio::task::{JoinError, JoinHandle};
 
+use super::accepted;
 use super::lines::{Chunk, LineBuffer};
-use super::taken;
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::reply::{self, Reply};
 
-/// A chunk grows to this while the one before it is on its way; then reading waits.
+/// Size at which the pending chunk stops growing, and reading pauses until the chunk in flight is done.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// Lines are parsed in blocks of this, while more bytes come.
+/// Number of bytes to collect before parsing, while a chunk is in flight.
 const BLOCK_BYTES: usize = 128 * 1024;
 
-/// Publishes lines in their order, and answers once all are on disk. At the first fault it stops and
-/// says how many lines from the first on are on disk. Of a chunk that failed in part, later lines
-/// may be, too.
+/// Publishes lines in order, and responds once all are acknowledged. Stops at the first error, and reports how many
+/// leading lines were acknowledged. If a chunk failed in part, some later lines may be stored too.
 pub(super) async fn publish_lines(
     door: &Door,
     topic: TopicName,
@@ -36,7 +34,7 @@ pub(super) async fn publish_lines(
     acks: Acks,
     reader: BodyReader<'_>,
 ) -> Reply {
-    let mut bulk = Bulk {
+    let mut bulk = BulkPublisher {
         door: door.clone(),
         topic,
         partition,
@@ -44,13 +42,13 @@ pub(super) async fn publish_lines(
         pending: Chunk::new(1),
         reader,
         in_flight: None,
-        written: Written::default(),
+        written: Acknowledged::default(),
     };
     let read = bulk.read().await;
     bulk.reader.end();
-    // The lines before a bad one still count.
+    // Publish the lines before a bad line too.
     match bulk.finish().await.and(read) {
-        Ok(()) if acks == Acks::None => Ok(taken(&bulk.topic, bulk.written.records)),
+        Ok(()) if acks == Acks::None => Ok(accepted(&bulk.topic, bulk.written.records)),
         Ok(()) => reply::ok(&bulk.written.receipt(&bulk.topic)),
         Err(refusal) => {
             let line = refusal.body().line;
@@ -59,38 +57,38 @@ pub(super) async fn publish_lines(
     }
 }
 
-struct Bulk<'a> {
+struct BulkPublisher<'a> {
     door: Door,
     topic: TopicName,
     partition: Option<PartitionIndex>,
     acks: Acks,
-    /// Parsed, not yet on its way.
+    /// Parsed lines that are not yet being published.
     pending: Chunk,
-    /// Has the memory for `pending`, and for what is not parsed yet.
+    /// Also holds the memory reservation for `pending` and for the unparsed bytes.
     reader: BodyReader<'a>,
-    /// On its way to the disk, on another worker.
-    in_flight: Option<JoinHandle<Result<Done, HttpError>>>,
-    written: Written,
+    /// The task that publishes the previous chunk.
+    in_flight: Option<JoinHandle<Result<ChunkResult, HttpError>>>,
+    written: Acknowledged,
 }
 
-/// What the loop waits for.
+/// An event of the read loop.
 enum Event {
-    /// The body went on, or ended.
+    /// More body bytes, or `None` at the end of the body.
     Piece(Option<Bytes>),
-    /// The chunk is on disk.
-    Written,
+    /// The chunk in flight was acknowledged.
+    Acknowledged,
 }
 
-impl Bulk<'_> {
+impl BulkPublisher<'_> {
     async fn read(&mut self) -> Result<(), HttpError> {
         let mut buffer = LineBuffer::default();
         loop {
             match self.next_event().await? {
                 Event::Piece(Some(piece)) => buffer.push(&piece),
                 Event::Piece(None) => break,
-                Event::Written => {}
+                Event::Acknowledged => {}
             }
-            // Lines that wait for nothing go at once; others gather while a chunk is on its way.
+            // Parse at once if nothing is in flight, for low latency. Otherwise collect a larger block.
             if buffer.ready() >= BLOCK_BYTES || self.in_flight.is_none() {
                 self.pending
                     .extend(&buffer.take(), &self.topic, self.partition)?;
@@ -105,7 +103,7 @@ impl Bulk<'_> {
             .extend(&buffer.take_rest(), &self.topic, self.partition)
     }
 
-    /// The next piece of the body or the end of the chunk in flight, whichever comes first.
+    /// Waits for more body bytes or for the chunk in flight, whichever comes first.
     async fn next_event(&mut self) -> Result<Event, HttpError> {
         let Some(in_flight) = &mut self.in_flight else {
             return Ok(Event::Piece(self.reader.next().await?));
@@ -117,7 +115,7 @@ impl Bulk<'_> {
         };
         self.in_flight = None;
         self.written.add(done)?;
-        Ok(Event::Written)
+        Ok(Event::Acknowledged)
     }
 
     fn check_line(&self, buffer: &LineBuffer) -> Result<(), HttpError> {
@@ -149,7 +147,7 @@ impl Bulk<'_> {
         }
     }
 
-    /// Publishes what is pending, unless the chunk before it failed.
+    /// Publishes the pending lines, unless the previous chunk failed.
     async fn finish(&mut self) -> Result<(), HttpError> {
         self.flush().await?;
         if !self.written.has_failed {
@@ -159,16 +157,20 @@ impl Bulk<'_> {
     }
 }
 
-/// A chunk that is on disk.
-struct Done {
-    /// Number of its last line.
+/// The result of an acknowledged chunk.
+struct ChunkResult {
     last_line: u64,
     records: u64,
     ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
 }
 
-async fn send(door: &Door, topic: &TopicName, acks: Acks, chunk: Chunk) -> Result<Done, HttpError> {
-    let mut done = Done {
+async fn send(
+    door: &Door,
+    topic: &TopicName,
+    acks: Acks,
+    chunk: Chunk,
+) -> Result<ChunkResult, HttpError> {
+    let mut done = ChunkResult {
         last_line: chunk.next_line() - 1,
         records: chunk.records.values().map(|it| it.len() as u64).sum(),
         ranges: BTreeMap::new(),
@@ -191,30 +193,34 @@ async fn send(door: &Door, topic: &TopicName, acks: Acks, chunk: Chunk) -> Resul
     Ok(done)
 }
 
-/// A record that is too large is named by its line: the largest of the chunk must be one.
+/// Converts a publish error. If a record is too large, names the line of the chunk's largest record, which must be an
+/// offender.
 fn refusal(error: PublishError, largest_line: u64) -> HttpError {
     let line = (error.code() == ErrorCode::MessageTooLarge).then_some(largest_line);
     HttpError::from(error).at_line(line, 0)
 }
 
-/// What is on disk of the whole request.
+/// The totals of all acknowledged chunks.
 #[derive(Default)]
-struct Written {
-    /// That many lines from the first on.
+struct Acknowledged {
+    /// The number of leading lines that are acknowledged.
     lines: u64,
     records: u64,
     has_failed: bool,
     ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
 }
 
-impl Written {
-    /// Adds the next chunk, unless it failed.
-    fn add(&mut self, done: Result<Result<Done, HttpError>, JoinError>) -> Result<(), HttpError> {
+impl Acknowledged {
+    /// Adds the result of the next chunk, or records its failure.
+    fn add(
+        &mut self,
+        done: Result<Result<ChunkResult, HttpError>, JoinError>,
+    ) -> Result<(), HttpError> {
         let done = done.unwrap_or_else(|error| {
-            tracing::error!(%error, "a publish did not end");
+            tracing::error!(%error, "a publish task failed");
             Err(HttpError::new(
                 ErrorCode::InternalError,
-                "the publish did not end",
+                "the publish task failed",
             ))
         });
         let done = done.inspect_err(|_| self.has_failed = true)?;

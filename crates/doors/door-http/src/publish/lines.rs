@@ -1,4 +1,4 @@
-//! Lines of NDJSON as records. Pure: bytes in, records out.
+//! Parses NDJSON lines into records, without I/O.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +12,15 @@ use crate::convert::line_record;
 use crate::error::HttpError;
 use crate::input::{json_refusal, json_text, refuse_list};
 
-/// Cuts a stream of bytes into whole lines.
+/// Splits a byte stream into complete lines.
 #[derive(Debug, Default)]
 pub(crate) struct LineBuffer {
-    /// Whole lines.
     whole: BytesMut,
-    /// The line that has no end yet.
+    /// The last line, while its newline has not arrived.
     unfinished: Blocks,
 }
 
 impl LineBuffer {
-    /// Adds what came.
     pub(crate) fn push(&mut self, piece: &[u8]) {
         let rest = match memrchr(b'\n', piece) {
             None => piece,
@@ -36,33 +34,33 @@ impl LineBuffer {
         self.unfinished.push(rest, |_| ());
     }
 
-    /// Bytes of whole lines that wait to be taken.
+    /// Returns the size of the complete lines in bytes.
     pub(super) fn ready(&self) -> usize {
         self.whole.len()
     }
 
-    /// Bytes of the line that has no end yet.
+    /// Returns the size of the incomplete last line in bytes.
     pub(super) const fn unfinished(&self) -> usize {
         self.unfinished.len()
     }
 
-    /// How many whole lines wait.
+    /// Returns the number of complete lines.
     pub(super) fn whole_lines(&self) -> u64 {
         memchr_iter(b'\n', &self.whole).count() as u64
     }
 
-    /// All whole lines.
+    /// Removes and returns the complete lines.
     pub(crate) fn take(&mut self) -> Bytes {
         self.whole.split().freeze()
     }
 
-    /// What is left when the input is over: the last line may lack its end.
+    /// Removes and returns everything, at the end of the input. The last line may lack its newline.
     pub(crate) fn take_rest(&mut self) -> Bytes {
         self.end_line();
         self.take()
     }
 
-    /// Adds what has come of the last line to the whole ones.
+    /// Appends the incomplete line to the complete lines.
     fn end_line(&mut self) {
         let line = std::mem::take(&mut self.unfinished).into_buffer();
         match self.whole.is_empty() {
@@ -75,22 +73,21 @@ impl LineBuffer {
 /// The records of consecutive lines, to be published together.
 #[derive(Debug)]
 pub(crate) struct Chunk {
-    /// By the partition they name, each in the order of the lines.
+    /// The records by requested partition, in line order.
     pub(crate) records: BTreeMap<Option<PartitionIndex>, Vec<Record>>,
-    /// Bytes of the lines.
+    /// The total size of the lines.
     pub(super) bytes: usize,
-    /// Bytes of the records: more than those of the lines when headers repeat a long name.
+    /// The total size of the records. It exceeds `bytes` if headers repeat a long name.
     pub(super) record_bytes: usize,
-    /// Number of the first line, counted from 1.
+    /// The number of the first line, counted from 1.
     first_line: u64,
-    /// Lines, blank ones too.
+    /// The number of lines, including blank lines.
     lines: u64,
-    /// Size and line of the largest record.
+    /// The size and the line number of the largest record.
     largest: (usize, u64),
 }
 
 impl Chunk {
-    /// No lines yet; the first will have this number.
     pub(crate) const fn new(first_line: u64) -> Self {
         Self {
             records: BTreeMap::new(),
@@ -102,8 +99,7 @@ impl Chunk {
         }
     }
 
-    /// Adds the lines of `block`. A bad line ends it: those before it are added, and the refusal
-    /// names the line.
+    /// Parses and adds the lines of `block`. Stops at a bad line, keeps the lines before it, and names it in the error.
     pub(crate) fn extend(
         &mut self,
         block: &Bytes,
@@ -119,13 +115,13 @@ impl Chunk {
         Ok(())
     }
 
-    /// What there is so far; a chunk of the lines that follow takes its place.
+    /// Returns this chunk, and replaces it with an empty chunk that starts at the next line.
     pub(super) fn take(&mut self) -> Self {
         let next = Self::new(self.next_line());
         std::mem::replace(self, next)
     }
 
-    /// The larger of what was read and what it becomes.
+    /// Returns the size of the lines or of the records, whichever is larger.
     pub(super) const fn size(&self) -> usize {
         if self.record_bytes > self.bytes {
             self.record_bytes
@@ -134,17 +130,15 @@ impl Chunk {
         }
     }
 
-    /// Whether there are no lines.
     pub(super) const fn is_empty(&self) -> bool {
         self.lines == 0
     }
 
-    /// The line of the largest record.
+    /// Returns the line number of the largest record.
     pub(super) const fn largest_line(&self) -> u64 {
         self.largest.1
     }
 
-    /// Number of the line after the last.
     pub(super) const fn next_line(&self) -> u64 {
         self.first_line + self.lines
     }
@@ -156,12 +150,12 @@ impl Chunk {
         topic: &TopicName,
         partition: Option<PartitionIndex>,
     ) -> Result<(), HttpError> {
-        // Files that were joined may each begin with a mark.
+        // Check every line: concatenated files may each start with a byte order mark.
         let line = json_text(line)?.trim_ascii();
         if line.is_empty() {
             return Ok(());
         }
-        // The position that the parser names is one within the line.
+        // The parser sees only this line, so its line number is always 1.
         let in_line = |text: &str| text.replace(" at line 1 column ", " at column ");
         let parsed = parse_line(line, block, topic);
         let (named, record) = parsed.map_err(|refusal| refusal.with_message(in_line))?;
@@ -174,7 +168,7 @@ impl Chunk {
     }
 }
 
-/// The lines with their ends; the last may lack its own.
+/// Iterates over lines, including their newlines. The last line may lack one.
 fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let end = memchr(b'\n', rest).map_or(rest.len(), |at| at + 1);
@@ -184,8 +178,8 @@ fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The record of a line, and the partition that the line names. The record shares the bytes of `block`, which holds the
-/// line.
+/// Parses a line into its requested partition and its record. `line` must be a slice of `block`, whose bytes the record
+/// shares.
 pub(crate) fn parse_line(
     line: &[u8],
     block: &Bytes,
@@ -194,7 +188,7 @@ pub(crate) fn parse_line(
     refuse_list(line)?;
     let parsed: PublishLine<'_> = match serde_json::from_slice(line) {
         Ok(parsed) => parsed,
-        // Each turn repairs one number, so there is an end.
+        // Rewrite a number such as `3.0` as an integer, and retry. Each call fixes one number, so the recursion ends.
         Err(error) => match with_whole_number(line, &error).map(Bytes::from) {
             Some(repaired) => return parse_line(&repaired, &repaired, topic),
             None => return Err(json_refusal(line, &error)),
@@ -205,7 +199,7 @@ pub(crate) fn parse_line(
     Ok((partition, line_record(parsed, block)?))
 }
 
-/// A line may repeat the topic of the path, and not name another.
+/// Rejects a line whose `topic` differs from the topic in the path.
 fn check_topic(line: &PublishLine<'_>, topic: &TopicName) -> Result<(), HttpError> {
     match &line.topic {
         Some(named) if named != topic.as_str() => {

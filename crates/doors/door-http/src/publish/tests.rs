@@ -73,7 +73,7 @@ fn a_bad_line_is_named_and_ends_the_chunk() {
 }
 
 #[test]
-fn lines_are_found_however_the_bytes_are_cut() {
+fn lines_are_reassembled_across_chunk_boundaries() {
     let text = b"one\ntwo\n\nthree";
     for size in 1..=text.len() {
         let (mut buffer, mut taken) = (LineBuffer::default(), Vec::new());

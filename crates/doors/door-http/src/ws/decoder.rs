@@ -1,26 +1,28 @@
-//! Frames of a WebSocket as clients send them (RFC 6455, section 5), put together to messages. Pure: bytes in, messages
-//! out. Nothing here believes a length that a client states: memory is taken only for what has come.
+//! Reassembles a client's WebSocket frames into messages (RFC 6455, section 5), without I/O. Allocates only for
+//! received bytes, never for a length that the client declares.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use listener::Blocks;
 
-use super::frame::{BINARY, CLOSE, CONTINUATION, Fault, Frame, PING, PONG, TEXT, head, unmask};
+use super::frame::{
+    BINARY, CLOSE, CONTINUATION, Frame, FrameError, PING, PONG, TEXT, head, unmask,
+};
 
-/// What a client sends.
+/// A message or control frame from a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
-    /// UTF-8.
+    /// Validated as UTF-8.
     Text(Bytes),
     Binary,
     Ping(Bytes),
     Pong(Bytes),
-    /// With the code, if it gives one.
+    /// Holds the close code, if there is one.
     Close(Option<u16>),
-    /// One for which there was no memory.
+    /// A message that was discarded for lack of memory.
     Dropped,
 }
 
-/// What becomes of a message.
+/// The type of the message being reassembled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Content {
     Text,
@@ -28,13 +30,12 @@ enum Content {
     Dropped,
 }
 
-/// Puts messages together.
 #[derive(Debug)]
 pub(crate) struct Decoder {
     message_bytes_max: usize,
-    /// The frame of which the payload is coming.
+    /// The frame whose payload is arriving.
     frame: Option<Frame>,
-    /// The message of which some has come.
+    /// The partly received message.
     message: Option<(Content, Blocks)>,
 }
 
@@ -47,12 +48,12 @@ impl Decoder {
         }
     }
 
-    /// Bytes in memory for a message that is not whole.
+    /// Returns the bytes allocated for the partly received message.
     pub(crate) fn held(&self) -> usize {
         self.message.as_ref().map_or(0, |(_, text)| text.held())
     }
 
-    /// Forgets what has come of the message. The rest of it is passed over.
+    /// Frees the partly received message, and discards the rest of it as it arrives.
     pub(crate) fn drop_message(&mut self) {
         self.message = self
             .message
@@ -60,11 +61,9 @@ impl Decoder {
             .map(|_| (Content::Dropped, Blocks::default()));
     }
 
-    /// Takes from what has come, up to the end of a message; `None` when more must come first.
-    ///
-    /// # Errors
-    /// The conversation is over then.
-    pub(crate) fn next(&mut self, input: &mut BytesMut) -> Result<Option<Message>, Fault> {
+    /// Consumes input up to the end of the next message. Returns `None` if more input is needed. After an error, the
+    /// caller must close the connection.
+    pub(crate) fn next(&mut self, input: &mut BytesMut) -> Result<Option<Message>, FrameError> {
         loop {
             let frame = match self.frame {
                 Some(frame) => frame,
@@ -86,7 +85,7 @@ impl Decoder {
                 return control(frame.opcode, payload.freeze()).map(Some);
             }
             if is_whole && frame.is_final && self.message.is_none() {
-                // The usual message: one frame, which is not copied.
+                // Fast path: a message in a single frame is not copied.
                 self.frame = None;
                 let mut payload = input.split_to(here);
                 unmask(&mut payload, frame.mask);
@@ -104,31 +103,35 @@ impl Decoder {
         }
     }
 
-    /// Reads the head of a frame, once all of it has come.
-    fn begin(&mut self, input: &mut BytesMut) -> Result<Option<Frame>, Fault> {
+    /// Consumes and validates the next frame header. Returns `None` if it is incomplete.
+    fn begin(&mut self, input: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
         let Some((frame, head)) = head(input)? else {
             return Ok(None);
         };
         match (frame.opcode, &self.message) {
             (CONTINUATION, None) => {
-                return Err(Fault::Protocol("there is no message to go on with"));
+                return Err(FrameError::Protocol(
+                    "a continuation frame has no message to continue",
+                ));
             }
             (TEXT | BINARY, Some(_)) => {
-                return Err(Fault::Protocol("the message before has no end"));
+                return Err(FrameError::Protocol(
+                    "a new message began before the previous one ended",
+                ));
             }
             _ => {}
         }
         let so_far = self.message.as_ref().map_or(0, |(_, text)| text.len());
         let room = self.message_bytes_max.saturating_sub(so_far) as u64;
         if frame.opcode < CLOSE && frame.left > room {
-            return Err(Fault::TooLarge);
+            return Err(FrameError::TooLarge);
         }
         input.advance(head);
         self.frame = Some(frame);
         Ok(Some(frame))
     }
 
-    /// Moves what has come of a message into memory of its own.
+    /// Unmasks `here` payload bytes from `input` into the message buffer.
     fn gather(&mut self, frame: Frame, here: usize, input: &mut BytesMut) {
         let begin = || (content(frame.opcode), Blocks::default());
         let (content, text) = self.message.get_or_insert_with(begin);
@@ -158,32 +161,34 @@ fn content(opcode: u8) -> Content {
     }
 }
 
-fn data(content: Content, payload: Bytes) -> Result<Message, Fault> {
+fn data(content: Content, payload: Bytes) -> Result<Message, FrameError> {
     match content {
-        Content::Text if std::str::from_utf8(&payload).is_err() => Err(Fault::NotUtf8),
+        Content::Text if std::str::from_utf8(&payload).is_err() => Err(FrameError::NotUtf8),
         Content::Text => Ok(Message::Text(payload)),
         Content::Binary => Ok(Message::Binary),
         Content::Dropped => Ok(Message::Dropped),
     }
 }
 
-fn control(opcode: u8, payload: Bytes) -> Result<Message, Fault> {
+fn control(opcode: u8, payload: Bytes) -> Result<Message, FrameError> {
     match (opcode, payload.split_first_chunk::<2>()) {
         (PING, _) => Ok(Message::Ping(payload)),
         (PONG, _) => Ok(Message::Pong(payload)),
         (_, Some((code, reason))) => close(u16::from_be_bytes(*code), reason),
         (_, None) if payload.is_empty() => Ok(Message::Close(None)),
-        (_, None) => Err(Fault::Protocol("a close frame has a code of two bytes")),
+        (_, None) => Err(FrameError::Protocol(
+            "a close frame has a code of two bytes",
+        )),
     }
 }
 
-/// Checks a close frame. Only the codes of RFC 6455, section 7.4, and of the IANA registry may be sent: 1004 is reserved,
-/// and 1005, 1006 and 1015 exist only in APIs.
-fn close(code: u16, reason: &[u8]) -> Result<Message, Fault> {
+/// Validates a close frame. Only the codes of RFC 6455, section 7.4, and of the IANA registry are allowed: 1004 is
+/// reserved, and 1005, 1006 and 1015 exist only in APIs.
+fn close(code: u16, reason: &[u8]) -> Result<Message, FrameError> {
     if !matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999) {
-        return Err(Fault::Protocol("the close code is invalid"));
+        return Err(FrameError::Protocol("the close code is invalid"));
     }
-    std::str::from_utf8(reason).map_err(|_| Fault::NotUtf8)?;
+    std::str::from_utf8(reason).map_err(|_| FrameError::NotUtf8)?;
     Ok(Message::Close(Some(code)))
 }
 
@@ -192,14 +197,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ws::frame::{Kind, write};
+    use crate::ws::frame::{FrameKind, write};
 
     const MAX: usize = 300_000;
 
-    /// A frame as a client sends it.
+    /// Builds a masked frame, as a client sends it.
     fn masked(first: u8, mask: [u8; 4], payload: &[u8]) -> Vec<u8> {
         let mut plain = BytesMut::new();
-        write(&mut plain, Kind::Text, true, payload);
+        write(&mut plain, FrameKind::Text, true, payload);
         let head = plain.len() - payload.len();
         let mut frame = plain[..head].to_vec();
         (frame[0], frame[1]) = (first, frame[1] | 0x80);
@@ -209,8 +214,8 @@ mod tests {
         [frame, payload].concat()
     }
 
-    /// What is read when the bytes come in pieces of these sizes.
-    fn read(bytes: &[u8], sizes: &[usize]) -> (Vec<Message>, Option<Fault>) {
+    /// Decodes bytes that arrive in chunks of these sizes.
+    fn read(bytes: &[u8], sizes: &[usize]) -> (Vec<Message>, Option<FrameError>) {
         let mut decoder = Decoder::new(MAX);
         let (mut input, mut messages, mut rest) = (BytesMut::new(), Vec::new(), bytes);
         for size in sizes.iter().cycle() {
@@ -235,7 +240,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 100, ..ProptestConfig::default() })]
 
         #[test]
-        fn messages_are_the_same_however_they_come(
+        fn messages_are_reassembled_from_any_fragments(
             texts in prop::collection::vec(("[a-zé]{0,9}", 0..MAX / 18, 1..5_usize), 1..5),
             mask in any::<[u8; 4]>(),
             sizes in prop::collection::vec(1..9_000_usize, 1..5),
@@ -250,7 +255,7 @@ mod tests {
                     let last = if at + 1 == parts.len() { 0x80 } else { 0 };
                     bytes.extend(masked(opcode | last, mask, part));
                     if last == 0 {
-                        // It may stand between the parts of a message.
+                        // A control frame may come between the fragments of a message.
                         bytes.extend(masked(0x80 | PING, mask, b"?"));
                         expected.push(Message::Ping(Bytes::from_static(b"?")));
                     }
@@ -264,46 +269,49 @@ mod tests {
     }
 
     #[test]
-    fn what_no_client_may_send_is_refused() {
+    fn invalid_frames_are_refused() {
         let whole = |opcode, payload: &[u8]| masked(0x80 | opcode, [1, 2, 3, 4], payload);
         let part = |opcode, payload: &[u8]| masked(opcode, [1, 2, 3, 4], payload);
-        let rule = |rule| Fault::Protocol(rule);
+        let rule = |rule| FrameError::Protocol(rule);
         let rows = [
-            (whole(TEXT, &[b' '; MAX + 1]), Fault::TooLarge),
+            (whole(TEXT, &[b' '; MAX + 1]), FrameError::TooLarge),
             (
                 [part(TEXT, &[b' '; MAX]), whole(CONTINUATION, b" ")].concat(),
-                Fault::TooLarge,
+                FrameError::TooLarge,
             ),
-            (whole(TEXT, b"\xff"), Fault::NotUtf8),
-            (whole(CLOSE, b"\x03\xe8\xff"), Fault::NotUtf8),
+            (whole(TEXT, b"\xff"), FrameError::NotUtf8),
+            (whole(CLOSE, b"\x03\xe8\xff"), FrameError::NotUtf8),
             (
                 whole(CLOSE, b"\x03"),
                 rule("a close frame has a code of two bytes"),
             ),
             (
                 whole(CONTINUATION, b""),
-                rule("there is no message to go on with"),
+                rule("a continuation frame has no message to continue"),
             ),
             (
                 [part(TEXT, b"a"), whole(TEXT, b"b")].concat(),
-                rule("the message before has no end"),
+                rule("a new message began before the previous one ended"),
             ),
-            (part(PING, b""), rule("a control frame is short and whole")),
+            (
+                part(PING, b""),
+                rule("a control frame is fragmented or too long"),
+            ),
             (
                 whole(PING, &[0; 126]),
-                rule("a control frame is short and whole"),
+                rule("a control frame is fragmented or too long"),
             ),
             (whole(3, b""), rule("a frame has an unknown type")),
             (
                 whole(0x40 | TEXT, b""),
                 rule("a frame uses an extension that was not agreed on"),
             ),
-            (vec![0x81, 0], rule("a client masks its frames")),
+            (vec![0x81, 0], rule("a client frame is not masked")),
         ];
         for (bytes, fault) in rows {
             assert_eq!(read(&bytes, &[1_000_000]).1, Some(fault));
         }
-        // A message of which a part was dropped counts whole.
+        // A message that is dropped halfway is reported once, at its end.
         let mut decoder = Decoder::new(MAX);
         let bytes = [
             part(TEXT, b"ab"),
@@ -334,7 +342,7 @@ mod tests {
         for code in [
             0, 999, 1004, 1005, 1006, 1015, 1016, 1100, 2000, 2999, 5000, 65535,
         ] {
-            let invalid = Fault::Protocol("the close code is invalid");
+            let invalid = FrameError::Protocol("the close code is invalid");
             assert_eq!(close(code), (vec![], Some(invalid)), "{code}");
         }
     }
@@ -351,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stated_length_takes_no_memory() {
+    fn a_declared_length_allocates_no_memory() {
         let mut decoder = Decoder::new(usize::MAX);
         let mut input = BytesMut::from(&[0x81, 0xff, 0, 0, 0, 0xff, 0, 0, 0, 0, 1, 2, 3, 4, 5][..]);
         assert_eq!(decoder.next(&mut input), Ok(None));

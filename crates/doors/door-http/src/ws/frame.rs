@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-/// Longest payload of a frame that is no part of a message.
+/// Maximum payload size of a control frame.
 const CONTROL_BYTES_MAX: u64 = 125;
 
 pub(super) const CONTINUATION: u8 = 0;
@@ -12,12 +12,12 @@ pub(super) const CLOSE: u8 = 8;
 pub(super) const PING: u8 = 9;
 pub(super) const PONG: u8 = 10;
 
-/// What a client may not send.
+/// Invalid input from a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum FrameError {
     TooLarge,
     NotUtf8,
-    /// It breaks this rule.
+    /// Holds the protocol rule that was violated.
     Protocol(&'static str),
 }
 
@@ -26,23 +26,23 @@ pub(super) struct Frame {
     pub(super) is_final: bool,
     pub(super) opcode: u8,
     pub(super) mask: [u8; 4],
-    /// Bytes of the payload that have yet to come.
+    /// The number of payload bytes that have not arrived yet.
     pub(super) left: u64,
 }
 
-/// The head of a frame and its length.
-pub(super) fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, Fault> {
+/// Parses a frame header, and returns it with its length. Returns `None` if it is incomplete.
+pub(super) fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
     let Some(([first, second], rest)) = input.split_first_chunk::<2>() else {
         return Ok(None);
     };
     let (is_final, opcode) = (first & 0x80 != 0, first & 0x0f);
     if first & 0x70 != 0 {
-        return Err(Fault::Protocol(
+        return Err(FrameError::Protocol(
             "a frame uses an extension that was not agreed on",
         ));
     }
     if second & 0x80 == 0 {
-        return Err(Fault::Protocol("a client masks its frames"));
+        return Err(FrameError::Protocol("a client frame is not masked"));
     }
     let (length, rest) = match second & 0x7f {
         126 => match rest.split_first_chunk::<2>() {
@@ -58,8 +58,12 @@ pub(super) fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, Fault> {
     match opcode {
         CONTINUATION..=BINARY => {}
         CLOSE..=PONG if is_final && length <= CONTROL_BYTES_MAX => {}
-        CLOSE..=PONG => return Err(Fault::Protocol("a control frame is short and whole")),
-        _ => return Err(Fault::Protocol("a frame has an unknown type")),
+        CLOSE..=PONG => {
+            return Err(FrameError::Protocol(
+                "a control frame is fragmented or too long",
+            ));
+        }
+        _ => return Err(FrameError::Protocol("a frame has an unknown type")),
     }
     let Some((mask, rest)) = rest.split_first_chunk::<4>() else {
         return Ok(None);
@@ -85,26 +89,26 @@ pub(super) fn unmask(payload: &mut [u8], mask: [u8; 4]) {
     }
 }
 
-/// What the node sends.
+/// The type of a frame that the node sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// The whole message or its first part.
+pub(crate) enum FrameKind {
+    /// A whole text message, or its first fragment.
     Text,
-    /// A later part.
+    /// A later fragment.
     Continuation,
     Ping,
     Pong,
     Close,
 }
 
-/// Writes a frame. Only the last one of a message is final.
-pub(crate) fn write(out: &mut BytesMut, kind: Kind, is_final: bool, payload: &[u8]) {
+/// Writes an unmasked frame. `is_final` marks the last frame of a message.
+pub(crate) fn write(out: &mut BytesMut, kind: FrameKind, is_final: bool, payload: &[u8]) {
     let opcode = match kind {
-        Kind::Text => TEXT,
-        Kind::Continuation => CONTINUATION,
-        Kind::Ping => PING,
-        Kind::Pong => PONG,
-        Kind::Close => CLOSE,
+        FrameKind::Text => TEXT,
+        FrameKind::Continuation => CONTINUATION,
+        FrameKind::Ping => PING,
+        FrameKind::Pong => PONG,
+        FrameKind::Close => CLOSE,
     };
     out.extend_from_slice(&[opcode | if is_final { 0x80 } else { 0 }]);
     let length = payload.len() as u64;

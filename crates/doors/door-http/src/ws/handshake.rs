@@ -1,4 +1,4 @@
-//! The request that opens a WebSocket (RFC 6455, section 4.2).
+//! The WebSocket opening handshake (RFC 6455, section 4.2).
 
 use axum::body::Body;
 use axum::extract::FromRequestParts;
@@ -13,19 +13,19 @@ use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 
 use crate::error::HttpError;
 
-/// What the standard has a server add to a client's key.
+/// The GUID that RFC 6455 appends to the client's key.
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// A client wants a WebSocket.
+/// A valid upgrade request.
 #[derive(Debug)]
 pub(crate) struct Handshake {
     accept: HeaderValue,
-    /// The connection, once the answer is sent.
+    /// Resolves to the connection once the 101 response is sent.
     pub(super) connection: OnUpgrade,
 }
 
 impl Handshake {
-    /// The answer that makes the connection a WebSocket.
+    /// Builds the 101 response.
     pub(super) fn answer(accept: HeaderValue) -> Response {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -63,13 +63,14 @@ impl<S: Send + Sync> FromRequestParts<S> for Handshake {
         let accept = key.and_then(accept_of);
         let accept = accept.ok_or_else(|| refused("the request has no 'sec-websocket-key'"))?;
         let connection = parts.extensions.remove::<OnUpgrade>();
-        let connection = connection
-            .ok_or_else(|| refused("a WebSocket needs HTTP/1.1, and this connection is another"))?;
+        let connection = connection.ok_or_else(|| {
+            refused("a WebSocket needs HTTP/1.1, and this connection uses another version")
+        })?;
         Ok(Self { accept, connection })
     }
 }
 
-/// Whether a list in a header has this word.
+/// Returns whether a comma-separated header contains this token.
 fn names(headers: &HeaderMap, name: &HeaderName, word: &str) -> bool {
     let values = headers.get_all(name).iter();
     let mut texts = values.filter_map(|value| value.to_str().ok());
@@ -79,7 +80,7 @@ fn names(headers: &HeaderMap, name: &HeaderName, word: &str) -> bool {
     })
 }
 
-/// Shows the client that its key was read.
+/// Computes `sec-websocket-accept` from the client's key.
 fn accept_of(key: &HeaderValue) -> Option<HeaderValue> {
     let mut digest = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
     digest.update(key.as_bytes());
@@ -91,9 +92,9 @@ fn accept_of(key: &HeaderValue) -> Option<HeaderValue> {
 mod tests {
     use super::*;
 
-    /// The example of the standard, section 1.3.
+    /// The example in RFC 6455, section 1.3.
     #[test]
-    fn a_key_is_answered() {
+    fn the_accept_value_matches_the_rfc() {
         let accept = accept_of(&HeaderValue::from_static("dGhlIHNhbXBsZSBub25jZQ=="));
         assert_eq!(accept.unwrap(), "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
     }

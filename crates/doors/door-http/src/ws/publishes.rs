@@ -1,4 +1,4 @@
-//! The messages that a WebSocket client has sent, from their arrival until their receipts.
+//! Publishes a WebSocket client's messages, and returns their outcomes in order.
 
 use std::future::ready;
 
@@ -16,39 +16,39 @@ use crate::error::HttpError;
 use crate::input::json_text;
 use crate::publish::{parse_line, publish_one};
 
-/// Messages of one client that may wait for their receipts.
+/// Maximum number of unacknowledged messages per client.
 const MESSAGES_MAX: usize = 64;
-/// While messages of this size wait, no other is read.
+/// Total size of unacknowledged messages at which the socket is no longer read.
 const BYTES_MAX: usize = 4 << 20;
 
-/// Messages of one client, in the order in which they came.
+/// The unacknowledged messages of one client, in order of arrival.
 pub(super) struct Publishes {
     door: Door,
     topic: TopicName,
-    /// The one that waits for memory.
-    waiting: Option<Waiting>,
-    under_way: FuturesOrdered<BoxFuture<'static, Done>>,
-    /// Size of those under way.
+    /// The message that is waiting for memory.
+    waiting: Option<WaitingMessage>,
+    in_flight: FuturesOrdered<BoxFuture<'static, Done>>,
+    /// The total size of the messages in flight.
     bytes: usize,
 }
 
-/// A message, and the memory for it to come.
-struct Waiting {
+/// A message and its pending memory reservation.
+struct WaitingMessage {
     text: Bytes,
     memory: BoxFuture<'static, Result<Hold, HttpError>>,
 }
 
-/// What became of a message of this size.
+/// The outcome and the size of a message.
 struct Done {
     outcome: Result<Receipt, HttpError>,
     bytes: usize,
 }
 
-/// What has happened to the messages.
+/// A change in the state of the messages.
 pub(super) enum Progress {
-    /// One has its memory, so others can be read.
+    /// The waiting message got its memory, so the socket can be read again.
     Begun,
-    /// What the client is to be told of the next one.
+    /// The outcome of the oldest message.
     Done(Result<Receipt, HttpError>),
 }
 
@@ -58,38 +58,38 @@ impl Publishes {
             door,
             topic,
             waiting: None,
-            under_way: FuturesOrdered::new(),
+            in_flight: FuturesOrdered::new(),
             bytes: 0,
         }
     }
 
-    /// Whether another message may come.
+    /// Returns whether another message can be accepted.
     pub(super) fn has_capacity(&self) -> bool {
-        self.waiting.is_none() && self.under_way.len() < MESSAGES_MAX && self.bytes < BYTES_MAX
+        self.waiting.is_none() && self.in_flight.len() < MESSAGES_MAX && self.bytes < BYTES_MAX
     }
 
     /// Publishes a message once there is memory for it.
     pub(super) fn add(&mut self, text: Bytes) {
         let (door, bytes) = (self.door.clone(), text.len());
         let memory = Box::pin(async move { Ok(door.budget().reserve(bytes).await?) });
-        self.waiting = Some(Waiting { text, memory });
+        self.waiting = Some(WaitingMessage { text, memory });
     }
 
-    /// Refuses a message. Receipts and refusals come in the order of the messages, so this one waits its turn too.
+    /// Queues an error for a message, behind the outcomes of all earlier messages.
     pub(super) fn refuse(&mut self, refusal: HttpError) {
         let outcome = Err(refusal);
         let refused = Done { outcome, bytes: 0 };
-        self.under_way.push_back(Box::pin(ready(refused)));
+        self.in_flight.push_back(Box::pin(ready(refused)));
     }
 
-    /// Waits for what happens next; `None` when there are no messages. May be dropped while it waits.
+    /// Waits for the next change. Returns `None` if there are no messages. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Progress> {
         tokio::select! {
             (text, memory) = has_memory(&mut self.waiting), if self.waiting.is_some() => {
                 self.publish(text, memory);
                 Some(Progress::Begun)
             }
-            Some(done) = self.under_way.next() => {
+            Some(done) = self.in_flight.next() => {
                 self.bytes = self.bytes.saturating_sub(done.bytes);
                 Some(Progress::Done(done.outcome))
             }
@@ -97,7 +97,7 @@ impl Publishes {
         }
     }
 
-    /// Publishes all that has come. The client no longer waits for the receipts.
+    /// Publishes all remaining messages, and discards their receipts.
     pub(super) async fn finish(mut self) {
         while self.next().await.is_some() {}
     }
@@ -110,7 +110,7 @@ impl Publishes {
             let line = json_text(&text)?;
             Ok((parse_line(line, &text, &topic)?, memory))
         });
-        self.under_way.push_back(Box::pin(async move {
+        self.in_flight.push_back(Box::pin(async move {
             let outcome = match parsed {
                 Ok(((partition, record), memory)) => {
                     let acks = Acks::Usual;
@@ -126,8 +126,8 @@ impl Publishes {
     }
 }
 
-/// Waits for the memory of the waiting message. Without one, this never returns.
-async fn has_memory(waiting: &mut Option<Waiting>) -> (Bytes, Result<Hold, HttpError>) {
+/// Waits until the waiting message has its memory. Never completes if no message is waiting.
+async fn has_memory(waiting: &mut Option<WaitingMessage>) -> (Bytes, Result<Hold, HttpError>) {
     let Some(next) = waiting else {
         return std::future::pending().await;
     };

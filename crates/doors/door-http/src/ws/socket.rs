@@ -1,4 +1,4 @@
-//! The connection of a WebSocket: frames in, frames out, all in bounded memory.
+//! Reads and writes the frames of a WebSocket connection, in bounded memory.
 
 use std::io;
 
@@ -9,22 +9,22 @@ use memory::{Full, Upload};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::decoder::{Decoder, Message};
-use super::frame::{self, Fault, Kind};
+use super::frame::{self, FrameError, FrameKind};
 use crate::door::Door;
 
-/// Bytes that are read at once, and the same once a large message has begun.
+/// The read size between messages, and within a partly received message.
 const READ_BYTES: usize = 8 * 1024;
 const LARGE_READ_BYTES: usize = 64 * 1024;
-/// What is to be sent gathers up to this size.
+/// Size at which buffered output is written without waiting for a flush.
 const WRITE_BYTES: usize = 32 * 1024;
 
-/// Why reading has ended.
+/// The reason why reading has ended.
 #[derive(Debug)]
-pub(super) enum End {
-    /// The client is gone.
+pub(super) enum ReadError {
+    /// The client has disconnected.
     Gone,
-    /// It sent what it may not send.
-    Fault(Fault),
+    /// The client sent invalid input.
+    FrameError(FrameError),
 }
 
 pub(super) struct Socket {
@@ -32,7 +32,7 @@ pub(super) struct Socket {
     decoder: Decoder,
     input: BytesMut,
     output: BytesMut,
-    /// For a message that is not whole.
+    /// The reservation for the partly received message.
     memory: Upload,
     door: Door,
     received: u64,
@@ -58,19 +58,23 @@ impl Socket {
         (self.received, self.sent)
     }
 
-    /// The next message. May be dropped while it waits: nothing is lost.
-    pub(super) async fn receive(&mut self) -> Result<Message, End> {
+    /// Returns the next message. Cancel safe.
+    pub(super) async fn receive(&mut self) -> Result<Message, ReadError> {
         loop {
-            if let Some(message) = self.decoder.next(&mut self.input).map_err(End::Fault)? {
+            if let Some(message) = self
+                .decoder
+                .next(&mut self.input)
+                .map_err(ReadError::FrameError)?
+            {
                 drop(self.memory.serve(usize::MAX));
                 return Ok(message);
             }
             let held = self.decoder.held();
             if held > self.memory.bytes() {
                 let more = held - self.memory.bytes();
-                let patience = self.door.limits().memory_timeout;
-                if let Err(Full) = self.memory.grow(more, patience).await {
-                    self.give_way();
+                let timeout = self.door.limits().memory_timeout;
+                if let Err(Full) = self.memory.grow(more, timeout).await {
+                    self.discard_message();
                 }
             }
             self.input.reserve(match held {
@@ -79,24 +83,24 @@ impl Socket {
             });
             tokio::select! {
                 read = self.connection.read_buf(&mut self.input) => match read {
-                    Ok(0) | Err(_) => return Err(End::Gone),
+                    Ok(0) | Err(_) => return Err(ReadError::Gone),
                     Ok(bytes) => self.received += bytes as u64,
                 },
-                () = self.memory.is_wanted() => self.give_way(),
+                () = self.memory.is_wanted() => self.discard_message(),
             }
         }
     }
 
-    /// Passes over the message that is coming, so that its memory is free.
-    fn give_way(&mut self) {
+    /// Discards the partly received message, to free its memory for other clients.
+    fn discard_message(&mut self) {
         self.decoder.drop_message();
         self.memory = self.door.budget().upload();
     }
 
-    /// Adds a frame to what is to be sent, and sends that if it is much.
+    /// Buffers a frame, and writes the buffer if it is full.
     pub(super) async fn feed(
         &mut self,
-        kind: Kind,
+        kind: FrameKind,
         is_final: bool,
         payload: &[u8],
     ) -> io::Result<()> {
@@ -107,7 +111,6 @@ impl Socket {
         }
     }
 
-    /// Sends everything.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         self.write().await?;
         self.connection.flush().await

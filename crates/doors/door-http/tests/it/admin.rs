@@ -1,10 +1,10 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{answer, node};
+use crate::node::{execute, node};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_is_made_changed_and_deleted() {
+async fn a_topic_is_created_changed_and_deleted() {
     let node = node().await;
     let request = json!({"name": "orders", "partitions": 3, "rf": 1, "mode": "leader",
         "config": {"retention_ms": 60_000, "segment_bytes": 1 << 20}});
@@ -15,10 +15,10 @@ async fn a_topic_is_made_changed_and_deleted() {
         .await
         .unwrap();
     assert_eq!(response.status(), 201);
-    let made: Value = response.json().await.unwrap();
-    assert_eq!(made["partitions"].as_array().unwrap().len(), 3);
+    let created: Value = response.json().await.unwrap();
+    assert_eq!(created["partitions"].as_array().unwrap().len(), 3);
     assert_eq!(
-        made["config"],
+        created["config"],
         json!({"retention_ms": 60_000, "segment_bytes": 1 << 20})
     );
     let (status, again) = node.post("/admin/topics", request).await;
@@ -56,13 +56,16 @@ async fn a_topic_is_made_changed_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_is_made_by_query() {
+async fn a_topic_is_created_by_query() {
     let node = node().await;
-    let made = node
+    let created = node
         .post_ok("/admin/topics?name=a&partitions=2&rf=1", Value::Null)
         .await;
     assert_eq!(
-        (&made["name"], made["partitions"].as_array().unwrap().len()),
+        (
+            &created["name"],
+            created["partitions"].as_array().unwrap().len()
+        ),
         (&json!("a"), 2)
     );
     let more = "/admin/topics?name=b&replication_factor=1&mode=leader";
@@ -73,14 +76,14 @@ async fn a_topic_is_made_by_query() {
 async fn a_topic_is_compacted_or_not() {
     let node = node().await;
     let cleanup = async |method: Method, path: &str, body: Value| {
-        let (status, topic) = answer(node.request(method, path).json(&body)).await;
+        let (status, topic) = execute(node.request(method, path).json(&body)).await;
         assert!(matches!(status, 200 | 201), "{topic}");
         assert_eq!(topic["config"]["cleanup"], topic["effective"]["cleanup"]);
         topic["config"]["cleanup"].clone()
     };
-    let made = json!({"name": "t", "config": {"cleanup": "compact"}});
-    let made = cleanup(Method::POST, "/admin/topics", made).await;
-    assert_eq!(made, "compact");
+    let created = json!({"name": "t", "config": {"cleanup": "compact"}});
+    let created = cleanup(Method::POST, "/admin/topics", created).await;
+    assert_eq!(created, "compact");
     for (change, expected) in [
         (json!({"retention_ms": 1000}), json!("compact")),
         (json!({"cleanup": "delete"}), Value::Null),
@@ -93,9 +96,9 @@ async fn a_topic_is_compacted_or_not() {
     }
 }
 
-/// The `hark` command of the first release knows these settings, and refuses any other.
+/// The first release's `hark` command fails on any setting other than these two.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_release_is_answered_in_its_words() {
+async fn the_first_release_gets_only_settings_that_it_knows() {
     let node = node().await;
     node.publish("t", "m").await;
     let settings = async |agent: Option<&str>| {
@@ -103,7 +106,7 @@ async fn the_first_release_is_answered_in_its_words() {
         if let Some(agent) = agent {
             request = request.header("user-agent", agent);
         }
-        let (_, topic) = answer(request).await;
+        let (_, topic) = execute(request).await;
         let settings = topic["effective"].as_object().unwrap();
         settings.keys().cloned().collect::<Vec<_>>()
     };
@@ -118,8 +121,8 @@ async fn a_topic_names_its_publishers() {
     let send = async |agent: &str, path: &str, media: &str, body: &'static str| {
         let request = node.request(Method::POST, path).body(body);
         let request = request.header("user-agent", agent);
-        let (status, answer) = answer(request.header("content-type", media)).await;
-        assert_eq!(status, 200, "{answer}");
+        let (status, response) = execute(request.header("content-type", media)).await;
+        assert_eq!(status, 200, "{response}");
     };
     let one = r#"{"topic":"t","message":1}"#;
     send("one/1", "/publish", "application/json", one).await;

@@ -1,4 +1,4 @@
-//! Bad input, each with the answer that is promised for it.
+//! Invalid requests, each with its documented status and error code.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use crate::node::{Node, cursor, node_with};
 
-/// A request as bytes. `{H}` stands for a host line and one that asks to close.
+/// A raw request and its expected response. `{H}` expands to the `host` and `connection: close` headers.
 struct Case {
     name: &'static str,
     request: Vec<u8>,
     status: u16,
-    /// Empty: the answer has no body, as it comes before there is a request.
+    /// Empty if the HTTP parser rejects the request, in which case the response has no body.
     code: &'static str,
 }
 
@@ -34,7 +34,6 @@ fn case(name: &'static str, request: impl AsRef<[u8]>, status: u16, code: &'stat
     }
 }
 
-/// A GET of this target.
 fn get(name: &'static str, target: &str, status: u16, code: &'static str) -> Case {
     case(
         name,
@@ -44,7 +43,6 @@ fn get(name: &'static str, target: &str, status: u16, code: &'static str) -> Cas
     )
 }
 
-/// A POST of this JSON.
 fn post(name: &'static str, path: &str, body: &str, status: u16, code: &'static str) -> Case {
     let length = body.len();
     let request = format!(
@@ -64,17 +62,21 @@ fn options() -> Limits {
 
 async fn check(node: &Node, cases: Vec<Case>) {
     for case in cases {
-        let answer = node.raw(&case.request).await;
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+        let response = node.raw(&case.request).await;
+        let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
         let status = head.split(' ').nth(1).unwrap_or_default();
-        assert_eq!(status, case.status.to_string(), "{}: {answer}", case.name);
+        assert_eq!(status, case.status.to_string(), "{}: {response}", case.name);
         if case.code.is_empty() {
             assert_eq!(body, "", "{}", case.name);
             continue;
         }
         let json: Value =
-            serde_json::from_str(body).unwrap_or_else(|_| panic!("{}: {answer}", case.name));
-        assert_eq!(json["error"]["code"], case.code, "{}: {answer}", case.name);
+            serde_json::from_str(body).unwrap_or_else(|_| panic!("{}: {response}", case.name));
+        assert_eq!(
+            json["error"]["code"], case.code,
+            "{}: {response}",
+            case.name
+        );
         let message = json["error"]["message"].as_str().unwrap();
         assert!(
             !message.is_empty() && !message.chars().any(char::is_control),
@@ -89,7 +91,7 @@ async fn check(node: &Node, cases: Vec<Case>) {
         );
     }
     let (status, _) = node.get("/healthz").await;
-    assert_eq!(status, 200, "the node lives on");
+    assert_eq!(status, 200, "the node is still healthy");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -171,7 +173,7 @@ async fn paths_and_methods() {
                 400,
                 "invalid_path",
             ),
-            get("a climb", "/%2e%2e/%2e%2e/etc/passwd", 400, "invalid_path"),
+            get("path traversal", "/%2e%2e/%2e%2e/etc/passwd", 400, "invalid_path"),
             get("NUL", "/topics/a%00b/last", 400, "invalid_path"),
             get(
                 "a slash in a name",
@@ -257,14 +259,17 @@ async fn paths_and_methods() {
     ];
     for headers in welcome {
         let request = format!("GET /healthz HTTP/1.1\r\n{headers}\r\nconnection: close\r\n\r\n");
-        let answer = node.raw(request.as_bytes()).await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{headers}: {answer}");
+        let response = node.raw(request.as_bytes()).await;
+        assert!(
+            response.starts_with("HTTP/1.1 200"),
+            "{headers}: {response}"
+        );
     }
 }
 
-/// What HTTP asks of an answer beside its status.
+/// Checks the headers that HTTP requires with certain statuses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refusals_say_what_would_do() {
+async fn responses_have_the_headers_that_their_status_requires() {
     let node = node_with(options()).await;
     let cases = [
         ("DELETE /publish", "allow: POST"),
@@ -274,10 +279,10 @@ async fn refusals_say_what_would_do() {
     ];
     for (request, header) in cases {
         let request = format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-        let answer = node.raw(request.as_bytes()).await;
+        let response = node.raw(request.as_bytes()).await;
         assert!(
-            answer.lines().any(|line| line == header),
-            "{header}: {answer}"
+            response.lines().any(|line| line == header),
+            "{header}: {response}"
         );
     }
 }
@@ -322,7 +327,12 @@ async fn query_parameters() {
                 400,
                 "invalid_query",
             ),
-            get("none at all", "/poll?topic=t&max=0", 400, "invalid_query"),
+            get(
+                "a maximum of zero",
+                "/poll?topic=t&max=0",
+                400,
+                "invalid_query",
+            ),
             case(
                 "a key that is no text",
                 "POST /topics/t/records?key=%ff HTTP/1.1\r\n{H}\r\n",
@@ -475,7 +485,7 @@ async fn query_parameters() {
                 "invalid_setting",
             ),
             case(
-                "an unknown promise",
+                "an unknown mode",
                 "POST /admin/topics?name=x&mode=maybe HTTP/1.1\r\n{H}\r\n",
                 400,
                 "invalid_query",
@@ -520,13 +530,13 @@ async fn json_bodies() {
         post("half a surrogate", "/publish", "{\"topic\":\"t\",\"message\":\"\\ud800\"}", 400, "invalid_json"),
         post("no base64", "/publish", "{\"topic\":\"t\",\"message\":\"?\",\"message_encoding\":\"base64\"}", 400, "invalid_request"),
         post("an unknown encoding", "/publish", "{\"topic\":\"t\",\"message\":\"\",\"message_encoding\":\"rot13\"}", 400, "invalid_request"),
-        post("a climbing topic", "/publish", "{\"topic\":\"..\",\"message\":\"m\"}", 400, "invalid_topic_name"),
+        post("two dots as a topic", "/publish", "{\"topic\":\"..\",\"message\":\"m\"}", 400, "invalid_topic_name"),
         post("a topic with NUL", "/publish", "{\"topic\":\"a\\u0000b\",\"message\":\"m\"}", 400, "invalid_topic_name"),
         post("a reserved topic", "/publish", "{\"topic\":\"__groups\",\"message\":\"m\"}", 400, "reserved_name"),
         post("an unknown partition", "/publish", "{\"topic\":\"t\",\"message\":\"m\",\"partition\":9}", 404, "unknown_partition"),
         post("no topics", "/subscribe", "{\"group\":\"g\",\"consumer\":\"c\"}", 400, "invalid_request"),
         post("a group without name", "/subscribe", "{\"group\":\"\",\"consumer\":\"c\",\"topic\":\"t\"}", 400, "invalid_group_name"),
-        post("a commit that is none", "/commit", "{\"group\":\"g\",\"cursor\":\"?\"}", 400, "invalid_cursor"),
+        post("an invalid commit cursor", "/commit", "{\"group\":\"g\",\"cursor\":\"?\"}", 400, "invalid_cursor"),
         post("a setting out of bounds", "/admin/topics", "{\"name\":\"x\",\"config\":{\"segment_bytes\":1}}", 400, "invalid_setting"),
         post("an unknown setting", "/admin/topics", "{\"name\":\"x\",\"config\":{\"colour\":1}}", 400, "invalid_request"),
         case("not UTF-8", b"POST /publish HTTP/1.1\r\n{H}content-length: 28\r\n\r\n{\"topic\":\"t\",\"message\":\"\xff\xfe\"}".as_slice(), 400, "invalid_json"),
@@ -554,16 +564,16 @@ async fn bodies_too_large_too_slow_or_without_end() {
         case("chunked without end", chunked("/publish", "application/json", 100), 413, "body_too_large"),
         case("raw and chunked without end", chunked("/topics/t/records", "a/b", 100), 413, "body_too_large"),
         case("a line without end", chunked("/topics/t/records", "application/x-ndjson", 100), 413, "body_too_large"),
-        case("a chunk that is none", "POST /publish HTTP/1.1\r\n{H}transfer-encoding: chunked\r\n\r\nzz\r\n", 400, "body_incomplete"),
+        case("an invalid chunk size", "POST /publish HTTP/1.1\r\n{H}transfer-encoding: chunked\r\n\r\nzz\r\n", 400, "body_incomplete"),
         case("a body that stops", "POST /publish HTTP/1.1\r\n{H}content-length: 100\r\n\r\n{", 408, "body_timeout"),
         case("lines that stop", "POST /topics/t/records HTTP/1.1\r\n{H}content-type: application/x-ndjson\r\ncontent-length: 100\r\n\r\n{\"message\":\"a\"}\n{", 408, "body_timeout"),
     ]).await;
 }
 
-/// A body with a length and chunks too: the chunks count, and the connection ends behind it, so
-/// that no second request can hide in the first.
+/// Request smuggling: with both `content-length` and chunked encoding, the chunks win and the connection closes
+/// afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_framed_in_two_ways_hides_no_other() {
+async fn ambiguous_framing_cannot_smuggle_a_request() {
     let node = node_with(options()).await;
     let chunk = "{\"topic\":\"t\",\"message\":\"m\"}";
     for lengths in [
@@ -575,8 +585,8 @@ async fn a_request_framed_in_two_ways_hides_no_other() {
              POST /admin/topics?name=hidden HTTP/1.1\r\nhost: localhost\r\n\r\n",
             chunk.len()
         );
-        let answer = node.raw(request.as_bytes()).await;
-        assert_eq!(answer.matches("HTTP/1.1 ").count(), 1, "{answer}");
+        let response = node.raw(request.as_bytes()).await;
+        assert_eq!(response.matches("HTTP/1.1 ").count(), 1, "{response}");
     }
     assert_eq!(node.get("/admin/topics/hidden").await.0, 404);
 }

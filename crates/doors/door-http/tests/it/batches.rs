@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder, Compression};
 
-use crate::node::{Node, answer, messages, node, node_with};
-use crate::store::Mood;
+use crate::node::{Node, execute, messages, node, node_with};
+use crate::store::StoreMode;
 
 fn builder(texts: &[&str]) -> BatchBuilder {
     let now = Timestamp::from_millis(7).unwrap();
@@ -28,7 +28,7 @@ fn plain(texts: &[&str]) -> Bytes {
     builder(texts).build().unwrap().bytes().clone()
 }
 
-/// A batch of this producer that begins with this sequence.
+/// Builds a batch with this producer's id and this base sequence.
 fn numbered(producer: &Value, base: i32, texts: &[&str]) -> Bytes {
     let producer = Producer {
         id: ProducerId(producer["producer_id"].as_u64().unwrap()),
@@ -39,19 +39,19 @@ fn numbered(producer: &Value, base: i32, texts: &[&str]) -> Bytes {
     batch.bytes().clone()
 }
 
-/// `target` is what follows `/topics/`.
+/// Posts a batch to `/topics/{target}`.
 async fn send(node: &Node, target: &str, batch: Bytes) -> (u16, Value) {
     let request = node.request(Method::POST, &format!("/topics/{target}"));
     let request = request.header("content-type", "application/octet-stream");
-    answer(request.body(batch)).await
+    execute(request.body(batch)).await
 }
 
 async fn code(node: &Node, target: &str, batch: impl Into<Bytes>) -> (u16, String) {
-    let (status, answer) = send(node, target, batch.into()).await;
-    let code = answer["error"]["code"].as_str();
+    let (status, response) = send(node, target, batch.into()).await;
+    let code = response["error"]["code"].as_str();
     (
         status,
-        code.unwrap_or_else(|| panic!("{answer}")).to_owned(),
+        code.unwrap_or_else(|| panic!("{response}")).to_owned(),
     )
 }
 
@@ -69,7 +69,7 @@ async fn all(node: &Node, topic: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_learns_who_it_is_and_what_the_topic_takes() {
+async fn a_new_producer_gets_its_id_and_the_topic_settings() {
     let node = node().await;
     let first = producer(&node, "").await;
     assert_eq!(first.get("topic"), None);
@@ -81,20 +81,20 @@ async fn a_producer_learns_who_it_is_and_what_the_topic_takes() {
         "max_message_bytes": 5000, "mode": "leader", "is_new": false});
     assert_eq!(second["topic"], expected);
 
-    let made = producer(&node, "?topic=new").await;
-    assert_eq!(made["topic"]["partitions"], 1);
-    assert_eq!(made["topic"]["is_new"], true);
+    let created = producer(&node, "?topic=new").await;
+    assert_eq!(created["topic"]["partitions"], 1);
+    assert_eq!(created["topic"]["is_new"], true);
     let (_, described) = node.get("/admin/topics/new").await;
-    assert_eq!(described["id"], made["topic"]["id"]);
-    let (status, answer) = node.post("/producers?topic=__groups", json!(null)).await;
+    assert_eq!(described["id"], created["topic"]["id"]);
+    let (status, response) = node.post("/producers?topic=__groups", json!(null)).await;
     assert_eq!(
-        (status, &answer["error"]["code"]),
+        (status, &response["error"]["code"]),
         (400, &json!("reserved_name"))
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retry_is_answered_with_the_place_of_the_original() {
+async fn a_retry_gets_the_offset_of_the_original() {
     let node = node().await;
     node.publish("t", "before").await;
     let me = producer(&node, "?topic=t").await;
@@ -120,17 +120,17 @@ async fn a_retry_is_answered_with_the_place_of_the_original() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_refused_for_now_is_taken_later() {
+async fn a_batch_refused_by_a_full_disk_is_accepted_on_retry() {
     let node = node().await;
     let me = producer(&node, "?topic=t").await;
     let batch = numbered(&me, 0, &["a"]);
-    node.store.set(Mood::Full);
+    node.store.set(StoreMode::Full);
     let target = "t/batches?partition=0";
     assert_eq!(
         code(&node, target, batch.clone()).await,
         (503, "disk_full".into())
     );
-    node.store.set(Mood::Well);
+    node.store.set(StoreMode::Healthy);
     let (_, receipt) = send(&node, target, batch).await;
     assert_eq!(receipt.get("duplicate"), None, "{receipt}");
     assert_eq!(messages(&all(&node, "t").await), ["a"]);
@@ -157,7 +157,7 @@ async fn gaps_and_replaced_producers_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_made_again_is_another() {
+async fn a_recreated_topic_refuses_batches_for_the_old_id() {
     let node = node().await;
     let me = producer(&node, "?topic=t").await;
     let id = me["topic"]["id"].as_str().unwrap();
@@ -168,11 +168,15 @@ async fn a_topic_made_again_is_another() {
         .await;
     let unknown = code(&node, &target, batch.clone()).await;
     assert_eq!(unknown, (404, "unknown_topic".into()));
-    assert_eq!(node.get("/admin/topics/t").await.0, 404, "it was made");
+    assert_eq!(
+        node.get("/admin/topics/t").await.0,
+        404,
+        "the topic was created again"
+    );
     node.publish("t", "of another").await;
     let replaced = code(&node, &target, batch.clone()).await;
     assert_eq!(replaced, (409, "topic_replaced".into()));
-    // Who names no identity means whatever has the name, and makes it.
+    // Without `topic_id`, the batch goes to the current topic of that name, which is created if needed.
     let (_, receipt) = send(&node, "t/batches?partition=0", batch.clone()).await;
     assert_eq!(receipt["offset"], 1);
     assert_eq!(send(&node, "u/batches?partition=0", batch).await.0, 200);
@@ -198,7 +202,7 @@ async fn batches_may_be_compressed() {
     assert_eq!(messages(&polled), [text.as_str(); 8]);
 }
 
-/// A batch around a payload that is not what it says, with a good checksum.
+/// Builds a batch with a valid checksum around an arbitrary payload.
 fn around(payload: &[u8], codec: Compression) -> Bytes {
     let filler = "x".repeat(payload.len() + 100);
     let batch = builder(&[&filler]).build_with(codec, |_| payload.to_vec());
@@ -206,7 +210,7 @@ fn around(payload: &[u8], codec: Compression) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_one_good_batch_is_refused() {
+async fn invalid_batches_are_refused() {
     let node = node().await;
     node.publish("t", "there").await;
     let good = plain(&["a", "b"]);
@@ -227,7 +231,7 @@ async fn what_is_not_one_good_batch_is_refused() {
         ("a part", cut, 400, "invalid_batch"),
         ("a bad checksum", flipped.into(), 400, "invalid_batch"),
         ("an old format", old.into(), 400, "invalid_batch"),
-        ("records that are none", nonsense, 400, "undecodable"),
+        ("undecodable records", nonsense, 400, "undecodable"),
         ("a bomb", bomb, 400, "undecodable"),
         ("too large", large, 413, "message_too_large"),
     ];
@@ -238,15 +242,15 @@ async fn what_is_not_one_good_batch_is_refused() {
     for media in ["application/json", "application/x-ndjson"] {
         let request = node.request(Method::POST, "/topics/t/batches?partition=0");
         let request = request.header("content-type", media).body(good.clone());
-        let (status, answer) = answer(request).await;
-        let code = &answer["error"]["code"];
+        let (status, response) = execute(request).await;
+        let code = &response["error"]["code"];
         assert_eq!((status, code), (415, &json!("unsupported_media_type")));
     }
     assert_eq!(messages(&all(&node, "t").await), ["there"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_needs_a_place() {
+async fn a_batch_needs_a_valid_topic_and_partition() {
     let node = node().await;
     node.publish("t", "there").await;
     let of_another = format!("t/batches?partition=0&topic_id={}", "0".repeat(32));
@@ -266,7 +270,7 @@ async fn a_batch_needs_a_place() {
     assert_eq!(messages(&all(&node, "t").await), ["there"]);
 }
 
-/// The batch with these bytes at this place, and a good checksum.
+/// Overwrites bytes of a batch, and fixes its checksum.
 fn patched(batch: &Bytes, at: usize, with: &[u8]) -> Bytes {
     let mut bytes = batch.to_vec();
     bytes[at..at + with.len()].copy_from_slice(with);
@@ -275,7 +279,7 @@ fn patched(batch: &Bytes, at: usize, with: &[u8]) -> Bytes {
     bytes.into()
 }
 
-/// Nor can a message hide as a mark, which no reader would see.
+/// Covers the control flag too: a message in a control batch would be invisible to readers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_are_refused() {
     let node = node().await;
@@ -287,7 +291,7 @@ async fn transactions_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn marks_that_kafka_writes_are_taken_and_not_shown() {
+async fn kafka_control_batches_are_accepted_and_hidden() {
     let node = node().await;
     let commit = Record {
         // Version 0, type 1: the transaction is committed.
@@ -330,7 +334,7 @@ async fn messages_without_a_timestamp_have_that_of_their_arrival() {
     }
 }
 
-/// The checksum that these bytes should have, as the error says it.
+/// Returns the correct checksum of a batch, taken from the parser's error.
 fn crc_of(bytes: &[u8]) -> u32 {
     match Batch::parse(Bytes::copy_from_slice(bytes)) {
         Err(wire::BatchError::Crc { computed, .. }) => computed,
@@ -339,7 +343,7 @@ fn crc_of(bytes: &[u8]) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_limit_of_bodies_holds() {
+async fn the_body_limit_applies_to_batches() {
     let options = Limits {
         body_bytes_max: 1000,
         ..Limits::default()
@@ -360,9 +364,12 @@ async fn stored_batches_come_back_as_they_are() {
     );
     let read = async |query: &str| {
         let request = node.request(Method::GET, &format!("/topics/t/batches?{query}"));
-        let answer = request.send().await.unwrap();
-        assert_eq!(answer.headers()["content-type"], "application/octet-stream");
-        let bytes = answer.bytes().await.unwrap();
+        let response = request.send().await.unwrap();
+        assert_eq!(
+            response.headers()["content-type"],
+            "application/octet-stream"
+        );
+        let bytes = response.bytes().await.unwrap();
         let line = bytes.iter().position(|byte| *byte == b'\n').unwrap();
         let head: Value = serde_json::from_slice(&bytes[..line]).unwrap();
         (head, bytes.slice(line + 1..))
@@ -377,9 +384,9 @@ async fn stored_batches_come_back_as_they_are() {
     let cursor = head["cursor"].as_str().unwrap();
     let (head, batches) = read(&format!("cursor={cursor}&timeout_ms=0")).await;
     assert_eq!((&head["batches"], batches.len()), (&json!([]), 0));
-    let (status, answer) = node.get("/topics/__none/batches").await;
+    let (status, response) = node.get("/topics/__none/batches").await;
     assert_eq!(
-        (status, &answer["error"]["code"]),
+        (status, &response["error"]["code"]),
         (404, &json!("unknown_topic"))
     );
 }

@@ -1,4 +1,4 @@
-//! Requests that take much memory, and requests that find none.
+//! The memory budget for requests.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, answer, node_with, until};
-use crate::store::Mood;
+use crate::node::{Node, execute, node_with, until};
+use crate::store::StoreMode;
 
 const LARGE: usize = 700_000;
 
-/// A node with memory for one large request at a time.
+/// Starts a node with memory for one large request at a time.
 async fn small_node() -> Node {
     let plan = Plan {
         requests: 1_000_000,
@@ -36,7 +36,7 @@ fn large_message(node: &Node) -> RequestBuilder {
         .body(vec![b'x'; LARGE])
 }
 
-/// A client that sends the head of a request and this much behind it.
+/// Sends a request head and the first `bytes` of its body.
 async fn begin(node: &Node, head: &str, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect(node.address).await.unwrap();
     let head = format!("{head}\r\nhost: localhost\r\n\r\n");
@@ -49,7 +49,7 @@ async fn body_bytes(node: &Node) -> usize {
     crate::slow::metric(node, "hark_http_body_bytes").await
 }
 
-/// Waits until so much of requests is in memory.
+/// Waits until request bodies hold at least this much memory.
 async fn until_held(node: &Node, bytes: usize) {
     crate::slow::until(node, "hark_http_body_bytes", |held| held >= bytes).await;
 }
@@ -57,35 +57,35 @@ async fn until_held(node: &Node, bytes: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_without_memory_waits_and_is_refused_in_the_end() {
     let node = small_node().await;
-    node.store.set(Mood::Held);
+    node.store.set(StoreMode::Held);
     let served = tokio::spawn(large_message(&node).send());
     until(&node, |counters| counters.bytes_in_flight > LARGE as u64).await;
     let refused = large_message(&node).send().await.unwrap();
     assert_eq!(refused.status(), 503);
     assert_eq!(refused.headers()["retry-after"], "1");
     assert!(refused.text().await.unwrap().contains("\"busy\""));
-    // What needs little is served.
+    // Small requests are still served.
     assert_eq!(node.get("/status").await.0, 200);
-    node.store.set(Mood::Well);
+    node.store.set(StoreMode::Healthy);
     assert_eq!(served.await.unwrap().unwrap().status(), 200);
-    assert_eq!(answer(large_message(&node)).await.0, 200);
+    assert_eq!(execute(large_message(&node)).await.0, 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_only_announced_takes_no_memory() {
+async fn a_declared_length_reserves_no_memory() {
     let node = small_node().await;
     let mut waiting = Vec::new();
     for _ in 0..20 {
         let head = "POST /topics/t/records HTTP/1.1\r\ncontent-length: 30000000";
         waiting.push(begin(&node, head, 100).await);
     }
-    assert_eq!(answer(large_message(&node)).await.0, 200);
+    assert_eq!(execute(large_message(&node)).await.0, 200);
     assert!(body_bytes(&node).await < 100_000);
 }
 
-/// Whatever the route, a request that has come in part gives way to others after a moment.
+/// On every route, a stalled upload loses its memory to other clients.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_requests_give_way() {
+async fn slow_uploads_lose_their_memory_to_other_clients() {
     let node = small_node().await;
     let json = "POST /publish HTTP/1.1\r\ncontent-length: 900000";
     let message = "POST /topics/t/records HTTP/1.1\r\ncontent-length: 900000";
@@ -93,7 +93,7 @@ async fn slow_requests_give_way() {
     for head in [json, message, lines] {
         let mut slow = begin(&node, head, LARGE).await;
         until_held(&node, LARGE).await;
-        assert_eq!(answer(large_message(&node)).await.0, 200, "{head}");
+        assert_eq!(execute(large_message(&node)).await.0, 200, "{head}");
         let mut refusal = [0; 12];
         slow.read_exact(&mut refusal).await.unwrap();
         assert_eq!(&refusal, b"HTTP/1.1 503", "{head}");
@@ -101,13 +101,13 @@ async fn slow_requests_give_way() {
     let upgrade = "GET /topics/t/ws?from=none HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
                    sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==";
     let mut slow = begin(&node, upgrade, 0).await;
-    // A text frame of 900,000 bytes, without most of its text.
+    // The header of a text frame of 900,000 bytes.
     let head = [0x81, 0xff, 0, 0, 0, 0, 0, 0x0d, 0xbb, 0xa0, 0, 0, 0, 0];
     slow.write_all(&head).await.unwrap();
     slow.write_all(&[b' '; LARGE]).await.unwrap();
     until_held(&node, LARGE).await;
-    assert_eq!(answer(large_message(&node)).await.0, 200);
-    // The socket goes on once the message has ended.
+    assert_eq!(execute(large_message(&node)).await.0, 200);
+    // The socket stays open, and reports the error once the message is complete.
     slow.write_all(&[b' '; 900_000 - LARGE]).await.unwrap();
     let mut said = Vec::new();
     while !String::from_utf8_lossy(&said).contains("came slowly") {
@@ -123,7 +123,7 @@ async fn a_long_stream_of_lines_needs_little_memory() {
         .request(Method::POST, "/topics/t/records")
         .header("content-type", "application/x-ndjson")
         .body(line.repeat(12_000));
-    let (status, receipt) = answer(lines).await;
+    let (status, receipt) = execute(lines).await;
     assert_eq!((status, &receipt["count"]), (200, &json!(12_000)));
     until(&node, |counters| counters.published.records == 12_001).await;
     assert_eq!(body_bytes(&node).await, 0);

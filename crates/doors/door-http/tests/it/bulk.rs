@@ -3,14 +3,14 @@ use door_http::Limits;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{Node, answer, cursor, messages, node, node_with, until};
-use crate::store::Mood;
+use crate::node::{Node, cursor, execute, messages, node, node_with, until};
+use crate::store::StoreMode;
 
 async fn send(node: &Node, path: &str, body: impl Into<reqwest::Body>) -> (u16, Value) {
     let request = node
         .request(Method::POST, path)
         .header("content-type", "application/x-ndjson");
-    answer(request.body(body)).await
+    execute(request.body(body)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -42,7 +42,7 @@ async fn every_name_of_ndjson_means_many_messages() {
             .request(Method::POST, "/topics/t/records")
             .header("content-type", media)
             .body("{\"message\":\"a\"}\n{\"message\":\"b\"}\n");
-        let (status, receipt) = answer(request).await;
+        let (status, receipt) = execute(request).await;
         assert_eq!(
             (status, &receipt["count"]),
             (200, &json!(2)),
@@ -52,7 +52,7 @@ async fn every_name_of_ndjson_means_many_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_lines_are_no_fault() {
+async fn a_body_of_blank_lines_is_accepted() {
     let node = node().await;
     let (status, receipt) = send(&node, "/topics/t/records", "\n\n").await;
     assert_eq!(
@@ -61,7 +61,7 @@ async fn no_lines_are_no_fault() {
     );
 }
 
-/// Many lines in pieces of odd sizes over many partitions: all arrive, in order per key.
+/// Sends many lines in odd-sized chunks to many partitions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_of_many_lines_keeps_order_per_key() {
     const LINES: usize = 20_000;
@@ -136,14 +136,14 @@ async fn a_bad_line_is_named_and_those_before_it_are_on_disk() {
         let node = node().await;
         let body =
             format!("{{\"message\":\"a\"}}\n{{\"message\":\"b\"}}\n{bad}\n{{\"message\":\"d\"}}\n");
-        let (status, answer) = send(&node, "/topics/t/records", body).await;
+        let (status, response) = send(&node, "/topics/t/records", body).await;
         assert_eq!(
-            (status, &answer["error"]["code"]),
+            (status, &response["error"]["code"]),
             (expected, &json!(code)),
             "{bad}"
         );
         if code != "unknown_partition" {
-            let error = &answer["error"];
+            let error = &response["error"];
             assert_eq!(
                 (&error["line"], &error["acknowledged"]),
                 (&json!(3), &json!(2)),
@@ -161,8 +161,8 @@ async fn a_line_too_large_for_the_topic_is_named() {
     let large = "x".repeat(2 << 20);
     let body =
         format!("{{\"message\":\"a\"}}\n{{\"message\":\"{large}\"}}\n{{\"message\":\"b\"}}\n");
-    let (status, answer) = send(&node, "/topics/t/records", body).await;
-    let error = &answer["error"];
+    let (status, response) = send(&node, "/topics/t/records", body).await;
+    let error = &response["error"];
     assert_eq!(
         (status, &error["code"], &error["line"]),
         (413, &json!("message_too_large"), &json!(2))
@@ -180,30 +180,30 @@ async fn a_line_without_end_is_refused() {
         "{{\"message\":\"a\"}}\n{{\"message\":\"{}",
         "x".repeat(300_000)
     );
-    let (status, answer) = send(&node, "/topics/t/records", body).await;
-    let error = &answer["error"];
+    let (status, response) = send(&node, "/topics/t/records", body).await;
+    let error = &response["error"];
     assert_eq!(
         (status, &error["code"]),
         (413, &json!("body_too_large")),
-        "{answer}"
+        "{response}"
     );
     assert_eq!(
         (&error["line"], &error["acknowledged"]),
         (&json!(2), &json!(1))
     );
-    // The whole may be larger than any line.
-    let (status, answer) = send(
+    // The limit applies to each line, not to the whole body.
+    let (status, response) = send(
         &node,
         "/topics/t/records",
         "{\"message\":\"b\"}\n".repeat(20_000),
     )
     .await;
-    assert_eq!((status, &answer["count"]), (200, &json!(20_000)));
+    assert_eq!((status, &response["count"]), (200, &json!(20_000)));
 }
 
-/// Lines are on disk while the body still goes on; a full disk ends it with an honest count.
+/// Lines are published while the body is still arriving. After a full disk, the error has the exact acknowledged count.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lines_count_as_they_come() {
+async fn lines_are_published_while_the_body_arrives() {
     let node = node().await;
     let (sender, receiver) = tokio::sync::mpsc::channel::<Result<Bytes, std::io::Error>>(1);
     let body = reqwest::Body::wrap_stream(tokio_stream::wrappers::ReceiverStream::new(receiver));
@@ -211,24 +211,24 @@ async fn lines_count_as_they_come() {
     let request = request
         .header("content-type", "application/x-ndjson")
         .body(body);
-    let sent = tokio::spawn(answer(request));
+    let sent = tokio::spawn(execute(request));
     sender
         .send(Ok(Bytes::from("{\"message\":\"a\"}\n{\"mess")))
         .await
         .unwrap();
     until(&node, |counters| counters.published.records >= 1).await;
-    node.store.set(Mood::Full);
+    node.store.set(StoreMode::Full);
     sender
         .send(Ok(Bytes::from("age\":\"b\"}\n{\"message\":\"c\"}\n")))
         .await
         .unwrap();
     drop(sender);
-    let (status, answer) = sent.await.unwrap();
-    let error = &answer["error"];
+    let (status, response) = sent.await.unwrap();
+    let error = &response["error"];
     assert_eq!(
         (status, &error["code"]),
         (503, &json!("disk_full")),
-        "{answer}"
+        "{response}"
     );
     assert_eq!(error["acknowledged"], 1);
 }

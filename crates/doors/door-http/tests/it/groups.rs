@@ -31,7 +31,7 @@ async fn two_consumers_share_a_topic() {
         "/subscribe",
         json!({"group": "g", "consumer": "b", "topics": ["t"]}),
     );
-    // The first must come back for the second to be let in.
+    // The first consumer must poll again for the rebalance to complete.
     let keep_polling = async {
         loop {
             poll(&node, "a", "").await;
@@ -47,13 +47,13 @@ async fn two_consumers_share_a_topic() {
     let mut cursors: [Option<String>; 2] = [None, None];
     let started = std::time::Instant::now();
     while seen.len() < 10 {
-        assert!(started.elapsed() < crate::node::PATIENCE, "{seen:?}");
+        assert!(started.elapsed() < crate::node::TIMEOUT, "{seen:?}");
         for (name, at) in ["a", "b"].iter().zip(&mut cursors) {
             let more = at
                 .as_ref()
                 .map(|at| format!("&cursor={at}"))
                 .unwrap_or_default();
-            let (status, answer) = node
+            let (status, response) = node
                 .get(&format!(
                     "/poll?topic=t&group=g&consumer={name}&timeout_ms=50{more}"
                 ))
@@ -62,8 +62,8 @@ async fn two_consumers_share_a_topic() {
                 *at = None;
                 continue;
             }
-            seen.extend(messages(&answer).into_iter().map(String::from));
-            *at = Some(cursor(&answer).to_owned());
+            seen.extend(messages(&response).into_iter().map(String::from));
+            *at = Some(cursor(&response).to_owned());
         }
     }
     seen.sort_by_key(|n| n.parse::<u32>().unwrap());
@@ -80,15 +80,15 @@ async fn two_consumers_share_a_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_committed_comes_again() {
+async fn uncommitted_records_are_redelivered() {
     let node = node().await;
     topic(&node, 4).await;
     let first = poll(&node, "a", "").await;
     assert_eq!(messages(&first).len(), 4);
     assert_eq!(messages(&poll(&node, "a", "").await).len(), 4);
     let commit = json!({"group": "g", "consumer": "a", "cursor": cursor(&first)});
-    let answer = node.post_ok("/commit", commit).await;
-    assert_eq!(answer, json!({"group": "g", "consumer": "a"}));
+    let response = node.post_ok("/commit", commit).await;
+    assert_eq!(response, json!({"group": "g", "consumer": "a"}));
     assert_eq!(messages(&poll(&node, "a", "").await).len(), 0);
     let (_, group) = node.get("/admin/groups/g").await;
     let offsets: Vec<_> = group["commits"]
@@ -127,7 +127,7 @@ async fn auto_commit_delivers_at_most_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_is_looked_after() {
+async fn a_group_is_listed_reset_and_deleted() {
     let node = node().await;
     topic(&node, 4).await;
     let polled = poll(&node, "a", "").await;
@@ -146,7 +146,7 @@ async fn a_group_is_looked_after() {
     assert_eq!(messages(&poll(&node, "a", "").await).len(), 0);
     node.post_ok("/unsubscribe", json!({"group": "g", "consumer": "a"}))
         .await;
-    // An empty group takes commits from outside.
+    // An empty group accepts commits from non-members.
     let commit = json!({"group": "g", "cursor": cursor(&polled)});
     node.post_ok("/commit", commit).await;
     assert_eq!(
@@ -160,9 +160,9 @@ async fn a_group_is_looked_after() {
     );
 }
 
-/// Who asks why a consumer is stuck sees what waits for it, where it is, and when it was last heard.
+/// To diagnose a stuck consumer, an operator needs its lag, its address and its last heartbeat.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_that_has_finished_nothing_lags() {
+async fn a_group_without_commits_shows_its_lag() {
     let node = node().await;
     topic(&node, 4).await;
     poll(&node, "a", "").await;

@@ -1,4 +1,4 @@
-//! Clients that close their sending side once they have asked.
+//! Clients that close their sending side after their request.
 
 use std::time::{Duration, Instant};
 
@@ -6,9 +6,9 @@ use door_http::ServerOptions;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, PATIENCE, node, node_with, until, waiting_polls};
+use crate::node::{Node, TIMEOUT, node, node_with, until, waiting_polls};
 
-async fn ask(node: &Node, line: &str, rest: &str) -> TcpStream {
+async fn send_and_half_close(node: &Node, line: &str, rest: &str) -> TcpStream {
     let mut stream = TcpStream::connect(node.address).await.unwrap();
     let request = format!("{line}\r\nhost: localhost\r\n{rest}");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -16,16 +16,16 @@ async fn ask(node: &Node, line: &str, rest: &str) -> TcpStream {
     stream
 }
 
-/// Reads until the answer has this text, or ends.
-async fn heard(stream: &mut TcpStream, wanted: &str) -> String {
+/// Reads until the response contains `wanted`. Panics if the connection ends first.
+async fn read_until(stream: &mut TcpStream, wanted: &str) -> String {
     let (mut bytes, started) = (Vec::new(), Instant::now());
     loop {
         let text = String::from_utf8_lossy(&bytes).into_owned();
-        assert!(started.elapsed() < PATIENCE, "no {wanted:?} in {text}");
+        assert!(started.elapsed() < TIMEOUT, "no {wanted:?} in {text}");
         if text.contains(wanted) {
             return text;
         }
-        let read = tokio::time::timeout(PATIENCE, stream.read_buf(&mut bytes)).await;
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut bytes)).await;
         assert_ne!(
             read.unwrap().unwrap(),
             0,
@@ -35,43 +35,45 @@ async fn heard(stream: &mut TcpStream, wanted: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn they_get_their_answers() {
+async fn half_closed_clients_get_their_responses() {
     let node = node().await;
     let body = r#"{"topic":"t","message":"x"}"#;
     let rest = format!("content-length: {}\r\n\r\n{body}", body.len());
     for version in ["1.0", "1.1"] {
-        let mut publish = ask(&node, &format!("POST /publish HTTP/{version}"), &rest).await;
-        let receipt = heard(&mut publish, "\"offset\"").await;
+        let mut publish =
+            send_and_half_close(&node, &format!("POST /publish HTTP/{version}"), &rest).await;
+        let receipt = read_until(&mut publish, "\"offset\"").await;
         assert!(
             receipt.starts_with(&format!("HTTP/{version} 200")),
             "{receipt}"
         );
-        let mut poll = ask(&node, &format!("GET /poll?topic=t HTTP/{version}"), "\r\n").await;
+        let mut poll =
+            send_and_half_close(&node, &format!("GET /poll?topic=t HTTP/{version}"), "\r\n").await;
         waiting_polls(&node, 1).await;
-        // Long enough to be asked whether it is there.
+        // Long enough for the node to probe the client.
         tokio::time::sleep(Duration::from_millis(700)).await;
         node.publish("t", "news").await;
-        let polled = heard(&mut poll, "news").await;
+        let polled = read_until(&mut poll, "news").await;
         let interim = polled.matches("100 Continue").count();
         assert_eq!(interim, usize::from(version == "1.1"), "{polled}");
     }
-    let mut stream = ask(&node, "GET /topics/t/stream HTTP/1.1", "\r\n").await;
-    heard(&mut stream, "heartbeat").await;
+    let mut stream = send_and_half_close(&node, "GET /topics/t/stream HTTP/1.1", "\r\n").await;
+    read_until(&mut stream, "heartbeat").await;
     node.publish("t", "more").await;
-    heard(&mut stream, "more").await;
-    // A body that ends too early is no half-closed client that waits.
-    let mut broken = ask(
+    read_until(&mut stream, "more").await;
+    // A truncated body is an error, and is not treated as a half-close.
+    let mut broken = send_and_half_close(
         &node,
         "POST /publish HTTP/1.1",
         "content-length: 9\r\n\r\n{",
     )
     .await;
-    heard(&mut broken, "body_incomplete").await;
+    read_until(&mut broken, "body_incomplete").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_gone_leaves_its_place() {
-    // Nothing else would end these in time.
+async fn a_disconnected_client_frees_its_slot() {
+    // Disable heartbeats, so that only the probe can detect the disconnect in time.
     let node = node_with(ServerOptions {
         heartbeat: Duration::from_secs(3600),
         ..ServerOptions::default()
@@ -85,7 +87,7 @@ async fn who_is_gone_leaves_its_place() {
         "/topics/t/batches?timeout_ms=300000",
         "/topics/t/stream",
     ] {
-        let client = ask(&node, &format!("GET {path} HTTP/1.1"), "\r\n").await;
+        let client = send_and_half_close(&node, &format!("GET {path} HTTP/1.1"), "\r\n").await;
         waiting_polls(&node, 1).await;
         drop(client);
         until(&node, |counters| counters.polls_waiting == 0).await;

@@ -1,4 +1,4 @@
-//! The largest bodies: reading one takes little more memory than the body itself, whatever is in it.
+//! Parsing a body of the maximum size needs only a small multiple of that size, whatever the body contains.
 
 use bytes::Bytes;
 use reqwest::{Method, StatusCode};
@@ -7,12 +7,12 @@ use crate::node::{Node, node};
 use crate::{MEMORY, alone};
 
 const BODY_BYTES: usize = 30 << 20;
-/// How many times its own size a body may take besides, when it is read.
+/// The extra memory that parsing may use, as a multiple of the body size.
 const TIMES_MAX: usize = 3;
-/// What the node and the client take for themselves.
-const BYTES_BESIDE: usize = 2 << 20;
+/// Allowance for the node's and the client's own allocations.
+const OVERHEAD_BYTES: usize = 2 << 20;
 
-/// A route, and a body that repeats its middle part.
+/// A route, and a body as prefix, repeated middle part and suffix.
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
@@ -46,7 +46,7 @@ const CASES: [Case; 44] = [
     ("POST /topics/t/records", [r#"{"message":"m","headers":{"h":["h""#, r#","h""#, "]}}"]),
     ("POST /admin/topics", [r#"{"name":""#, "t", r#""}"#]),
     ("POST /admin/topics", [r#"{"name":"t","config":{""#, "t", r#"":1}}"#]),
-    // Numbers that are repaired.
+    // Floats that the parser rewrites as integers.
     ("POST /admin/topics", [r#"{"name":"t","partitions":1.0,"rf":1.0,"#, " ", r#""config":{"min_isr":1.0}}"#]),
     ("PATCH /admin/topics/t", [r#"{"retention_ms":6e9,"#, " ", r#""retention_bytes":"x"}"#]),
     ("PATCH /admin/topics/t", [r#"{"cleanup":""#, "x", r#""}"#]),
@@ -65,7 +65,7 @@ const CASES: [Case; 44] = [
 ];
 
 #[test]
-fn a_large_body_takes_little_memory_besides() {
+fn parsing_a_large_body_needs_bounded_memory() {
     alone(measure);
 }
 
@@ -79,15 +79,15 @@ async fn measure() {
         let (status, taken) = send(&node, route, parts).await;
         let times = taken as f64 / BODY_BYTES as f64;
         let line = format!("{times:5.1} times, {status}: {route} {}", parts.concat());
-        // The body itself is in memory, too.
-        if taken > (1 + TIMES_MAX) * BODY_BYTES + BYTES_BESIDE {
+        // The `1 +` is for the body itself.
+        if taken > (1 + TIMES_MAX) * BODY_BYTES + OVERHEAD_BYTES {
             heavy.push(line);
         }
     }
     assert!(heavy.is_empty(), "{}", heavy.join("\n"));
 }
 
-/// Every route that reads JSON is among the cases.
+/// Checks that `CASES` covers every route with a JSON body.
 async fn check_routes(node: &Node) {
     let description = node.get("/openapi.json").await.1;
     for (path, methods) in description["paths"].as_object().unwrap() {
@@ -101,7 +101,7 @@ async fn check_routes(node: &Node) {
     }
 }
 
-/// The status, and how many bytes the request took at most.
+/// Returns the status and the peak memory use of the request.
 async fn send(node: &Node, route: &str, [begin, middle, end]: [&str; 3]) -> (StatusCode, usize) {
     let count = (BODY_BYTES - begin.len() - end.len()) / middle.len();
     let body = Bytes::from([begin, &middle.repeat(count), end].concat());
@@ -111,8 +111,8 @@ async fn send(node: &Node, route: &str, [begin, middle, end]: [&str; 3]) -> (Sta
 
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
-    let answer = request.body(body).send().await.unwrap();
-    let status = answer.status();
-    answer.bytes().await.unwrap();
+    let response = request.body(body).send().await.unwrap();
+    let status = response.status();
+    response.bytes().await.unwrap();
     (status, MEMORY.peak_usage() - before)
 }

@@ -1,4 +1,4 @@
-//! The door against a real broker over a real log in a temporary directory.
+//! Tests the HTTP door with a real broker and a real log in a temporary directory.
 
 #![expect(
     clippy::unwrap_used,
@@ -16,13 +16,14 @@ mod bad_input;
 mod batches;
 mod budget;
 mod bulk;
+mod cross_site;
 mod groups;
 mod half_closed;
 mod large;
 mod many_partitions;
+mod missing_topic;
 mod node;
 mod nodes;
-mod pages;
 mod parked;
 mod poll;
 mod publish;
@@ -32,15 +33,13 @@ mod slow;
 mod status;
 mod store;
 mod stream;
-mod too_early;
 mod web;
 mod ws;
 
-/// Counts memory.
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Runs the current test in a process of its own, where [`MEMORY`] counts no other tests.
+/// Runs the current test in its own process, so that [`MEMORY`] does not count other tests.
 fn alone(test: fn()) {
     const CHILD: &str = "HARK_TEST_ALONE";
     if std::env::var_os(CHILD).is_some() {

@@ -1,4 +1,4 @@
-//! A topic with as many partitions as there may be.
+//! A topic with the maximum number of partitions.
 
 use model::limits::{HTTP_HEAD_BYTES_MAX, PARTITIONS_PER_TOPIC_MAX};
 use model::{Offset, PartitionIndex};
@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::json;
 use wire::Cursor;
 
-use crate::node::{Node, answer, cursor, messages, node};
+use crate::node::{Node, cursor, execute, messages, node};
 
 async fn node_with_topic() -> Node {
     let node = node().await;
@@ -24,22 +24,23 @@ async fn readers_of_ten_thousand_partitions_come_to_the_end() {
     let node = node_with_topic().await;
     let (status, first) = node.get("/poll?topic=t&from=earliest&max=1").await;
     assert_eq!((status, messages(&first).len()), (200, 1));
-    let after = |answer| format!("topic=t&timeout_ms=0&cursor={}", cursor(answer));
+    let after = |response| format!("topic=t&timeout_ms=0&cursor={}", cursor(response));
     let (status, second) = node.get(&format!("/poll?{}", after(&first))).await;
     assert_eq!((status, messages(&second).len()), (200, 1), "{second:.200}");
     let (status, end) = node.get(&format!("/poll?{}", after(&second))).await;
     assert_eq!((status, messages(&end).len()), (200, 0), "{end:.200}");
 
-    // A cursor can be longer than a request head. Nobody can have read so far, and the node says so.
+    // A cursor that is longer than a request head must be parsed. Its offsets are past the end, so the node reports
+    // that.
     let topic = cursor(&end).parse::<Cursor>().unwrap().topic();
     let far = |index: u32| Offset::new(u64::from(index).pow(3) + 9).unwrap();
     let far = (0..PARTITIONS_PER_TOPIC_MAX).map(|index| (PartitionIndex(index), far(index)));
     let long = Cursor::new(topic, far).encode();
     assert!(long.len() > HTTP_HEAD_BYTES_MAX);
-    // A stream has begun by then, and says it in an event.
+    // A stream has already sent its status, and reports the error as an event.
     for (path, expected) in [("/topics/t/fetch", 409), ("/topics/t/stream", 200)] {
         let request = node.request(Method::POST, path);
-        let (status, refused) = answer(request.json(&json!({"cursor": long}))).await;
+        let (status, refused) = execute(request.json(&json!({"cursor": long}))).await;
         assert_eq!(status, expected, "{path}: {refused}");
         let is_said = refused.to_string().contains("offset_out_of_range");
         assert!(is_said, "{path}: {refused}");

@@ -1,4 +1,4 @@
-//! A node to test: broker, door, and ways to talk to it.
+//! The test fixture: a broker with its HTTP door, and request helpers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use tokio::task::JoinHandle;
 
 use crate::store::FaultyStore;
 
-/// Nothing in these tests takes longer, unless it is stuck.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// Timeout after which a test counts as stuck.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Node {
     pub(crate) address: SocketAddr,
@@ -36,7 +36,6 @@ pub(crate) async fn node() -> Node {
     node_with(ServerOptions::default()).await
 }
 
-/// How a door is set up.
 #[derive(Default)]
 pub(crate) struct Setup {
     pub(crate) limits: Limits,
@@ -65,7 +64,6 @@ pub(crate) async fn node_with(setup: impl Into<Setup>) -> Node {
     node_on("127.0.0.1:0", setup.into()).await
 }
 
-/// One that listens on `address`.
 pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
     let data = TempDir::new().unwrap();
     let store = FaultyStore::open(data.path());
@@ -109,7 +107,7 @@ pub(crate) async fn node_on(address: &str, setup: Setup) -> Node {
     let handler = door_http::handler(door.clone(), setup.options);
     let service = HttpService::new(handler, Reuse::KeepAlive);
     let server = tokio::spawn(door.serve(listener, service, until));
-    let client = hark_client::plain_http().timeout(PATIENCE).build().unwrap();
+    let client = hark_client::plain_http().timeout(TIMEOUT).build().unwrap();
     Node {
         address,
         broker,
@@ -130,25 +128,25 @@ impl Node {
         self.client.request(method, self.url(path))
     }
 
-    /// Status and body of a GET.
+    /// Sends a GET, and returns the status and the body.
     pub(crate) async fn get(&self, path: &str) -> (u16, Value) {
-        answer(self.request(Method::GET, path)).await
+        execute(self.request(Method::GET, path)).await
     }
 
-    /// Status and body of a POST of JSON.
+    /// Posts JSON, and returns the status and the body.
     pub(crate) async fn post(&self, path: &str, body: Value) -> (u16, Value) {
-        answer(self.request(Method::POST, path).json(&body)).await
+        execute(self.request(Method::POST, path).json(&body)).await
     }
 
-    /// The body of a request that must succeed.
+    /// Sends a request that must succeed, and returns the body.
     pub(crate) async fn ok(&self, method: Method, path: &str, body: Value) -> Value {
         let mut request = self.request(method, path);
         if !body.is_null() {
             request = request.json(&body);
         }
-        let (status, answer) = answer(request).await;
-        assert!(status < 300, "{path}: {status} {answer}");
-        answer
+        let (status, response) = execute(request).await;
+        assert!(status < 300, "{path}: {status} {response}");
+        response
     }
 
     pub(crate) async fn get_ok(&self, path: &str) -> Value {
@@ -159,28 +157,27 @@ impl Node {
         self.ok(Method::POST, path, body).await
     }
 
-    /// Creates a topic.
     pub(crate) async fn create(&self, topic: Value) -> Value {
         self.post_ok("/admin/topics", topic).await
     }
 
-    /// Publishes a message to partition 0.
+    /// Publishes a message without a key or partition.
     pub(crate) async fn publish(&self, topic: &str, message: &str) -> Value {
         let body = serde_json::json!({"topic": topic, "message": message});
         self.post_ok("/publish", body).await
     }
 
-    /// Sends bytes as they are and reads until the node closes the connection.
+    /// Sends raw bytes, and reads until the node closes the connection.
     pub(crate) async fn raw(&self, request: &[u8]) -> String {
         raw_to(self.address, request).await
     }
 
-    /// Ends the door; its broker stays open.
+    /// Shuts down the door. The broker stays open.
     pub(crate) async fn stop(&mut self) {
         if let Some(shutdown) = self.shutdown.take() {
             let _ = shutdown.send(());
         }
-        let ended = tokio::time::timeout(PATIENCE, &mut self.server).await;
+        let ended = tokio::time::timeout(TIMEOUT, &mut self.server).await;
         ended.expect("the door does not close").unwrap();
     }
 }
@@ -188,15 +185,15 @@ impl Node {
 /// See [`Node::raw`].
 pub(crate) async fn raw_to(address: SocketAddr, request: &[u8]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    // A node that answers early may close before all is sent.
+    // A node that responds early may close the connection during the write.
     let _ = stream.write_all(request).await;
     let mut bytes = Vec::new();
-    let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut bytes)).await;
+    let read = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await;
     read.expect("the node leaves the connection open").ok();
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-pub(crate) async fn answer(request: RequestBuilder) -> (u16, Value) {
+pub(crate) async fn execute(request: RequestBuilder) -> (u16, Value) {
     let response = request.send().await.unwrap();
     let status = response.status().as_u16();
     let text = response.text().await.unwrap();
@@ -204,35 +201,34 @@ pub(crate) async fn answer(request: RequestBuilder) -> (u16, Value) {
     (status, body)
 }
 
-/// The messages of a poll's answer.
-pub(crate) fn messages(answer: &Value) -> Vec<&str> {
-    let records = answer["records"]
+/// Returns the messages of a poll response.
+pub(crate) fn messages(response: &Value) -> Vec<&str> {
+    let records = response["records"]
         .as_array()
-        .unwrap_or_else(|| panic!("no records: {answer}"));
+        .unwrap_or_else(|| panic!("no records: {response}"));
     records
         .iter()
         .map(|record| record["message"].as_str().unwrap())
         .collect()
 }
 
-/// The cursor of an answer.
-pub(crate) fn cursor(answer: &Value) -> &str {
-    answer["cursor"]
+pub(crate) fn cursor(response: &Value) -> &str {
+    response["cursor"]
         .as_str()
-        .unwrap_or_else(|| panic!("no cursor: {answer}"))
+        .unwrap_or_else(|| panic!("no cursor: {response}"))
 }
 
-/// Waits until the broker has this many waiting reads.
+/// Waits until at least `count` polls are waiting in the broker.
 pub(crate) async fn waiting_polls(node: &Node, count: u64) {
     until(node, |counters| counters.polls_waiting >= count).await;
 }
 
-/// Waits until the broker's counters are so.
-pub(crate) async fn until(node: &Node, mut are_so: impl FnMut(&Counters) -> bool) {
+/// Waits until the broker's counters satisfy the condition.
+pub(crate) async fn until(node: &Node, mut condition: impl FnMut(&Counters) -> bool) {
     let started = std::time::Instant::now();
-    while !are_so(&node.broker.monitor().counters()) {
+    while !condition(&node.broker.monitor().counters()) {
         assert!(
-            started.elapsed() < PATIENCE,
+            started.elapsed() < TIMEOUT,
             "{:?}",
             node.broker.monitor().counters()
         );

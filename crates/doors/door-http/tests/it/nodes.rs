@@ -1,4 +1,4 @@
-//! The cluster, seen and changed through one node that is all of it.
+//! The node administration routes, on a single-node cluster.
 
 use std::time::{Duration, Instant};
 
@@ -6,15 +6,15 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::node::{PATIENCE, node};
+use crate::node::{TIMEOUT, node};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_is_shown_in_the_status_and_alone() {
     let node = node().await;
-    // The node looks at its disk after it has begun to answer.
+    // The node measures its disk only after it has started serving.
     let begun = Instant::now();
     while node.get("/status").await.1["nodes"][0]["disk"].is_null() {
-        assert!(begun.elapsed() < PATIENCE, "the disk is not shown");
+        assert!(begun.elapsed() < TIMEOUT, "the disk is not shown");
         sleep(Duration::from_millis(5)).await;
     }
     let (_, status) = node.get("/status").await;
@@ -36,9 +36,9 @@ async fn the_cluster_is_shown_in_the_status_and_alone() {
     for bytes in ["used_bytes", "free_bytes"] {
         assert!(alone["disk"][bytes].as_u64() > Some(0), "{alone}");
     }
-    // How full the disk is may change between the two answers.
-    let but_disk = |answer: &Value| {
-        let mut nodes = answer["nodes"].clone();
+    // Disk usage may change between the two responses.
+    let but_disk = |response: &Value| {
+        let mut nodes = response["nodes"].clone();
         nodes[0].as_object_mut().unwrap().remove("disk").unwrap();
         nodes
     };
@@ -61,7 +61,7 @@ async fn a_drained_node_gets_nothing_new_until_it_is_active_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_done_to_a_node_is_refused() {
+async fn invalid_node_changes_are_refused() {
     let node = node().await;
     let cases = [
         (Method::DELETE, "/admin/nodes/0", 409, "node_in_use"),
@@ -98,14 +98,17 @@ async fn what_cannot_be_done_to_a_node_is_refused() {
     ];
     for (method, path, expected, code) in cases {
         let request = node.request(method.clone(), path);
-        let (status, answer) = crate::node::answer(request).await;
-        let found = (status, answer["error"]["code"].as_str().unwrap_or_default());
-        assert_eq!(found, (expected, code), "{method} {path}: {answer}");
+        let (status, response) = crate::node::execute(request).await;
+        let found = (
+            status,
+            response["error"]["code"].as_str().unwrap_or_default(),
+        );
+        assert_eq!(found, (expected, code), "{method} {path}: {response}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_says_who_leads_it() {
+async fn a_topic_description_names_the_leader() {
     let node = node().await;
     node.publish("t", "m").await;
     let (_, topic) = node.get("/admin/topics/t").await;

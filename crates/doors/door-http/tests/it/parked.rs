@@ -1,4 +1,4 @@
-//! A connection gives up its buffers while its poll waits. Its client must not notice.
+//! Parking frees a connection's buffers during a long poll, and must be invisible to the client.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, PATIENCE, node, node_with, until, waiting_polls};
+use crate::node::{Node, TIMEOUT, node, node_with, until, waiting_polls};
 use crate::{MEMORY, alone};
 
 const WAITING_BYTES_MAX: usize = 13 * 1024;
@@ -16,7 +16,7 @@ const GROUP: &str = "auto_commit=true&consumer=c&from=latest&group=g";
 const POLL_BODY: &str = r#"{"topic":"t","timeout_ms":300000}"#;
 const LAST_REQUEST: &str = "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 
-/// A request; `headers` has a CRLF after each.
+/// Builds a request. Each line of `headers` must end in CRLF.
 fn request(line: &str, headers: &str, body: &str) -> String {
     let length = match body.is_empty() || headers.contains("chunked") {
         true => String::new(),
@@ -31,7 +31,7 @@ async fn send(node: &Node, request: &str) -> TcpStream {
     stream
 }
 
-/// Reads until the answer has this text, or to its end.
+/// Reads until the response contains `until`, or until the connection ends.
 async fn read(stream: &mut TcpStream, until: Option<&str>) -> String {
     let mut bytes = Vec::new();
     let read = async {
@@ -39,7 +39,7 @@ async fn read(stream: &mut TcpStream, until: Option<&str>) -> String {
             && until.is_none_or(|text| !String::from_utf8_lossy(&bytes).contains(text))
         {}
     };
-    let is_in_time = tokio::time::timeout(PATIENCE, read).await.is_ok();
+    let is_in_time = tokio::time::timeout(TIMEOUT, read).await.is_ok();
     let text = String::from_utf8_lossy(&bytes).into_owned();
     assert!(is_in_time, "no end of {text}");
     text
@@ -53,18 +53,18 @@ fn a_waiting_poll_and_its_connection_afterwards_take_little_memory() {
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn measure() {
     const CLIENTS: usize = 200;
-    /// The pool of the client that publishes.
+    /// Connections in the pool of the test's own HTTP client.
     const OWN_CONNECTIONS_MAX: u64 = 5;
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     for number in 0..CLIENTS {
-        // What a group itself takes is not counted.
+        // Create the groups first, so that their memory is not measured.
         node.get_ok(&format!("/poll?topic=t&timeout_ms=0&{GROUP}{number}"))
             .await;
     }
     let get = |path: &str| request(&format!("GET {path} HTTP/1.1"), "", "");
     let post = |path: &str, body| request(&format!("POST {path} HTTP/1.1"), "", body);
-    for asked in [
+    for raw_request in [
         get(&format!("{POLL}&{GROUP}NUMBER")),
         get(POLL),
         get("/topics/t/batches?timeout_ms=300000"),
@@ -77,23 +77,29 @@ async fn measure() {
         let each = || MEMORY.current_usage().saturating_sub(before) / CLIENTS;
         let mut clients = Vec::new();
         for number in 0..CLIENTS {
-            clients.push(send(&node, &asked.replace("NUMBER", &number.to_string())).await);
+            clients.push(send(&node, &raw_request.replace("NUMBER", &number.to_string())).await);
         }
         waiting_polls(&node, CLIENTS as u64).await;
         let waiting = each();
-        assert!(waiting <= WAITING_BYTES_MAX, "{waiting} bytes for {asked}");
+        assert!(
+            waiting <= WAITING_BYTES_MAX,
+            "{waiting} bytes for {raw_request}"
+        );
         node.publish("t", "news").await;
         for client in &mut clients {
             read(client, Some("news")).await;
         }
-        if !asked.contains("HTTP/1.0") && !asked.contains("Close") {
+        if !raw_request.contains("HTTP/1.0") && !raw_request.contains("Close") {
             let idle = each();
-            assert!(idle <= WAITING_BYTES_MAX, "{idle} bytes after {asked}");
+            assert!(
+                idle <= WAITING_BYTES_MAX,
+                "{idle} bytes after {raw_request}"
+            );
         }
         drop(clients);
         let connections = async || node.get_ok("/status").await["connections"].as_u64();
         let closed = async { while connections().await > Some(OWN_CONNECTIONS_MAX) {} };
-        tokio::time::timeout(PATIENCE, closed).await.unwrap();
+        tokio::time::timeout(TIMEOUT, closed).await.unwrap();
     }
 }
 
@@ -102,7 +108,7 @@ async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     let chunked = format!("{:x}\r\n{POLL_BODY}\r\n0\r\n\r\n", POLL_BODY.len());
-    // The last column says whether the connection takes another request.
+    // The last column is true if the connection is kept alive.
     let rows = [
         ("GET", "1.1", "", "", true),
         ("GET", "1.1", "connection: Keep-Alive\r\n", "", true),
@@ -133,31 +139,31 @@ async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
             &chunked,
             true,
         ),
-        // A body that the route ignores is no request.
+        // An ignored body must not be parsed as the next request.
         ("GET", "1.1", "", "GET /status HTTP/1.1\r\n\r\n", true),
     ];
-    for (method, version, headers, body, goes_on) in rows {
+    for (method, version, headers, body, keeps_alive) in rows {
         let path = if method == "GET" { POLL } else { "/poll" };
-        let asked = request(&format!("{method} {path} HTTP/{version}"), headers, body);
-        // How much of the next request comes with this one.
+        let raw_request = request(&format!("{method} {path} HTTP/{version}"), headers, body);
+        // The number of bytes of the next request that are pipelined with this one.
         for early in [0, 10, LAST_REQUEST.len()] {
             let (early, late) = LAST_REQUEST.split_at(early);
-            let mut stream = send(&node, &format!("{asked}{early}")).await;
+            let mut stream = send(&node, &format!("{raw_request}{early}")).await;
             waiting_polls(&node, 1).await;
             node.publish("t", "news").await;
-            let mut heard = read(&mut stream, Some("\"cursor\"")).await;
-            if goes_on {
+            let mut received = read(&mut stream, Some("\"cursor\"")).await;
+            if keeps_alive {
                 stream.write_all(late.as_bytes()).await.unwrap();
             }
-            heard += &read(&mut stream, None).await;
-            let context = format!("{asked}{early}\n{heard}");
+            received += &read(&mut stream, None).await;
+            let context = format!("{raw_request}{early}\n{received}");
             assert!(
-                heard.starts_with(&format!("HTTP/{version} 200")),
+                received.starts_with(&format!("HTTP/{version} 200")),
                 "{context}"
             );
-            assert_eq!(heard.matches("news").count(), 1, "{context}");
-            let answers = heard.matches("HTTP/1.").count();
-            assert_eq!(answers, 1 + usize::from(goes_on), "{context}");
+            assert_eq!(received.matches("news").count(), 1, "{context}");
+            let responses = received.matches("HTTP/1.").count();
+            assert_eq!(responses, 1 + usize::from(keeps_alive), "{context}");
         }
     }
 }
@@ -166,37 +172,37 @@ async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
 async fn the_late_rest_of_an_ignored_body_is_no_request() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
-    let asked = request(&format!("GET {POLL} HTTP/1.1"), "", LAST_REQUEST);
-    let (head, body) = asked.split_at(asked.len() - LAST_REQUEST.len());
+    let raw_request = request(&format!("GET {POLL} HTTP/1.1"), "", LAST_REQUEST);
+    let (head, body) = raw_request.split_at(raw_request.len() - LAST_REQUEST.len());
     let mut stream = send(&node, head).await;
     waiting_polls(&node, 1).await;
     stream.write_all(body.as_bytes()).await.unwrap();
     node.publish("t", "news").await;
-    let heard = read(&mut stream, None).await;
-    assert!(heard.contains("news"), "{heard}");
-    assert_eq!(heard.matches("HTTP/1.").count(), 1, "{heard}");
+    let received = read(&mut stream, None).await;
+    assert!(received.contains("news"), "{received}");
+    assert_eq!(received.matches("HTTP/1.").count(), 1, "{received}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_that_a_client_has_not_taken_survive_its_next_poll() {
+async fn unread_responses_survive_parking() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     node.publish("old", &"x".repeat(8000)).await;
     let last = request("GET /topics/old/last HTTP/1.1", "", "");
     let poll = request(&format!("GET {POLL} HTTP/1.1"), "connection: close\r\n", "");
-    // Somewhere in this range the socket is full just when the poll begins.
+    // For some count in this range, the socket buffer is full just as the poll begins.
     for count in (1..80).step_by(2) {
         let mut stream = send(&node, &(last.repeat(count) + &poll)).await;
-        // With a full socket the poll may have to wait for the client.
+        // If the socket buffer is full, the poll does not start until the client reads.
         let waits = tokio::time::timeout(Duration::from_millis(50), waiting_polls(&node, 1));
         let _ = waits.await;
         let publish = async {
             waiting_polls(&node, 1).await;
             node.publish("t", "news").await;
         };
-        let (heard, ()) = tokio::join!(read(&mut stream, None), publish);
-        assert_eq!(heard.matches(&"x".repeat(8000)).count(), count);
-        assert!(heard.contains("news"));
+        let (received, ()) = tokio::join!(read(&mut stream, None), publish);
+        assert_eq!(received.matches(&"x".repeat(8000)).count(), count);
+        assert!(received.contains("news"));
         until(&node, |counters| counters.polls_waiting == 0).await;
     }
 }
@@ -234,8 +240,8 @@ async fn a_connection_that_has_polled_does_not_hold_up_a_stop() {
     let mut streams = Vec::new();
     for rest in ["", "\r\n", "GET /healt"] {
         for (early, late) in [(rest, ""), ("", rest)] {
-            let asked = request("POST /poll HTTP/1.1", "", POLL_BODY) + early;
-            let mut stream = send(&node, &asked).await;
+            let raw_request = request("POST /poll HTTP/1.1", "", POLL_BODY) + early;
+            let mut stream = send(&node, &raw_request).await;
             waiting_polls(&node, 1).await;
             node.publish("t", "news").await;
             read(&mut stream, Some("\"cursor\"")).await;

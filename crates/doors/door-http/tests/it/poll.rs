@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::node::{cursor, messages, node, waiting_polls};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cursor_goes_on_where_an_answer_ended() {
+async fn a_cursor_resumes_after_the_previous_response() {
     let node = node().await;
     for n in 0..5 {
         node.publish("t", &n.to_string()).await;
@@ -37,8 +37,8 @@ async fn a_long_poll_wakes_with_the_first_record() {
     waiting_polls(&node, 1).await;
     let started = Instant::now();
     node.publish("t", "now").await;
-    let answer: serde_json::Value = poll.await.unwrap().unwrap().json().await.unwrap();
-    assert_eq!(messages(&answer), ["now"]);
+    let response: serde_json::Value = poll.await.unwrap().unwrap().json().await.unwrap();
+    assert_eq!(messages(&response), ["now"]);
     assert!(
         started.elapsed() < Duration::from_secs(5),
         "{:?}",
@@ -51,14 +51,14 @@ async fn a_poll_ends_empty_when_its_time_is_over() {
     let node = node().await;
     node.publish("t", "old").await;
     let started = Instant::now();
-    let (status, answer) = node.get("/poll?topic=t&timeout_ms=100").await;
-    assert_eq!((status, messages(&answer).len()), (200, 0));
+    let (status, response) = node.get("/poll?topic=t&timeout_ms=100").await;
+    assert_eq!((status, messages(&response).len()), (200, 0));
     assert!(started.elapsed() >= Duration::from_millis(100));
     node.publish("t", "new").await;
-    let (_, answer) = node
-        .get(&format!("/poll?topic=t&cursor={}", cursor(&answer)))
+    let (_, response) = node
+        .get(&format!("/poll?topic=t&cursor={}", cursor(&response)))
         .await;
-    assert_eq!(messages(&answer), ["new"]);
+    assert_eq!(messages(&response), ["new"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,13 +77,13 @@ async fn reading_begins_at_a_time() {
         "2024-01-01T00:00:00Z",
         "2024-01-01T01:00:00%2B01:00",
     ] {
-        let (_, answer) = node.get(&format!("/poll?topic=t&from={from}")).await;
-        assert_eq!(messages(&answer), ["b", "c"], "{from}");
+        let (_, response) = node.get(&format!("/poll?topic=t&from={from}")).await;
+        assert_eq!(messages(&response), ["b", "c"], "{from}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deleted_records_are_told_as_a_gap_once() {
+async fn deleted_records_are_reported_as_a_gap_once() {
     let node = node().await;
     for n in 0..4 {
         node.publish("t", &n.to_string()).await;

@@ -1,8 +1,8 @@
 use reqwest::Method;
 use serde_json::json;
 
-use crate::node::{answer, messages, node};
-use crate::store::Mood;
+use crate::node::{execute, messages, node};
+use crate::store::StoreMode;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_publish_is_answered_with_a_receipt_and_can_be_read() {
@@ -28,7 +28,7 @@ async fn bytes_travel_as_base64_and_say_so() {
     let raw = node
         .request(Method::POST, "/topics/t/records?key=%6b")
         .body(&b"\xfe\0"[..]);
-    assert_eq!(answer(raw).await.1["offset"], 1);
+    assert_eq!(execute(raw).await.1["offset"], 1);
     node.post_ok(
         "/publish",
         json!({"topic": "t", "message": null, "key": "k"}),
@@ -61,7 +61,7 @@ async fn a_raw_body_is_one_message_whatever_its_type() {
         ("x/y", ""),
     ] {
         let request = node.request(Method::POST, "/topics/t/records?partition=2");
-        let (status, receipt) = answer(request.header("content-type", media).body(body)).await;
+        let (status, receipt) = execute(request.header("content-type", media).body(body)).await;
         assert_eq!(
             (status, &receipt["partition"]),
             (200, &json!(2)),
@@ -93,10 +93,10 @@ async fn the_last_message_of_a_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_is_told_and_passes() {
+async fn a_full_disk_is_reported_until_space_is_free() {
     let node = node().await;
     node.publish("t", "before").await;
-    node.store.set(Mood::Full);
+    node.store.set(StoreMode::Full);
     let request = node
         .request(Method::POST, "/publish")
         .json(&json!({"topic": "t", "message": "m"}));
@@ -112,15 +112,15 @@ async fn a_full_disk_is_told_and_passes() {
         messages(&node.get("/poll?topic=t&from=earliest").await.1),
         ["before"]
     );
-    node.store.set(Mood::Well);
+    node.store.set(StoreMode::Healthy);
     assert_eq!(node.publish("t", "after").await["offset"], 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_store_is_told_and_the_node_is_not_ready() {
+async fn a_stopped_store_is_reported_and_the_node_is_not_ready() {
     let node = node().await;
     node.publish("t", "before").await;
-    node.store.set(Mood::Failed);
+    node.store.set(StoreMode::Failed);
     let (status, body) = node
         .post("/publish", json!({"topic": "t", "message": "m"}))
         .await;

@@ -1,4 +1,4 @@
-//! Every route needs a login, and exactly the rights that the manual names.
+//! Every route needs a login, and exactly the rights that the manual lists.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,10 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use test_support::required_rights;
 
-use crate::node::{Node, PATIENCE, answer, cursor, node, waiting_polls};
+use crate::node::{Node, TIMEOUT, cursor, execute, node, waiting_polls};
 
-/// A request, its body, and words from its row in the manual's table of rights. Lists and open routes have none.
+/// Each row has a request, its body, and a phrase that selects its row in the manual's table of rights. The phrase is
+/// empty for routes that need no right.
 const ROUTES: &str = r#"
 GET / | |
 GET /healthz | |
@@ -84,7 +85,7 @@ DELETE /admin/acls?principal=eve&operation=all&resource=cluster | | manage other
 
 const EVERYTHING: [&str; 3] = ["all topic *", "all group *", "all cluster"];
 
-/// A rule for ann, as `OPERATION KIND [NAME]`.
+/// Builds a rule for the user ann from `OPERATION KIND [NAME]`.
 fn rule(effect: Effect, right: &str) -> AclEntry {
     let words = Vec::from_iter(right.split(' '));
     AclEntry {
@@ -95,7 +96,7 @@ fn rule(effect: Effect, right: &str) -> AclEntry {
     }
 }
 
-/// A node with the topic `t`, the administrator root, and ann, who has these rights and the password `secret`.
+/// Adds the topic `t`, the administrator root, and the user ann with these rights. Both have the password `secret`.
 async fn guarded(node: Node, rights: &[&str]) -> Node {
     node.publish("t", "first").await;
     for (name, is_admin) in [("root", true), ("ann", false)] {
@@ -135,10 +136,10 @@ fn request(node: &Node, route: &str, body: &str) -> RequestBuilder {
 }
 
 async fn as_ann(node: &Node, route: &str, body: &str) -> (u16, Value) {
-    answer(request(node, route, body).basic_auth("ann", Some("secret"))).await
+    execute(request(node, route, body).basic_auth("ann", Some("secret"))).await
 }
 
-/// Returns the rights of the manual's row with these words, on the topic `t` and the group `g`.
+/// Returns the rights in the manual's row with this phrase, applied to the topic `t` and the group `g`.
 fn rights_to(words: &str) -> Vec<String> {
     let rows = required_rights().into_iter();
     let mut rows = rows.filter(|row| !words.is_empty() && row.action.contains(words));
@@ -191,8 +192,8 @@ async fn the_rights_in_the_manual_suffice() {
             node.broker.add_rule(rule).await.unwrap();
         }
         let request = request(&node, row[0], &row[1].replace("CURSOR", &cursor));
-        let answer = request.basic_auth("ann", Some("secret")).send().await;
-        let status = answer.unwrap().status().as_u16();
+        let response = request.basic_auth("ann", Some("secret")).send().await;
+        let status = response.unwrap().status().as_u16();
         assert!(![401, 403].contains(&status), "{row:?}: {status}");
         for rule in &rules {
             node.broker.remove_rule(rule).await.unwrap();
@@ -218,7 +219,7 @@ async fn every_route_needs_a_login_and_each_of_its_rights() {
         tried.insert(route.split('?').next().unwrap().to_owned());
         let expected = if route.ends_with('z') { 200 } else { 401 };
         assert_eq!(
-            answer(request(&node, route, &body)).await.0,
+            execute(request(&node, route, &body)).await.0,
             expected,
             "{route}"
         );
@@ -310,7 +311,7 @@ async fn a_token_cannot_prolong_itself() {
     ];
     for (route, body, expected) in rows {
         let request = request(&node, route, &body).bearer_auth(created["token"].as_str().unwrap());
-        assert_eq!(answer(request).await.0, expected, "{route}");
+        assert_eq!(execute(request).await.0, expected, "{route}");
     }
 }
 
@@ -332,7 +333,7 @@ async fn the_token_of_an_administrator_provisions_only_other_users() {
     ];
     for (route, body, expected) in rows {
         let request = request(&node, route, body).bearer_auth(token.exposed());
-        assert_eq!(answer(request).await.0, expected, "{route} {body}");
+        assert_eq!(execute(request).await.0, expected, "{route} {body}");
     }
 }
 
@@ -346,7 +347,7 @@ async fn a_misplaced_password_is_not_repeated() {
             r#"{"918273":1}"#,
             r#"{"admin":"918273"}"#,
         ] {
-            let (status, refusal) = answer(request(&node, route, body)).await;
+            let (status, refusal) = execute(request(&node, route, body)).await;
             assert!(
                 status == 400 && !refusal.to_string().contains("918273"),
                 "{refusal}"
@@ -366,7 +367,7 @@ async fn tokens_that_are_added_at_once_all_stay() {
     assert_eq!(node.broker.users()[0].tokens.len(), names.len());
 }
 
-/// Nothing is published: what waits must end by itself.
+/// Nothing is published, so the waiting requests must end without being woken by a record.
 #[tokio::test]
 async fn streams_and_polls_end_with_the_right_or_the_login() {
     for end in ["rule", "revoked", "deleted", "expired"] {
@@ -393,7 +394,7 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
             "/topics/t/batches?timeout_ms=30000",
             "/poll?topic=t&group=g&consumer=c&from=latest",
         ]
-        .map(|path| tokio::spawn(answer(node.request(Method::GET, path).bearer_auth(token))));
+        .map(|path| tokio::spawn(execute(node.request(Method::GET, path).bearer_auth(token))));
         waiting_polls(&node, 5).await;
 
         match end {
@@ -412,7 +413,7 @@ async fn streams_and_polls_end_with_the_right_or_the_login() {
             said.push(poll.await.unwrap().1.to_string());
         }
         for mut socket in sockets {
-            let frame = tokio::time::timeout(PATIENCE, socket.next()).await.unwrap();
+            let frame = tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap();
             said.push(frame.unwrap().unwrap().to_string());
             assert!(socket.next().await.unwrap().unwrap().is_close());
         }

@@ -1,4 +1,4 @@
-//! The server around the routes: time limits, many connections, closing.
+//! Connection handling: timeouts, connection limits and shutdown.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
@@ -11,17 +11,17 @@ use test_support::allow_open_files;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::node::{Node, PATIENCE, answer, messages, node, node_with, waiting_polls};
+use crate::node::{Node, TIMEOUT, execute, messages, node, node_with, waiting_polls};
 
-/// How long a connection lives that sends `piece` again and again.
+/// Returns the lifetime of a connection that sends `first`, and then `piece` repeatedly.
 async fn lifetime(node: &Node, first: &[u8], piece: &[u8]) -> Duration {
-    // Before the connection: the node may count from a moment at which the client has yet to wake up.
+    // Start the clock before connecting: the node's timer may start before `connect` returns.
     let started = Instant::now();
     let mut stream = TcpStream::connect(node.address).await.unwrap();
     stream.write_all(first).await.unwrap();
     let mut buf = [0; 1024];
     loop {
-        assert!(started.elapsed() < PATIENCE, "the connection lives on");
+        assert!(started.elapsed() < TIMEOUT, "the connection is still open");
         match tokio::time::timeout(Duration::from_millis(20), stream.read(&mut buf)).await {
             Ok(Ok(0) | Err(_)) => return started.elapsed(),
             Ok(Ok(_)) => {}
@@ -66,7 +66,7 @@ async fn slow_heads_are_cut_off_and_idle_connections_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waiting_is_not_idling() {
+async fn a_long_poll_outlasts_the_connection_timeouts() {
     let options = Limits {
         header_timeout: Duration::from_millis(50),
         idle_timeout: Duration::from_millis(50),
@@ -82,13 +82,13 @@ async fn waiting_is_not_idling() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_hundred_waiting_polls_all_get_the_record() {
     const POLLS: usize = 500;
-    // Both ends of each connection are here, and other tests run beside this one.
+    // This process holds both ends of each connection, and runs other tests in parallel.
     allow_open_files(4 * POLLS as u64);
     let node = node().await;
     node.publish("t", "old").await;
     let polls: Vec<_> = (0..POLLS)
         .map(|_| {
-            tokio::spawn(answer(
+            tokio::spawn(execute(
                 node.request(Method::GET, "/poll?topic=t&timeout_ms=15000"),
             ))
         })
@@ -103,7 +103,7 @@ async fn five_hundred_waiting_polls_all_get_the_record() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_too_many_is_told_so() {
+async fn a_connection_beyond_the_limit_gets_an_error_response() {
     let node = node_with(Limits {
         connections_max: 2,
         ..Limits::default()
@@ -111,16 +111,16 @@ async fn a_connection_too_many_is_told_so() {
     .await;
     let first = TcpStream::connect(node.address).await.unwrap();
     let second = TcpStream::connect(node.address).await.unwrap();
-    let answer = node.raw(b"").await;
-    assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
-    let (_, body) = answer.split_once("\r\n\r\n").unwrap();
+    let response = node.raw(b"").await;
+    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+    let (_, body) = response.split_once("\r\n\r\n").unwrap();
     let body: serde_json::Value = serde_json::from_str(body).unwrap();
     assert_eq!(body["error"]["code"], "too_many_connections");
     drop((first, second));
     let started = Instant::now();
     let request = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     while !node.raw(request).await.starts_with("HTTP/1.1 200") {
-        assert!(started.elapsed() < PATIENCE);
+        assert!(started.elapsed() < TIMEOUT);
     }
 }
 
@@ -135,7 +135,7 @@ async fn clients_that_wait_leave_connections_to_others() {
     node.publish("t", "old").await;
     let stream = node.request(Method::GET, "/topics/t/stream").send().await;
     let polls: Vec<_> = (1..READERS)
-        .map(|_| tokio::spawn(answer(node.request(Method::GET, "/poll?topic=t"))))
+        .map(|_| tokio::spawn(execute(node.request(Method::GET, "/poll?topic=t"))))
         .collect();
     waiting_polls(&node, READERS as u64).await;
 
@@ -146,21 +146,21 @@ async fn clients_that_wait_leave_connections_to_others() {
         let body: serde_json::Value = refused.json().await.unwrap();
         assert_eq!(body["error"]["code"], "too_many_connections", "{path}");
     }
-    // The connection of the last refusal may close a moment after its client has heard of it.
+    // Retry: the last refused connection may still hold its slot for a moment.
     let there = async {
         loop {
-            let there = answer(node.request(Method::GET, "/poll?topic=t&from=earliest")).await;
+            let there = execute(node.request(Method::GET, "/poll?topic=t&from=earliest")).await;
             if there.0 != 503 {
                 return there;
             }
         }
     };
-    let there = tokio::time::timeout(PATIENCE, there).await.unwrap();
+    let there = tokio::time::timeout(TIMEOUT, there).await.unwrap();
     assert_eq!((there.0, messages(&there.1)), (200, vec!["old"]));
-    // The client may open a second connection before that one is back in its pool.
+    // Retry: the client may open a second connection before the first is back in its pool.
     let news = serde_json::json!({"topic": "t", "message": "news"});
     let published = async { while node.post("/publish", news.clone()).await.0 != 200 {} };
-    tokio::time::timeout(PATIENCE, published).await.unwrap();
+    tokio::time::timeout(TIMEOUT, published).await.unwrap();
     for poll in polls {
         assert_eq!(poll.await.unwrap().0, 200);
     }
@@ -168,33 +168,42 @@ async fn clients_that_wait_leave_connections_to_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_node_still_says_how_it_is() {
+async fn health_checks_are_served_beyond_the_connection_limit() {
     let node = node_with(Limits {
         connections_max: 1,
         ..Limits::default()
     })
     .await;
     let _only = TcpStream::connect(node.address).await.unwrap();
-    let ask = async |request: &str| {
+    let exchange = async |request: &str| {
         let request = format!("{request} HTTP/1.1\r\nhost: localhost\r\n\r\n");
         node.raw(request.as_bytes()).await
     };
     for question in ["GET /healthz", "GET /readyz", "HEAD /readyz"] {
-        let answer = ask(question).await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{question}: {answer}");
+        let response = exchange(question).await;
+        assert!(
+            response.starts_with("HTTP/1.1 200"),
+            "{question}: {response}"
+        );
     }
     for request in ["GET /status", "GET /topics", "POST /healthz"] {
-        let answer = ask(request).await;
-        assert!(answer.starts_with("HTTP/1.1 503"), "{request}: {answer}");
-        assert!(answer.contains("at most 1 client connections"), "{answer}");
+        let response = exchange(request).await;
+        assert!(
+            response.starts_with("HTTP/1.1 503"),
+            "{request}: {response}"
+        );
+        assert!(
+            response.contains("at most 1 client connections"),
+            "{response}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_ends_what_waits_and_finishes_what_runs() {
+async fn shutdown_ends_polls_and_streams_promptly() {
     let mut node = node().await;
     node.publish("t", "m").await;
-    let poll = tokio::spawn(answer(node.request(Method::GET, "/poll?topic=t")));
+    let poll = tokio::spawn(execute(node.request(Method::GET, "/poll?topic=t")));
     let stream = node
         .request(Method::GET, "/topics/t/stream")
         .send()
@@ -206,7 +215,7 @@ async fn closing_ends_what_waits_and_finishes_what_runs() {
     node.stop().await;
     assert!(
         started.elapsed() < Duration::from_secs(9),
-        "it waited for the time limit"
+        "shutdown waited for the drain timeout"
     );
     let (status, refused) = poll.await.unwrap();
     assert_eq!(
@@ -217,13 +226,13 @@ async fn closing_ends_what_waits_and_finishes_what_runs() {
     assert!(text.starts_with("retry: 1000\nid: "), "{text}");
     assert!(
         TcpStream::connect(node.address).await.is_err(),
-        "it still listens"
+        "the port is still open"
     );
 }
 
 const CHILD: &str = "HARK_TEST_DESCRIPTORS_CHILD";
 
-/// The test's own binary is the node, in a process of its own with few descriptors.
+/// Runs the node in a child process of this test binary, with a low file descriptor limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shortage_of_descriptors_is_survived() {
     if std::env::var_os(CHILD).is_some() {
@@ -256,7 +265,7 @@ async fn a_shortage_of_descriptors_is_survived() {
         .collect();
     let started = Instant::now();
     let mut turned_away = false;
-    while !turned_away && started.elapsed() < PATIENCE {
+    while !turned_away && started.elapsed() < TIMEOUT {
         turned_away = held.iter().any(|mut stream| {
             stream.set_nonblocking(true).unwrap();
             let mut bytes = [0; 512];
@@ -265,7 +274,7 @@ async fn a_shortage_of_descriptors_is_survived() {
         });
         tokio::task::yield_now().await;
     }
-    assert!(turned_away, "nobody was told");
+    assert!(turned_away, "no client received a refusal");
     drop(held);
 
     let started = Instant::now();
@@ -280,7 +289,10 @@ async fn a_shortage_of_descriptors_is_survived() {
         if text.starts_with("HTTP/1.1 200") {
             break;
         }
-        assert!(started.elapsed() < PATIENCE, "it does not recover: {text}");
+        assert!(
+            started.elapsed() < TIMEOUT,
+            "the node does not recover: {text}"
+        );
     }
     drop(child.stdin.take());
     assert!(child.wait().unwrap().success());
@@ -288,7 +300,7 @@ async fn a_shortage_of_descriptors_is_survived() {
 
 async fn serve_until_stdin_ends() {
     let node = node().await;
-    // Not by `println`, which the test harness may capture.
+    // The test harness may capture `println`.
     let mut stdout = std::io::stdout();
     writeln!(stdout, "listening {}", node.address).unwrap();
     let until = tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new()));

@@ -1,4 +1,4 @@
-//! Clients that take large answers slowly, or not at all.
+//! Clients that read large responses slowly, or not at all.
 
 use std::time::{Duration, Instant};
 
@@ -8,38 +8,38 @@ use memory::Plan;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 
-use crate::node::{Node, PATIENCE, node_with};
+use crate::node::{Node, TIMEOUT, node_with};
 
-/// Each client is owed these messages, together far more than the system buffers for one that does not read.
+/// The messages of each response. Together they far exceed the kernel's socket buffers.
 const MESSAGES: usize = 8;
 const MESSAGE_BYTES: usize = 1_000_000;
 const CLIENTS: usize = 3;
-/// Memory for one such answer.
+/// Enough memory for one such response.
 const ANSWER_BYTES_MAX: usize = 9_400_000;
 
-/// Sends a request, and reads only the head of the answer.
-async fn ask(node: &Node, path: &str) -> Response {
+/// Sends a GET, and reads only the response head.
+async fn start_get(node: &Node, path: &str) -> Response {
     let response = node.request(Method::GET, path).send().await.unwrap();
     assert_eq!(response.status(), 200, "{path}");
     response
 }
 
 pub(crate) async fn metric(node: &Node, name: &str) -> usize {
-    let page = ask(node, "/metrics").await.text().await.unwrap();
+    let page = start_get(node, "/metrics").await.text().await.unwrap();
     let line = page.lines().find_map(|line| line.strip_prefix(name));
     let value = line.unwrap_or_else(|| panic!("{name} is missing: {page}"));
     value.trim().parse().unwrap()
 }
 
-/// Waits until a figure of the node is so.
-pub(crate) async fn until(node: &Node, name: &str, is_so: impl Fn(usize) -> bool) {
+/// Waits until a metric satisfies the condition.
+pub(crate) async fn until(node: &Node, name: &str, condition: impl Fn(usize) -> bool) {
     let started = Instant::now();
     loop {
         let value = metric(node, name).await;
-        if is_so(value) {
+        if condition(value) {
             return;
         }
-        assert!(started.elapsed() < PATIENCE, "{name} {value}");
+        assert!(started.elapsed() < TIMEOUT, "{name} {value}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -57,7 +57,7 @@ async fn publish_large_messages(node: &Node) {
     }
 }
 
-/// The messages of an answer. One made while many are slow has fewer of them, the first ones.
+/// Reads the records of a response as bytes. Under memory pressure, a response has only a prefix of the records.
 async fn read(path: &str, response: Response) -> Vec<u8> {
     if !path.contains("/stream") {
         let body = response.bytes().await.unwrap();
@@ -74,7 +74,7 @@ async fn read(path: &str, response: Response) -> Vec<u8> {
     }
     let (mut stream, mut text) = (response.bytes_stream(), Vec::new());
     while text.len() < MESSAGES * MESSAGE_BYTES || !text.ends_with(b"\n\n") {
-        let piece = tokio::time::timeout(PATIENCE, stream.next()).await;
+        let piece = tokio::time::timeout(TIMEOUT, stream.next()).await;
         text.extend_from_slice(&piece.unwrap().unwrap().unwrap());
     }
     text
@@ -100,18 +100,18 @@ async fn slow_clients_share_little_memory_and_get_everything() {
             Some(_) => format!("{path}{client}"),
             None => path.to_owned(),
         };
-        let expected = read(path, ask(&node, &path_of(CLIENTS)).await).await;
+        let expected = read(path, start_get(&node, &path_of(CLIENTS)).await).await;
         assert!(expected.len() > 2 * MESSAGE_BYTES, "{path}");
 
         let before = metric(&node, "hark_http_answers_read_again_total").await;
         let mut clients = Vec::new();
         for client in 0..CLIENTS {
-            clients.push(ask(&node, &path_of(client)).await);
+            clients.push(start_get(&node, &path_of(client)).await);
         }
         let lost = |lost| lost > before;
         until(&node, "hark_http_answers_read_again_total", lost).await;
         assert!(metric(&node, "hark_http_answer_bytes").await <= ANSWER_BYTES_MAX);
-        // Others are served meanwhile.
+        // Other clients are still served.
         node.publish("other", "small").await;
 
         for client in clients {
@@ -123,19 +123,22 @@ async fn slow_clients_share_little_memory_and_get_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_takes_nothing_is_cut_off() {
+async fn a_client_that_stops_reading_is_disconnected() {
     let node = node_with_large_messages(Limits {
         write_timeout: Duration::from_millis(200),
         ..Limits::default()
     })
     .await;
-    let stuck = ask(&node, "/poll?topic=t&from=earliest").await;
+    let stuck = start_get(&node, "/poll?topic=t&from=earliest").await;
     until(&node, "hark_http_clients_cut_off_total", |count| count == 1).await;
-    assert!(stuck.bytes().await.is_err(), "it got everything");
+    assert!(
+        stuck.bytes().await.is_err(),
+        "the client received the whole response"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_whose_records_are_gone_ends_early() {
+async fn a_response_is_aborted_if_its_evicted_records_are_deleted() {
     let node = node_with_large_messages(Limits {
         memory: Plan {
             answers: ANSWER_BYTES_MAX,
@@ -145,17 +148,20 @@ async fn an_answer_whose_records_are_gone_ends_early() {
     })
     .await;
     let path = "/poll?topic=t&from=earliest";
-    let slow = ask(&node, path).await;
-    // There is no memory for both, so the first has lost its part once the other has everything.
-    let other = ask(&node, path).await.bytes().await.unwrap();
+    let slow = start_get(&node, path).await;
+    // The budget fits only one response, so completing the second evicts the first.
+    let other = start_get(&node, path).await.bytes().await.unwrap();
     assert!(other.len() > MESSAGE_BYTES);
     let request = json!({"partition": 0, "before": MESSAGES});
     node.post_ok("/admin/topics/t/delete-records", request)
         .await;
-    assert!(slow.bytes().await.is_err(), "it got deleted records");
+    assert!(
+        slow.bytes().await.is_err(),
+        "the client received deleted records"
+    );
 }
 
-/// Reading a gossiped topic makes a node keep it, and an image on any page must not.
+/// An ordinary read subscribes the node to a gossip topic. Reading evicted records again for an image must not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_image_subscribes_no_node() {
     let node = node_with(Limits {
@@ -181,7 +187,7 @@ async fn a_slow_image_subscribes_no_node() {
     ] {
         let before = metric(&node, "hark_http_answers_read_again_total").await;
         let slow = image(path).await;
-        // There is no memory for both, so the first has lost its part once the other has everything.
+        // The budget fits only one response, so completing the second evicts the first.
         let other = read(path, image(path).await).await;
         assert!(other.len() > MESSAGE_BYTES, "{path}");
         assert!(read(path, slow).await.len() > MESSAGE_BYTES, "{path}");
@@ -192,7 +198,7 @@ async fn a_slow_image_subscribes_no_node() {
     }
 }
 
-/// A list cannot be read again, so a slow client of one gives way when others need the memory.
+/// A topic description cannot be read again from the log, so its slow client is disconnected instead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
     const PATH: &str = "/admin/topics/wide";
@@ -207,7 +213,7 @@ async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
     .await;
     let wide = json!({"name": "wide", "partitions": 10_000});
     node.create(wide).await;
-    let whole = ask(&node, PATH).await;
+    let whole = start_get(&node, PATH).await;
     let length = whole.content_length().unwrap();
     let expected = whole.bytes().await.unwrap();
     assert_eq!(length, expected.len() as u64);
@@ -215,7 +221,7 @@ async fn slow_clients_of_large_lists_are_cut_off_when_others_need_the_memory() {
 
     let mut slow = Vec::new();
     for _ in 0..6 {
-        slow.push(ask(&node, PATH).await);
+        slow.push(start_get(&node, PATH).await);
         tokio::time::sleep(Duration::from_millis(60)).await;
     }
     let mut cut_off = 0;

@@ -3,10 +3,10 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::node::{node, until};
-use crate::store::Mood;
+use crate::store::StoreMode;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_node_says_how_it_is() {
+async fn the_status_reports_health_and_counters() {
     let node = node().await;
     node.publish("t", "m").await;
     let (_, status) = node.get("/status").await;
@@ -66,7 +66,7 @@ async fn the_disk_is_shown_and_named_when_it_is_full() {
             .is_some()
     });
     look.await;
-    node.store.set(Mood::Full);
+    node.store.set(StoreMode::Full);
     let (_, status) = node.get("/status").await;
     let own = &status["nodes"][0];
     assert_eq!(own["health"], "disk_full");

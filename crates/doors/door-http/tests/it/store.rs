@@ -1,4 +1,4 @@
-//! A real log that can be told to refuse appends, or to hold them back.
+//! A real log store with fault injection: it can reject or delay appends.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,8 +14,8 @@ use wire::Batch;
 
 pub(crate) struct FaultyStore {
     log: LogStore,
-    mood: AtomicU8,
-    /// Appends that came while they were to be held, in order.
+    mode: AtomicU8,
+    /// The delayed appends, in order.
     held: Mutex<Vec<(PartitionId, Batch, Done)>>,
 }
 
@@ -25,14 +25,14 @@ impl std::fmt::Debug for FaultyStore {
     }
 }
 
-/// How appends are answered.
+/// The way in which the store treats appends.
 #[derive(Debug, Clone, Copy)]
 #[repr(u8)]
-pub(crate) enum Mood {
-    Well,
+pub(crate) enum StoreMode {
+    Healthy,
     Full,
     Failed,
-    /// Not yet: once all is well again.
+    /// Appends are delayed until the store is healthy again.
     Held,
 }
 
@@ -48,27 +48,27 @@ impl FaultyStore {
         let log = LogStore::open(disk, options, None).unwrap();
         Arc::new(Self {
             log,
-            mood: AtomicU8::new(Mood::Well as u8),
+            mode: AtomicU8::new(StoreMode::Healthy as u8),
             held: Mutex::default(),
         })
     }
 
-    pub(crate) fn set(&self, mood: Mood) {
+    pub(crate) fn set(&self, mode: StoreMode) {
         let mut held = self.held.lock().unwrap();
-        self.mood.store(mood as u8, Ordering::SeqCst);
-        if matches!(mood, Mood::Well) {
+        self.mode.store(mode as u8, Ordering::SeqCst);
+        if matches!(mode, StoreMode::Healthy) {
             for (partition, batch, done) in held.drain(..) {
                 Appender::append(&self.log, partition, batch, done).unwrap();
             }
         }
     }
 
-    fn mood(&self) -> Mood {
-        match self.mood.load(Ordering::SeqCst) {
-            0 => Mood::Well,
-            1 => Mood::Full,
-            2 => Mood::Failed,
-            _ => Mood::Held,
+    fn mode(&self) -> StoreMode {
+        match self.mode.load(Ordering::SeqCst) {
+            0 => StoreMode::Healthy,
+            1 => StoreMode::Full,
+            2 => StoreMode::Failed,
+            _ => StoreMode::Held,
         }
     }
 }
@@ -78,11 +78,11 @@ const WHY: &str = "the test said so";
 impl Appender for FaultyStore {
     fn append(&self, partition: PartitionId, batch: Batch, done: Done) -> Result<(), AppendError> {
         let mut held = self.held.lock().unwrap();
-        match self.mood() {
-            Mood::Well => Appender::append(&self.log, partition, batch, done),
-            Mood::Full => Err(AppendError::Full),
-            Mood::Failed => Err(AppendError::Stopped(WHY.to_owned())),
-            Mood::Held => {
+        match self.mode() {
+            StoreMode::Healthy => Appender::append(&self.log, partition, batch, done),
+            StoreMode::Full => Err(AppendError::Full),
+            StoreMode::Failed => Err(AppendError::Stopped(WHY.to_owned())),
+            StoreMode::Held => {
                 held.push((partition, batch, done));
                 Ok(())
             }
@@ -163,10 +163,10 @@ impl Store for FaultyStore {
     }
 
     fn health(&self) -> Health {
-        match self.mood() {
-            Mood::Well | Mood::Held => Store::health(&self.log),
-            Mood::Full => Health::Full,
-            Mood::Failed => Health::Failed(WHY.to_owned()),
+        match self.mode() {
+            StoreMode::Healthy | StoreMode::Held => Store::health(&self.log),
+            StoreMode::Full => Health::Full,
+            StoreMode::Failed => Health::Failed(WHY.to_owned()),
         }
     }
 

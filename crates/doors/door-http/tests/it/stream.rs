@@ -4,7 +4,7 @@ use futures_util::StreamExt;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::node::{Node, PATIENCE, messages, node, node_with};
+use crate::node::{Node, TIMEOUT, messages, node, node_with};
 
 /// An event as a browser would see it.
 #[derive(Debug, Default, Clone, PartialEq)]
@@ -15,7 +15,7 @@ struct Event {
     is_comment: bool,
 }
 
-/// Reads events until `enough`.
+/// Reads events until `enough` returns true.
 async fn events(
     node: &Node,
     path: &str,
@@ -31,7 +31,7 @@ async fn events(
     assert_eq!(response.headers()["content-type"], "text/event-stream");
     let (mut bytes, mut text, mut events) = (response.bytes_stream(), String::new(), Vec::new());
     while !enough(&events) {
-        let piece = tokio::time::timeout(PATIENCE, bytes.next()).await;
+        let piece = tokio::time::timeout(TIMEOUT, bytes.next()).await;
         let Some(piece) = piece.unwrap_or_else(|_| panic!("no more than {events:?}")) else {
             break;
         };
@@ -65,7 +65,7 @@ fn texts(events: &[Event]) -> Vec<String> {
         .collect()
 }
 
-/// The numbers from 0 on, one after the other in the three partitions of a topic.
+/// Starts a node with the messages `0..count`, spread round-robin over three partitions.
 async fn node_with_messages(count: u32) -> Node {
     let node = node().await;
     let topic = json!({"name": "t", "partitions": 3});
@@ -89,7 +89,7 @@ async fn every_event_can_be_resumed_from() {
         if rest.is_empty() {
             continue;
         }
-        // The header counts before the query, which a browser sends unchanged.
+        // The header must take precedence over the query, which a browser resends unchanged.
         let resumed = events(&node, path, Some(id), |seen| {
             texts(seen).len() >= rest.len()
         })
@@ -158,9 +158,9 @@ async fn one_partition_can_be_followed() {
     let id = seen[1].id.as_deref();
     let resumed = events(&node, path, id, |seen| !texts(seen).is_empty()).await;
     assert_eq!(texts(&resumed), ["4"]);
-    let (status, answer) = node.get("/topics/t/stream?partition=3").await;
+    let (status, response) = node.get("/topics/t/stream?partition=3").await;
     assert_eq!(
-        (status, &answer["error"]["code"]),
+        (status, &response["error"]["code"]),
         (404, &json!("unknown_partition"))
     );
 }

@@ -1,4 +1,4 @@
-//! What clients of the web expect of every route: the methods, the headers of refusals, and that reading changes nothing.
+//! HTTP conventions that hold for every route: allowed methods, error headers, and reads without side effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ async fn for_pages(limits: Limits) -> Node {
     node_with(Setup { limits, options }).await
 }
 
-/// All paths with their methods, with names that exist in the place of variables.
+/// Returns all paths with their methods, with example values for the path parameters.
 fn routes() -> BTreeMap<String, BTreeSet<String>> {
     let description: Value = serde_json::from_str(include_str!("../../openapi.json")).unwrap();
     let paths = description["paths"].as_object().unwrap().iter();
@@ -40,14 +40,17 @@ fn routes() -> BTreeMap<String, BTreeSet<String>> {
         .collect()
 }
 
-/// Status, headers and body of the answer to these bytes.
-async fn ask(node: &Node, request: &str) -> (u16, BTreeMap<String, String>, String) {
-    ask_at(node.address, request).await
+/// Sends a raw request, and returns the status, headers and body of the response.
+async fn exchange(node: &Node, request: &str) -> (u16, BTreeMap<String, String>, String) {
+    exchange_at(node.address, request).await
 }
 
-async fn ask_at(address: SocketAddr, request: &str) -> (u16, BTreeMap<String, String>, String) {
-    let answer = raw_to(address, request.as_bytes()).await;
-    let (head, body) = answer.split_once("\r\n\r\n").expect(&answer);
+async fn exchange_at(
+    address: SocketAddr,
+    request: &str,
+) -> (u16, BTreeMap<String, String>, String) {
+    let response = raw_to(address, request.as_bytes()).await;
+    let (head, body) = response.split_once("\r\n\r\n").expect(&response);
     let mut lines = head.lines();
     let status = lines.next().unwrap().split(' ').nth(1).unwrap();
     let headers = lines.map(|line| line.split_once(": ").unwrap());
@@ -56,7 +59,7 @@ async fn ask_at(address: SocketAddr, request: &str) -> (u16, BTreeMap<String, St
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_path_says_which_methods_it_takes() {
+async fn every_path_lists_its_allowed_methods() {
     let node = for_pages(Limits::default()).await;
     for (path, mut methods) in routes() {
         if methods.contains("GET") {
@@ -69,7 +72,7 @@ async fn every_path_says_which_methods_it_takes() {
             let request = format!(
                 "{method} {path} HTTP/1.1\r\nhost: localhost\r\norigin: {PAGE}\r\nconnection: close\r\n\r\n"
             );
-            let (status, headers, _) = ask(&node, &request).await;
+            let (status, headers, _) = exchange(&node, &request).await;
             assert_eq!(status, 405, "{method} {path}");
             let allowed = headers["allow"].split(',').map(str::to_owned);
             assert_eq!(allowed.collect::<BTreeSet<_>>(), methods, "{method} {path}");
@@ -78,7 +81,7 @@ async fn every_path_says_which_methods_it_takes() {
     }
 }
 
-/// A page that may use the node reads why it is refused, whichever part refuses it.
+/// Every error response must have CORS headers, whichever layer produces it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[expect(clippy::too_many_lines, reason = "it is a table")]
 async fn pages_of_allowed_sites_read_every_refusal() {
@@ -160,7 +163,7 @@ async fn pages_of_allowed_sites_read_every_refusal() {
     ];
     for (line, host, more, expected, header) in cases {
         let request = format!("{line}\r\n{host}origin: {PAGE}\r\nconnection: close\r\n{more}\r\n");
-        let (status, headers, body) = ask(&node, &request).await;
+        let (status, headers, body) = exchange(&node, &request).await;
         let name = format!("{line} {host:?} {more:?}: {status} {headers:?} {body}");
         assert_eq!(status, expected, "{name}");
         assert_eq!(
@@ -179,14 +182,14 @@ async fn pages_of_allowed_sites_read_every_refusal() {
             );
         }
     }
-    // HTTP/1.0 names no host.
-    let (status, ..) = ask(&node, "GET /healthz HTTP/1.0\r\n\r\n").await;
+    // HTTP/1.0 needs no `host` header.
+    let (status, ..) = exchange(&node, "GET /healthz HTTP/1.0\r\n\r\n").await;
     assert_eq!(status, 200);
     let topics = node.get("/topics").await.1;
     assert_eq!(topics, json!({"topics": []}), "nothing was stored");
 }
 
-/// `EventSource` gives up for good on any status but 200.
+/// `EventSource` never reconnects after a status other than 200.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn browsers_come_back_after_a_refused_stream() {
     let full = for_pages(Limits {
@@ -213,7 +216,7 @@ async fn browsers_come_back_after_a_refused_stream() {
                 "GET {path} HTTP/1.1\r\nhost: localhost\r\norigin: {PAGE}\r\naccept: {accept}\r\n\
                  connection: close\r\n\r\n"
             );
-            let (status, headers, body) = ask_at(address, &request).await;
+            let (status, headers, body) = exchange_at(address, &request).await;
             let name = format!("{code} {accept}: {headers:?} {body}");
             assert_eq!(status, expected, "{name}");
             assert_eq!(headers["access-control-allow-origin"], PAGE, "{name}");
@@ -231,7 +234,7 @@ async fn browsers_come_back_after_a_refused_stream() {
     }
 }
 
-/// Browsers send a HEAD for any page, and say nothing of it.
+/// Any page can make a browser send a HEAD without an `Origin` header.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn head_changes_nothing_and_waits_for_nothing() {
     let node = node().await;
@@ -267,12 +270,12 @@ async fn head_changes_nothing_and_waits_for_nothing() {
                 )
             };
             let started = Instant::now();
-            let (status, headers, body) = ask(&node, &request("HEAD")).await;
+            let (status, headers, body) = exchange(&node, &request("HEAD")).await;
             assert!(started.elapsed() < Duration::from_secs(10), "{path}{query}");
             assert_eq!(body, "", "{path}{query}");
             let waits = ["/poll", "/topics/t/batches", "/topics/t/stream"];
             if !waits.contains(&path.as_str()) || status != 200 {
-                let (of_get, headers_of_get, _) = ask(&node, &request("GET")).await;
+                let (of_get, headers_of_get, _) = exchange(&node, &request("GET")).await;
                 assert_eq!(status, of_get, "{path}{query}");
                 assert_eq!(
                     headers.get("content-type"),
@@ -320,8 +323,8 @@ async fn compressed_bodies_are_read_within_the_limit() {
         let request = request
             .header("content-type", media)
             .header("content-encoding", "gzip");
-        let (status, answer) = crate::node::answer(request).await;
-        assert_eq!(status, expected, "{path} {media}: {answer}");
+        let (status, response) = crate::node::execute(request).await;
+        assert_eq!(status, expected, "{path} {media}: {response}");
     }
     let polled = node.get("/poll?topic=t&from=earliest").await.1;
     assert_eq!(messages(&polled), ["json", "raw"]);
@@ -329,9 +332,9 @@ async fn compressed_bodies_are_read_within_the_limit() {
     assert_eq!(messages(&polled).len(), 5000);
 }
 
-/// Clients and proxies resolve `..` in a path.
+/// Clients and proxies normalize `..` in a path.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn groups_called_by_dots_can_be_described_reset_and_deleted() {
+async fn groups_with_path_like_names_can_be_described_reset_and_deleted() {
     let node = node().await;
     node.publish("t", "m").await;
     for name in [".", "..", "a/b"] {

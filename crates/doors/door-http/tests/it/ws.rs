@@ -11,9 +11,9 @@ use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-use crate::node::{Node, PATIENCE, node, node_with, until};
+use crate::node::{Node, TIMEOUT, node, node_with, until};
 use crate::slow::metric;
-use crate::store::Mood;
+use crate::store::StoreMode;
 
 type Socket = WebSocketStream<TcpStream>;
 
@@ -27,9 +27,9 @@ async fn open(node: &Node, path: &str) -> Socket {
 
 async fn next(socket: &mut Socket) -> Value {
     loop {
-        let message = tokio::time::timeout(PATIENCE, socket.next()).await;
+        let message = tokio::time::timeout(TIMEOUT, socket.next()).await;
         match message
-            .expect("nothing comes")
+            .expect("no frame arrived in time")
             .expect("the socket ended")
             .unwrap()
         {
@@ -45,7 +45,7 @@ async fn send(socket: &mut Socket, frame: Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_come_and_go_on_from_a_cursor() {
+async fn a_socket_resumes_from_a_cursor() {
     let node = node().await;
     for n in 0..3 {
         node.publish("t", &n.to_string()).await;
@@ -90,7 +90,7 @@ async fn receipts_and_refusals_come_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_binary_frame_is_refused_and_the_socket_goes_on() {
+async fn a_binary_frame_is_refused_and_the_socket_stays_open() {
     let node = node().await;
     node.publish("t", "m").await;
     let mut socket = open(&node, "/topics/t/ws").await;
@@ -108,21 +108,21 @@ async fn a_binary_frame_is_refused_and_the_socket_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_client_is_let_go() {
+async fn a_client_that_ignores_pings_is_disconnected() {
     let options = ServerOptions {
         heartbeat: Duration::from_millis(20),
         ..Default::default()
     };
     let node = node_with(options).await;
     node.publish("t", "m").await;
-    // The handshake alone; pings are never answered.
+    // Send only the handshake, and never respond to pings.
     let request = format!(
         "GET /topics/t/ws HTTP/1.1\r\nhost: {}\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
          sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n",
         node.address
     );
-    let answer = node.raw(request.as_bytes()).await;
-    assert!(answer.starts_with("HTTP/1.1 101"), "{answer}");
+    let response = node.raw(request.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 101"), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -147,7 +147,8 @@ async fn a_listener_survives_a_pause_after_a_busy_time() {
     tokio::join!(publish, listen);
 }
 
-/// Neither client can answer a ping: one has a backlog before it, the other is in the middle of a frame.
+/// Neither client can respond to a ping: the reader has a backlog before the ping, and the writer is in the middle of a
+/// frame.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_readers_and_slow_writers_stay_connected() {
     const HEARTBEAT: Duration = Duration::from_millis(300);
@@ -169,14 +170,14 @@ async fn slow_readers_and_slow_writers_stay_connected() {
     }
 }
 
-/// A client that does not wait for its receipts is made to, before it fills the node's memory.
+/// Backpressure must stop a client that ignores its receipts before it fills the node's memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_so_many_bytes_wait_for_the_disk() {
+async fn unacknowledged_bytes_are_bounded() {
     const MESSAGES: usize = 60;
     let node = node().await;
     node.publish("t", "m").await;
     let (mut sink, mut stream) = open(&node, "/topics/t/ws").await.split();
-    node.store.set(Mood::Held);
+    node.store.set(StoreMode::Held);
     let mut sender = tokio::spawn(async move {
         let message = json!({"message": "x".repeat(900_000)}).to_string();
         for _ in 0..MESSAGES {
@@ -185,20 +186,20 @@ async fn only_so_many_bytes_wait_for_the_disk() {
         sink
     });
     let sent = tokio::time::timeout(Duration::from_millis(500), &mut sender).await;
-    assert!(sent.is_err(), "the node took all of it");
+    assert!(sent.is_err(), "the node applied no backpressure");
     assert!(node.broker.monitor().counters().bytes_in_flight < 8 << 20);
 
-    node.store.set(Mood::Well);
+    node.store.set(StoreMode::Healthy);
     let mut receipts = 0;
     while receipts < MESSAGES {
-        let frame = tokio::time::timeout(PATIENCE, stream.next()).await.unwrap();
+        let frame = tokio::time::timeout(TIMEOUT, stream.next()).await.unwrap();
         let text = frame.unwrap().unwrap().into_text().unwrap();
         receipts += usize::from(text.starts_with("{\"receipt\""));
     }
     drop(sender.await.unwrap());
 }
 
-/// Frames and bodies share one budget.
+/// WebSocket messages share the budget with request bodies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
     const FRAME: usize = 200_000;
@@ -217,19 +218,19 @@ async fn a_frame_without_memory_waits_and_is_refused_in_the_end() {
         open(&node, "/topics/t/ws").await,
         open(&node, "/topics/t/ws").await,
     );
-    node.store.set(Mood::Held);
+    node.store.set(StoreMode::Held);
     send(&mut first, message.clone()).await;
-    // Those of the message before may still be counted.
+    // Compare with the frame size, because the earlier small message may still be counted.
     until(&node, |counters| counters.bytes_in_flight > FRAME as u64).await;
     send(&mut second, message.clone()).await;
     assert_eq!(next(&mut second).await["error"]["code"], "busy");
-    node.store.set(Mood::Well);
+    node.store.set(StoreMode::Healthy);
     assert_eq!(receipt(&mut first).await["offset"], 1);
     send(&mut second, message).await;
     assert_eq!(receipt(&mut second).await["offset"], 2);
 }
 
-/// The next receipt, whatever else comes.
+/// Returns the next receipt, skipping records.
 async fn receipt(socket: &mut Socket) -> Value {
     loop {
         let mut frame = next(socket).await;
@@ -246,12 +247,15 @@ async fn a_client_that_closes_is_answered() {
     node.publish("t", "m").await;
     let mut socket = open(&node, "/topics/t/ws").await;
     socket.close(None).await.unwrap();
-    let answer = tokio::time::timeout(PATIENCE, socket.next()).await.unwrap();
-    assert!(matches!(answer, Some(Ok(Message::Close(_)))), "{answer:?}");
+    let response = tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap();
+    assert!(
+        matches!(response, Some(Ok(Message::Close(_)))),
+        "{response:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_sent_before_the_end_is_published() {
+async fn messages_sent_before_a_close_are_published() {
     const MESSAGES: u64 = 30;
     let node = node().await;
     let publish = async || {
@@ -261,7 +265,7 @@ async fn what_was_sent_before_the_end_is_published() {
         }
         socket
     };
-    // Closed in good order, with all receipts.
+    // A clean close delivers all receipts.
     let mut socket = publish().await;
     socket.close(None).await.unwrap();
     let mut receipts = 0;
@@ -269,16 +273,16 @@ async fn what_was_sent_before_the_end_is_published() {
         receipts += u64::from(frame.is_text());
     }
     assert_eq!(receipts, MESSAGES);
-    // The same for a client that goes away without a word.
+    // Messages are also published if the client disconnects without a close frame.
     let mut gone = publish().await;
     gone.get_mut().shutdown().await.unwrap();
     until(&node, |counters| counters.published.records == 2 * MESSAGES).await;
 }
 
-/// The code and the reason with which the node closes the socket.
-async fn farewell(socket: &mut Socket) -> (u16, String) {
+/// Returns the code and the reason of the node's close frame.
+async fn close_frame(socket: &mut Socket) -> (u16, String) {
     loop {
-        match tokio::time::timeout(PATIENCE, socket.next()).await.unwrap() {
+        match tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap() {
             Some(Ok(Message::Close(Some(frame)))) => {
                 break (frame.code.into(), frame.reason.to_string());
             }
@@ -289,16 +293,16 @@ async fn farewell(socket: &mut Socket) -> (u16, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_socket_is_closed_in_good_order() {
+async fn shutdown_sends_a_close_frame() {
     let mut node = node().await;
     node.publish("t", "m").await;
     let mut socket = open(&node, "/topics/t/ws").await;
-    let ((code, _), ()) = tokio::join!(farewell(&mut socket), node.stop());
+    let ((code, _), ()) = tokio::join!(close_frame(&mut socket), node.stop());
     assert_eq!(code, 1001);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_hears_why_its_socket_is_closed() {
+async fn close_frames_carry_the_code_and_reason() {
     const MAX: usize = 100_000;
     let node = node_with(Limits {
         body_bytes_max: MAX,
@@ -328,14 +332,14 @@ async fn a_client_hears_why_its_socket_is_closed() {
     for (frame, code, why) in cases {
         let mut socket = open(&node, "/topics/t/ws").await;
         socket.send(Message::Frame(frame)).await.unwrap();
-        let (said, reason) = farewell(&mut socket).await;
+        let (said, reason) = close_frame(&mut socket).await;
         assert_eq!(said, code, "{reason}");
         assert!(reason.contains(why), "{reason}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_only_publishes_hears_of_its_receipts_alone() {
+async fn a_publish_only_client_receives_only_receipts() {
     let node = node().await;
     let mut socket = open(&node, "/topics/t/ws?from=none").await;
     for offset in 0..3 {
@@ -345,7 +349,7 @@ async fn a_client_that_only_publishes_hears_of_its_receipts_alone() {
     }
 }
 
-/// Large messages are sent in parts, so nobody has to take them at once.
+/// Large records are sent as fragments, so they can be evicted while a client is slow.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_clients_share_little_memory_and_get_everything() {
     let plan = Plan {
@@ -357,7 +361,7 @@ async fn slow_clients_share_little_memory_and_get_everything() {
         ..Limits::default()
     })
     .await;
-    // More than a connection holds, and longer as JSON.
+    // Larger than the socket buffers, and larger still after JSON escaping.
     let large = "x\n\"é".repeat(170_000);
     for _ in 0..4 {
         node.publish("t", &large).await;
@@ -368,7 +372,7 @@ async fn slow_clients_share_little_memory_and_get_everything() {
     }
     let started = std::time::Instant::now();
     while metric(&node, "hark_http_answers_read_again_total").await < 2 {
-        assert!(started.elapsed() < PATIENCE, "nobody gives memory back");
+        assert!(started.elapsed() < TIMEOUT, "no response was evicted");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     for mut socket in slow {

@@ -10,7 +10,7 @@ use httlib_huffman::DecoderSpeed;
 use hyper::http::uri::Authority;
 
 const NAME: &[u8] = b":authority";
-/// The name's index in the static table.
+/// The index of `:authority` in the HPACK static table.
 const NAME_INDEX: usize = 1;
 
 /// A string literal (section 5.2).
@@ -19,8 +19,8 @@ struct Literal<'a> {
     is_huffman: bool,
 }
 
-/// Returns the block with `-` for each special character of an invalid authority. `None` if the block spells out no such
-/// authority, or is malformed: the library then reports that.
+/// Returns the block with each special character of an invalid authority replaced by `-`. Returns `None` if the block
+/// has no such literal, or is malformed, which `h2` then reports.
 pub(super) fn repair(block: &[u8]) -> Option<Vec<u8>> {
     let mut rest = block;
     while !skip_to_authority(&mut rest)? {}
@@ -98,7 +98,7 @@ fn integer(rest: &mut &[u8], prefix_bits: u8) -> Option<usize> {
     None
 }
 
-/// Writes the length of a literal that is not compressed.
+/// Writes the length prefix of a literal without Huffman coding.
 fn put_length(output: &mut Vec<u8>, length: usize) {
     output.push(length.min(0x7f) as u8);
     let Some(mut rest) = length.checked_sub(0x7f) else {
@@ -149,7 +149,7 @@ mod tests {
             [vec![0x40], plain(":authority")].concat(),
             [vec![0x00], huffman(":authority")].concat(),
         ];
-        // A table size, an indexed field and a path come first.
+        // A table size update, an indexed field and a path precede the authority.
         let block = |name: &[u8], value: &[u8]| {
             [b"\x3f\xe1\x1f\x83\x44\x02/,", name, value, b"\x86"].concat()
         };

@@ -1,5 +1,6 @@
-//! Passes a client's frames (RFC 9113, section 4.1) on to the HTTP/2 library, with two changes that the library has no
-//! setting for. Empty DATA frames are dropped: it ends a connection after 100 of them. An invalid `:authority` is repaired.
+//! Filters a client's frames (RFC 9113, section 4.1) before `h2` reads them, to work around two behaviours that it has
+//! no setting for. Drops empty DATA frames, because `h2` closes the connection after 100 of them, and repairs an
+//! invalid `:authority`.
 
 use bytes::{Buf as _, BufMut, BytesMut};
 
@@ -7,7 +8,7 @@ use super::authority;
 use crate::protocol::HTTP2_PREFACE;
 
 const HEAD_BYTES: usize = 9;
-/// The library refuses larger frames.
+/// `h2` rejects larger frames.
 const PAYLOAD_BYTES_MAX: usize = 16_384;
 
 const DATA: u8 = 0;
@@ -15,10 +16,10 @@ const HEADERS: u8 = 1;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 
-/// The position in the input of one connection of HTTP/2, from its preface on.
+/// The filter for the input of one HTTP/2 connection, starting at the preface.
 #[derive(Debug)]
 pub struct FrameFilter {
-    /// Bytes of the current frame that have yet to be passed on.
+    /// Remaining bytes of the current frame.
     left: usize,
 }
 
@@ -30,7 +31,8 @@ impl Default for FrameFilter {
 }
 
 impl FrameFilter {
-    /// Moves bytes from `input` to `output`, until either is exhausted or `frames_left` further frames were begun.
+    /// Moves bytes from `input` to `output` until the input is empty, the output is full, or `frames_left` more frames
+    /// were passed.
     pub fn pass(
         &mut self,
         input: &mut BytesMut,
@@ -53,7 +55,7 @@ impl FrameFilter {
     }
 }
 
-/// Applies the changes to the frame at the start of `input`, and returns its size. `None` if more input is needed.
+/// Filters the frame at the start of `input`, and returns its new size. Returns `None` if more input is needed.
 fn begin_frame(input: &mut BytesMut) -> Option<usize> {
     let [high, middle, low, kind, flags, stream @ ..] = *input.first_chunk::<HEAD_BYTES>()?;
     let length = u32::from_be_bytes([0, high, middle, low]) as usize;
@@ -77,7 +79,7 @@ fn begin_frame(input: &mut BytesMut) -> Option<usize> {
     Some(HEAD_BYTES + length)
 }
 
-/// Returns the payload of a HEADERS frame with a repaired `:authority`; `None` if it stays as it is.
+/// Returns the payload of a HEADERS frame with a repaired `:authority`, or `None` if it needs no repair.
 fn repair_headers(payload: &[u8], flags: u8) -> Option<Vec<u8>> {
     let (mut start, mut end) = (0, payload.len());
     if flags & PADDED != 0 {
@@ -103,7 +105,7 @@ mod tests {
         [&[high, middle, low, kind, flags, 0, 0, 0, 1], payload].concat()
     }
 
-    /// Filters frames that arrive in pieces of this size, one frame in each turn.
+    /// Filters frames that arrive in chunks of this size, one frame per turn.
     fn filtered(frames: &[u8], piece_bytes: usize) -> Vec<u8> {
         let (mut filter, mut input) = (FrameFilter::default(), BytesMut::from(HTTP2_PREFACE));
         let mut output = Vec::new();
@@ -153,7 +155,7 @@ mod tests {
         })]
 
         #[test]
-        fn the_output_does_not_depend_on_the_pieces(value: Vec<u8>, flags: u8, piece_bytes in 1..30_usize) {
+        fn the_output_does_not_depend_on_chunk_boundaries(value: Vec<u8>, flags: u8, piece_bytes in 1..30_usize) {
             let block = [&[0x41, 0x80 | value.len() as u8], &value[..]].concat();
             let frames = [frame(HEADERS, 4, &block), frame(HEADERS, flags, &value)].concat();
             prop_assert_eq!(filtered(&frames, piece_bytes), filtered(&frames, frames.len()));

@@ -1,4 +1,4 @@
-//! Counts the requests of a connection, and keeps streaming calls from taking all its streams.
+//! Counts the requests of a connection, and prevents streaming calls from using all its HTTP/2 streams.
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// If no streaming call has started for this time, the running ones are taken to last, and waiting ones are refused.
+/// If no streaming call has started for this long, the running calls are assumed to be long-lived, and waiting calls
+/// are refused.
 const TURNOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The least wait for a slot: a call that the client has just cancelled may still hold one.
+/// Minimum wait for a slot: a call that the client has just cancelled may still hold one.
 const SLOT_WAIT_MIN: Duration = Duration::from_millis(50);
 
 /// The requests in progress on one connection.
@@ -27,9 +28,10 @@ struct StreamingCalls {
     last_start: Mutex<Instant>,
 }
 
-/// A request in progress. It is dropped once the body has arrived and the response has been written to the socket.
+/// A guard for a request in progress. It is dropped once the body has arrived and the response is written to the
+/// socket.
 #[derive(Debug)]
-pub(super) struct Ticket {
+pub(super) struct RequestGuard {
     count: watch::Sender<usize>,
     streaming: Arc<StreamingCalls>,
     slot: OnceLock<OwnedSemaphorePermit>,
@@ -39,10 +41,11 @@ pub(super) struct Ticket {
 ///
 /// gRPC clients queue calls beyond the limit of streams without an error, so a queue behind subscriptions would never move.
 #[derive(Debug, Clone)]
-pub struct StreamingSlot(pub(super) Arc<Ticket>);
+pub struct StreamingSlot(pub(super) Arc<RequestGuard>);
 
 impl StreamingSlot {
-    /// Takes one of the connection's slots until the request ends. Waits for as long as other calls free theirs.
+    /// Holds one of the connection's streaming slots until the request ends. Keeps waiting as long as slots are being
+    /// freed.
     pub async fn acquire(self) -> Result<(), LimitError> {
         let calls = &self.0.streaming;
         let earliest = Instant::now() + SLOT_WAIT_MIN;
@@ -77,16 +80,16 @@ impl Requests {
     }
 
     /// Counts a request until its ticket is dropped.
-    pub(super) fn begin(&self) -> Ticket {
+    pub(super) fn begin(&self) -> RequestGuard {
         self.count.send_modify(|count| *count += 1);
-        Ticket {
+        RequestGuard {
             count: self.count.clone(),
             streaming: Arc::clone(&self.streaming),
             slot: OnceLock::new(),
         }
     }
 
-    /// Returns once there has been no request for this time.
+    /// Completes once no request has been in progress for `time`.
     pub(super) async fn idle_for(&self, time: Duration) {
         let mut count = self.count.subscribe();
         loop {
@@ -100,7 +103,7 @@ impl Requests {
         }
     }
 
-    /// Returns once a request has begun, or the time is over.
+    /// Completes when the first request begins, or after `time`.
     pub(super) async fn first(&self, time: Duration) {
         let mut count = self.count.subscribe();
         if *count.borrow() == 0 {
@@ -109,7 +112,7 @@ impl Requests {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.count.send_modify(|count| *count -= 1);
     }

@@ -16,9 +16,9 @@ use hyper::{Method, Response};
 use model::Clock as _;
 use system::SystemClock;
 
-use super::requests::Ticket;
+use super::requests::RequestGuard;
 
-/// Headers of HTTP/1 that HTTP/2 forbids (RFC 9113, section 8.2.2).
+/// Connection-specific HTTP/1 headers, which HTTP/2 forbids (RFC 9113, section 8.2.2).
 const CONNECTION_HEADERS: [&str; 5] = [
     "connection",
     "keep-alive",
@@ -27,10 +27,10 @@ const CONNECTION_HEADERS: [&str; 5] = [
     "upgrade",
 ];
 
-/// Data in the library's send buffer. Its request counts as in progress until the data is written.
+/// Data in `h2`'s send buffer. Its request counts as in progress until the data is written.
 pub(super) struct Chunk {
     bytes: Bytes,
-    _ticket: Arc<Ticket>,
+    _guard: Arc<RequestGuard>,
 }
 
 /// Waits for the response and sends it. Stops when the client cancels the request.
@@ -38,7 +38,7 @@ pub(super) async fn send(
     response: BoxFuture<'static, Response<Body>>,
     method: Method,
     mut respond: SendResponse<Chunk>,
-    ticket: Arc<Ticket>,
+    guard: Arc<RequestGuard>,
 ) {
     let sent = async {
         let response = tokio::select! {
@@ -52,7 +52,7 @@ pub(super) async fn send(
         let stream = respond.send_response(Response::from_parts(parts, ()), is_end)?;
         match is_end {
             true => Ok(()),
-            false => send_body(body, stream, &ticket).await,
+            false => send_body(body, stream, &guard).await,
         }
     };
     if let Err(error) = sent.await {
@@ -79,11 +79,11 @@ fn complete_headers(headers: &mut HeaderMap, body: &Body) {
 async fn send_body(
     mut body: Body,
     mut stream: SendStream<Chunk>,
-    ticket: &Arc<Ticket>,
+    guard: &Arc<RequestGuard>,
 ) -> Result<(), h2::Error> {
     let chunk = |bytes| Chunk {
         bytes,
-        _ticket: Arc::clone(ticket),
+        _guard: Arc::clone(guard),
     };
     loop {
         let frame = tokio::select! {
@@ -113,7 +113,8 @@ async fn send_body(
     }
 }
 
-/// Waits until the windows and the send buffer have room. One byte is reserved: more would be withheld from other streams.
+/// Waits until the flow-control windows and the send buffer have room. Reserves only one byte, because reserved
+/// capacity is withheld from other streams.
 async fn wait_for_capacity(stream: &mut SendStream<Chunk>) -> Result<(), h2::Error> {
     stream.reserve_capacity(1);
     while stream.capacity() == 0 {

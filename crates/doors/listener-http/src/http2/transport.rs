@@ -1,7 +1,7 @@
-//! The socket as the HTTP/2 library sees it: filtered, metered, and read in turns.
+//! The socket as `h2` sees it: filtered, metered, and read a limited number of frames at a time (a "turn").
 //!
-//! Left alone, the library reads all frames that the kernel has before it hands out a request. After a pause of the node
-//! those are thousands, and its flood limits would end the connection.
+//! Without the limit, `h2` reads all frames in the kernel buffer before it yields a request. After a stall of the node
+//! these can be thousands, and `h2`'s flood protection would close the connection.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use super::filter::FrameFilter;
 use crate::socket::Socket;
 
-/// Frames that the library gets before the connection's task empties its queues and yields.
+/// Number of frames that `h2` may read before the connection's task drains its queues and yields.
 pub(super) const FRAMES_PER_TURN: usize = 256;
 const READ_BYTES: usize = 32 * 1024;
 
@@ -28,7 +28,7 @@ pub(super) struct Transport {
     is_write_blocked: bool,
 }
 
-/// Counters that the connection's task shares with its transport, which the library owns.
+/// Counters shared between the connection's task and its transport, which `h2` owns.
 #[derive(Default)]
 pub(super) struct Meter {
     frames_left: AtomicUsize,
@@ -42,7 +42,7 @@ impl Meter {
         self.frames_left.store(FRAMES_PER_TURN, Relaxed);
     }
 
-    /// Returns a number that grows whenever the client sends, or makes room for a blocked write.
+    /// Returns a counter that grows whenever the client sends data or unblocks a write by reading.
     pub(super) fn activity(&self) -> u64 {
         self.activity.load(Relaxed)
     }
@@ -52,7 +52,7 @@ impl Meter {
         self.reads_promptly.store(true, Relaxed);
     }
 
-    /// Returns the bytes sent so far, or 0 for a client in whose socket no data waits.
+    /// Returns the bytes sent so far, or 0 for a client that reads promptly and so has no backlog.
     pub(super) fn sent_to_slow_reader(&self) -> u64 {
         match self.reads_promptly.load(Relaxed) {
             true => 0,

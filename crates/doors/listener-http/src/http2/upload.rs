@@ -1,7 +1,8 @@
-//! The body of a request, between its DATA frames and the door that reads it.
+//! Buffers a request body between `h2` and the door that reads it.
 //!
-//! The library keeps about 250 bytes for each buffered frame, however small. So the connection's task moves all data into
-//! a compact queue at once. The client's window opens only when the door reads that queue.
+//! `h2` keeps about 250 bytes for each buffered frame, however small the frame is. So the connection's task moves all
+//! data into a compact queue at once. The client's flow-control window reopens only when the door reads from that
+//! queue.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,17 +19,18 @@ use listener::{LINGER, PIECE_BYTES};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::requests::Ticket;
+use super::requests::RequestGuard;
 
-/// The connection's side of a body. As a future, it receives until the door has dropped the body and the client has
-/// finished sending. Unread data is discarded for a while, because some clients lose the response if their stream is reset.
+/// The receiving side of a request body. This future completes when the door has dropped the body and the client has
+/// finished sending. It discards unread data for a while, because some clients lose the response if their stream is
+/// reset.
 pub(super) struct Upload {
     stream: RecvStream,
     queue: Arc<Mutex<Queue>>,
-    _ticket: Arc<Ticket>,
+    _guard: Arc<RequestGuard>,
 }
 
-/// The door's side of a body.
+/// The reading side of a request body, held by the door.
 struct RequestBody {
     queue: Arc<Mutex<Queue>>,
     /// The unread part of `content-length`.
@@ -39,7 +41,7 @@ struct Queue {
     pieces: VecDeque<Vec<u8>>,
     flow: FlowControl,
     end: Option<End>,
-    /// When the door dropped the body.
+    /// The time at which the door dropped the body.
     dropped: Option<Instant>,
     reader: Option<Waker>,
     receiver: Option<Waker>,
@@ -55,7 +57,7 @@ enum End {
 pub(super) fn split(
     mut stream: RecvStream,
     headers: &HeaderMap,
-    ticket: &Arc<Ticket>,
+    guard: &Arc<RequestGuard>,
 ) -> (Body, Option<Upload>) {
     if stream.is_end_stream() {
         return (Body::empty(), None);
@@ -76,13 +78,13 @@ pub(super) fn split(
     let upload = Upload {
         stream,
         queue,
-        _ticket: Arc::clone(ticket),
+        _guard: Arc::clone(guard),
     };
     (Body::new(body), Some(upload))
 }
 
 impl Upload {
-    /// Stops receiving a body that the door dropped long enough ago.
+    /// Stops receiving if the door dropped the body at least `LINGER` ago.
     pub(super) fn check_linger(&self) {
         let mut queue = self.queue.lock();
         if queue.dropped.is_some_and(|since| since.elapsed() >= LINGER) {
@@ -132,7 +134,7 @@ impl Queue {
         match self.pieces.back_mut() {
             _ if data.is_empty() => {}
             Some(last) if last.len() + data.len() <= PIECE_BYTES => {
-                // Plain doubling could exceed the size of a piece.
+                // `Vec`'s own doubling could exceed `PIECE_BYTES`.
                 last.reserve_exact((last.len() + data.len()).next_power_of_two() - last.len());
                 last.extend_from_slice(data);
             }
@@ -140,7 +142,7 @@ impl Queue {
         }
     }
 
-    /// Takes the next piece, and lets the client send as much again.
+    /// Removes the next chunk, and returns its size to the client's flow-control window.
     fn pop(&mut self) -> Option<Vec<u8>> {
         let piece = self.pieces.pop_front()?;
         // This fails only for a stream whose window no longer matters.

@@ -1,4 +1,5 @@
-//! What well-behaved clients do to a connection of HTTP/2. Frames are written at once, as they arrive after a pause of the node.
+//! Frame patterns of well-behaved HTTP/2 clients. Frames are written in one burst, as they arrive after a stall of the
+//! node.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -27,12 +28,12 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// `/hang` never answers, `/count` reads its body once `/go` was asked for, and `/large` answers with 60 KB.
+/// `/hang` never responds, `/count` reads its body after `/go` was requested, and `/large` responds with 60 KB.
 #[derive(Default)]
 struct Routes(watch::Sender<bool>);
 
 impl Handler for Routes {
-    fn answer(
+    fn handle(
         &self,
         request: Request<Body>,
         _: &Arc<Connection>,
@@ -76,7 +77,7 @@ struct Frame {
 }
 
 async fn listen(mut limits: Limits) -> SocketAddr {
-    // The smallest window.
+    // Selects the smallest stream window.
     limits.memory.unsent = 64 * 1024;
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = port.local_addr().unwrap();
@@ -103,7 +104,7 @@ impl Client {
         self.output.extend(parts.concat());
     }
 
-    /// Begins a POST, and returns its stream.
+    /// Queues the head of a POST, and returns its stream id.
     fn open(&mut self, path: &str, flags: u8) -> u32 {
         let stream = self.next_stream;
         self.next_stream += 2;
@@ -112,7 +113,7 @@ impl Client {
         stream
     }
 
-    /// Sends the queued frames, and reads one. `None` at the end of the connection.
+    /// Sends the queued frames, and reads one frame. Returns `None` if the connection has ended.
     async fn next(&mut self) -> Option<Frame> {
         let output = std::mem::take(&mut self.output);
         self.socket.write_all(&output).await.unwrap();
@@ -130,7 +131,7 @@ impl Client {
         })
     }
 
-    /// Reads up to a frame of this kind. The connection must stay open.
+    /// Skips frames until one of this kind arrives. Panics if the connection ends first.
     async fn expect(&mut self, kind: u8) -> Frame {
         loop {
             let frame = self.next().await.unwrap();
@@ -141,7 +142,7 @@ impl Client {
         }
     }
 
-    async fn ask(&mut self, path: &str) -> String {
+    async fn request(&mut self, path: &str) -> String {
         let (stream, mut body) = (self.open(path, END_STREAM), Vec::new());
         loop {
             let frame = self.expect(DATA).await;
@@ -164,7 +165,7 @@ async fn cancelled_requests_and_pings_do_not_end_the_connection() {
     for _ in 0..1000 {
         client.push(PING, 0, 0, &[0; 8]);
     }
-    assert_eq!(client.ask("/go").await, "ok");
+    assert_eq!(client.request("/go").await, "ok");
 }
 
 #[tokio::test]
@@ -192,7 +193,7 @@ async fn tiny_and_empty_frames_wait_for_their_reader() {
 #[tokio::test]
 async fn a_list_of_addresses_is_accepted_as_the_authority() {
     let mut client = Client::connect(listen(Limits::default()).await).await;
-    // The first request adds it to the dynamic table, and the second refers to that entry.
+    // The first request adds the authority to the dynamic table, and the second refers to that entry.
     let authorities: [(u32, &[u8]); 2] = [(1, b"\x41\x07a:1,b:2"), (3, b"\xbe")];
     for (stream, authority) in authorities {
         let block = [b"\x83\x86\x84", authority].concat();
@@ -230,7 +231,7 @@ async fn only_a_client_that_could_answer_a_ping_is_disconnected() {
 
     let ping = slow.expect(PING).await;
     slow.push(PING, 1, 0, &ping.payload);
-    assert_eq!(slow.ask("/go").await, "ok");
+    assert_eq!(slow.request("/go").await, "ok");
 }
 
 /// The response is in the send buffer, and waits for the client's window.

@@ -1,4 +1,4 @@
-//! A listener with a handler that echoes the path. The tests of `door-http` cover deadlines and budgets through its routes.
+//! Tests with a handler that echoes the request line. The tests of `door-http` cover timeouts and budgets.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -26,7 +26,7 @@ const ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
 struct Echo;
 
 impl Handler for Echo {
-    fn answer(
+    fn handle(
         &self,
         request: Request<Body>,
         _: &Arc<Connection>,
@@ -55,44 +55,55 @@ async fn listen(connections_max: usize, reuse: Reuse) -> SocketAddr {
     address
 }
 
-/// Sends a request in pieces of this size, and reads to the end.
-async fn ask(address: SocketAddr, request: &[u8], piece_bytes: usize) -> Vec<u8> {
+/// Sends a request in chunks of this size, and reads until the connection ends.
+async fn exchange(address: SocketAddr, request: &[u8], piece_bytes: usize) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.set_nodelay(true).unwrap();
     for piece in request.chunks(piece_bytes) {
         stream.write_all(piece).await.unwrap();
         tokio::task::yield_now().await;
     }
-    let mut answer = Vec::new();
-    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut answer));
+    let mut response = Vec::new();
+    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut response));
     read.await.unwrap().unwrap();
-    answer
+    response
 }
 
-fn has(answer: &[u8], text: &[u8]) -> bool {
-    answer.windows(text.len()).any(|part| part == text)
+fn has(response: &[u8], text: &[u8]) -> bool {
+    response.windows(text.len()).any(|part| part == text)
 }
 
 #[tokio::test]
-async fn each_protocol_is_answered_in_its_own_terms() {
+async fn each_protocol_gets_a_response_in_that_protocol() {
     let address = listen(100, Reuse::KeepAlive).await;
     for piece in [1, 5, 100] {
-        assert!(ask(address, HTTP1, piece).await.ends_with(b"PRINT /this"));
-        assert!(has(&ask(address, HTTP2, piece).await, b"GET http://h/this"));
-        assert_eq!(ask(address, TLS, piece).await, ALERT);
+        assert!(
+            exchange(address, HTTP1, piece)
+                .await
+                .ends_with(b"PRINT /this")
+        );
+        assert!(has(
+            &exchange(address, HTTP2, piece).await,
+            b"GET http://h/this"
+        ));
+        assert_eq!(exchange(address, TLS, piece).await, ALERT);
     }
-    assert_eq!(ask(address, b"PRI", 1).await, b"", "the header timeout");
+    assert_eq!(
+        exchange(address, b"PRI", 1).await,
+        b"",
+        "the header timeout"
+    );
 }
 
-/// The handler reads no body. Some clients lose the answer if the stream is reset.
+/// The handler does not read the body. Some clients lose the response if the stream is reset.
 #[tokio::test]
-async fn an_early_answer_of_http2_lets_the_body_arrive() {
+async fn an_early_http2_response_does_not_reset_the_stream() {
     const RESET: u8 = 3;
     let mut stream = TcpStream::connect(listen(100, Reuse::KeepAlive).await)
         .await
         .unwrap();
     let mut unfinished = HTTP2.to_vec();
-    // The flags of the head: its stream does not end with it.
+    // Clear END_STREAM in the flags of the HEADERS frame.
     unfinished.splice(37..38, [4]);
     stream.write_all(&unfinished).await.unwrap();
     let (mut head, mut is_answered) = ([0; 9], false);
@@ -117,11 +128,11 @@ async fn clients_beyond_the_limit_are_refused_unless_requests_are_short() {
     let address = listen(1, Reuse::KeepAlive).await;
     let mut only = TcpStream::connect(address).await.unwrap();
     only.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
-    assert!(ask(address, HTTP1, 100).await.ends_with(b"refused"));
-    assert_eq!(ask(address, TLS, 100).await, ALERT);
-    assert!(has(&ask(address, HTTP2, 100).await, b"refused"));
+    assert!(exchange(address, HTTP1, 100).await.ends_with(b"refused"));
+    assert_eq!(exchange(address, TLS, 100).await, ALERT);
+    assert!(has(&exchange(address, HTTP2, 100).await, b"refused"));
 
     let address = listen(1, Reuse::SingleRequest).await;
-    let answers = join_all([1; 4].map(|piece| ask(address, HTTP1, piece))).await;
-    assert!(answers.iter().all(|it| it.ends_with(b"PRINT /this")));
+    let responses = join_all([1; 4].map(|piece| exchange(address, HTTP1, piece))).await;
+    assert!(responses.iter().all(|it| it.ends_with(b"PRINT /this")));
 }

@@ -1,4 +1,4 @@
-//! Commands of earlier releases.
+//! Compatibility with the `hark` command of the first release.
 
 use std::convert::Infallible;
 
@@ -7,18 +7,19 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
 use http_api::TopicAnswer;
 
-/// Whether a request comes from the `hark` command of the first release. It names no agent, and refuses an answer with
-/// settings of topics that it does not know.
+/// True if a request looks like one from the first release's `hark` command. That command sends no user agent, and
+/// fails on topic settings that it does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct OfFirstRelease(bool);
+pub(crate) struct FirstReleaseClient(bool);
 
-impl OfFirstRelease {
+impl FirstReleaseClient {
     pub(crate) fn new(headers: &HeaderMap) -> Self {
         let accepts_all = headers.get(header::ACCEPT).is_some_and(|it| it == "*/*");
         Self(accepts_all && !headers.contains_key(header::USER_AGENT))
     }
 
-    /// The answer as the client understands it. A setting that somebody chose stays: only newer commands can have.
+    /// Removes the default `min_isr` for the old command. An explicit value stays, because only a newer command can
+    /// have set it.
     pub(crate) fn shown(self, mut answer: TopicAnswer) -> TopicAnswer {
         if self.0 && answer.config.min_isr.is_none() {
             answer.effective.min_isr = None;
@@ -27,7 +28,7 @@ impl OfFirstRelease {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for OfFirstRelease {
+impl<S: Send + Sync> FromRequestParts<S> for FirstReleaseClient {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
@@ -42,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_clients_are_told_apart() {
+    fn only_the_first_release_is_detected() {
         let cases = [
             (Some("*/*"), None, true),
             (Some("*/*"), Some("curl/8.5.0"), false),
@@ -54,8 +55,8 @@ mod tests {
                 let value = value.map(HeaderValue::from_static);
                 value.map(|value| headers.insert(name, value));
             }
-            let expected = OfFirstRelease(expected);
-            assert_eq!(OfFirstRelease::new(&headers), expected, "{headers:?}");
+            let expected = FirstReleaseClient(expected);
+            assert_eq!(FirstReleaseClient::new(&headers), expected, "{headers:?}");
         }
     }
 }

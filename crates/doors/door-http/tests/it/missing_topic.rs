@@ -1,4 +1,4 @@
-//! Readers that come before the first message of a topic which does not exist.
+//! Readers that start before their topic exists.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio_tungstenite::connect_async;
 
-use crate::node::{Node, PATIENCE, answer, cursor, messages, node, waiting_polls};
+use crate::node::{Node, TIMEOUT, cursor, execute, messages, node, waiting_polls};
 
 async fn topics(node: &Node) -> Value {
     node.get("/topics").await.1["topics"].clone()
@@ -39,16 +39,16 @@ async fn a_poll_waits_for_the_topic_and_gets_all_of_it() {
         assert_eq!(
             topics(&node).await.as_array().unwrap().len(),
             at,
-            "reading makes none"
+            "a read must not create the topic"
         );
         let waiting = node.request(Method::GET, &format!("/poll?topic={topic}{from}"));
-        let waiting = tokio::spawn(answer(waiting));
+        let waiting = tokio::spawn(execute(waiting));
         waiting_polls(&node, 1).await;
         node.publish(&topic, "first").await;
         let (_, polled) = waiting.await.unwrap();
         assert_eq!(messages(&polled), ["first"], "{from}");
         node.publish(&topic, "second").await;
-        // A reader that did not wait at that moment has missed nothing either.
+        // A cursor from before the topic existed misses nothing either.
         let (_, later) = node
             .get(&format!("/poll?topic={topic}&cursor={}", cursor(&first)))
             .await;
@@ -61,7 +61,7 @@ async fn a_poll_waits_for_the_topic_and_gets_all_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_who_follow_a_name_see_each_topic_of_it() {
+async fn subscriptions_follow_a_topic_across_recreation() {
     let node = node().await;
     let stream = node
         .request(Method::GET, "/topics/t/stream")
@@ -76,7 +76,7 @@ async fn all_who_follow_a_name_see_each_topic_of_it() {
     waiting_polls(&node, 3).await;
     let (mut streamed, mut received) = (String::new(), String::new());
     for message in ["first", "second"] {
-        // One that is made and deleted without a message is as good as none.
+        // A topic that is created and deleted without a message must not disturb the readers.
         node.create(json!({"name": "t"})).await;
         node.ok(Method::DELETE, "/admin/topics/t", json!(null))
             .await;
@@ -89,7 +89,7 @@ async fn all_who_follow_a_name_see_each_topic_of_it() {
                 received += &socket.next().await.unwrap().unwrap().into_text().unwrap();
             }
         };
-        tokio::time::timeout(PATIENCE, all)
+        tokio::time::timeout(TIMEOUT, all)
             .await
             .expect("no message");
         assert!(!streamed.contains("event: error"), "{streamed}");
@@ -106,7 +106,7 @@ async fn members_of_a_group_join_before_their_topic() {
     for from in ["earliest", "latest"] {
         let poll = |rest: &str| {
             let path = format!("/poll?topic={from}&from={from}&group={from}&consumer=c{rest}");
-            answer(node.request(Method::POST, &path))
+            execute(node.request(Method::POST, &path))
         };
         let (status, first) = poll("&timeout_ms=0").await;
         assert_eq!((status, messages(&first).len()), (200, 0), "{first}");
@@ -116,7 +116,7 @@ async fn members_of_a_group_join_before_their_topic() {
         let mut polled = poll("").await.1;
         for _ in 0..3 {
             if messages(&polled).is_empty() {
-                // The group has had to share the new topic.
+                // The group first had to rebalance to assign the new topic.
                 polled = poll(&format!("&cursor={}", cursor(&polled))).await.1;
             }
         }
@@ -128,7 +128,7 @@ async fn members_of_a_group_join_before_their_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_that_no_publish_makes_are_refused() {
+async fn reserved_and_invalid_names_are_refused_without_waiting() {
     let node = node().await;
     for (path, expected) in [
         ("/poll?topic=__groups", "unknown_topic"),
@@ -144,8 +144,8 @@ async fn names_that_no_publish_makes_are_refused() {
 async fn a_node_subscribes_before_the_topic_is_there() {
     let node = node().await;
     let subscribe = json!({"topic": "t"});
-    let answer = node.post_ok("/subscribe", subscribe).await;
-    assert_eq!(answer["subscribed"], true, "{answer}");
+    let response = node.post_ok("/subscribe", subscribe).await;
+    assert_eq!(response["subscribed"], true, "{response}");
     assert_eq!(topics(&node).await, json!([]));
     let gossiped = json!({"name": "t", "mode": "gossip"});
     node.create(gossiped).await;
@@ -155,10 +155,10 @@ async fn a_node_subscribes_before_the_topic_is_there() {
         if found["topics"][0]["nodes"] == json!([0]) {
             break;
         }
-        assert!(started.elapsed() < PATIENCE, "{found}");
+        assert!(started.elapsed() < TIMEOUT, "{found}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    // Its log does not begin at offset 0, and the first answer has the message nonetheless.
+    // The origin log does not start at offset 0, but the first response must still contain the message.
     node.publish("t", "hello").await;
     let path = "/topics/t/batches?from=earliest";
     let batches = node.request(Method::GET, path).send().await.unwrap();

@@ -1,4 +1,4 @@
-//! Fields that several methods share. In protobuf an empty text is one that is not set.
+//! Conversions of fields that several methods share. In protobuf, an empty string means that the field is not set.
 
 use broker::Start;
 use door::Door;
@@ -9,7 +9,7 @@ use wire::cursor::Cursor;
 
 use crate::error::GrpcError;
 
-pub(crate) fn given(text: &str) -> Option<&str> {
+pub(crate) fn non_empty(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
@@ -28,8 +28,8 @@ pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, GrpcError> {
     door::parse_start(text, now).ok_or_else(invalid)
 }
 
-/// Protobuf has no numbers of 16 bits.
-pub(crate) fn small(field: &str, number: Option<u32>) -> Result<Option<u16>, GrpcError> {
+/// Narrows a field to `u16`, a type that protobuf lacks.
+pub(crate) fn narrow_to_u16(field: &str, number: Option<u32>) -> Result<Option<u16>, GrpcError> {
     let too_large = |_| GrpcError::request(format!("'{field}' is at most {}", u16::MAX));
     number.map(u16::try_from).transpose().map_err(too_large)
 }
@@ -48,7 +48,7 @@ pub(crate) fn nodes(ids: &[NodeId]) -> Vec<u32> {
     ids.iter().copied().map(node).collect()
 }
 
-/// Returns the names that identify nodes.
+/// Returns the node names that are unique in the cluster.
 pub(crate) fn node_names(door: &Door) -> Vec<NodeName> {
     let names = door.client().node_names().unambiguous().into_iter();
     names
@@ -62,7 +62,7 @@ pub(crate) fn preferred_node(
     id: Option<u32>,
     name: &str,
 ) -> Result<Option<NodeId>, GrpcError> {
-    match (small("prefer", id)?, given(name)) {
+    match (narrow_to_u16("prefer", id)?, non_empty(name)) {
         (Some(_), Some(_)) => Err(GrpcError::request(
             "give 'prefer' or 'prefer_name', not both",
         )),

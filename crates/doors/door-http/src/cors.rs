@@ -1,7 +1,7 @@
-//! Which web pages may use the node: its own, and those that `--allow-origin` names.
+//! CORS and cross-site request checks. Only the node's own origin and those in `--allow-origin` may use it.
 //!
-//! Any page can make a browser send requests to a node that the browser's machine happens to reach. Browsers name the
-//! page's origin in a header.
+//! Any web page can make a browser send requests to a node that the browser can reach. The `Origin` and Fetch Metadata
+//! headers identify such requests.
 
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
@@ -11,8 +11,8 @@ use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
 use crate::Origin;
 use crate::error::HttpError;
 
-/// Returns the layer that adds the CORS headers for these origins, and answers preflight requests.
-pub(crate) fn cors(allowed: &[Origin]) -> CorsLayer {
+/// Returns the layer that adds the CORS headers for these origins, and handles preflight requests.
+pub(crate) fn layer(allowed: &[Origin]) -> CorsLayer {
     let allowed = allowed.to_vec();
     let origins = AllowOrigin::predicate(move |origin, _| is_allowed(origin, &allowed));
     CorsLayer::new()
@@ -23,13 +23,13 @@ pub(crate) fn cors(allowed: &[Origin]) -> CorsLayer {
         .expose_headers(Any)
 }
 
-/// Lets the page that asked read an answer which the router has not made.
-pub(crate) fn allow(response: &mut Response, asked: &HeaderMap, allowed: &[Origin]) {
+/// Adds CORS headers to a response that bypassed the router and its CORS layer.
+pub(crate) fn allow(response: &mut Response, request_headers: &HeaderMap, allowed: &[Origin]) {
     let headers = response.headers_mut();
     if !allowed.is_empty() {
         headers.insert(header::VARY, HeaderValue::from_static("origin"));
     }
-    let origin = asked.get(header::ORIGIN);
+    let origin = request_headers.get(header::ORIGIN);
     if let Some(origin) = origin.filter(|it| is_allowed(it, allowed)) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
         let all = HeaderValue::from_static("*");
@@ -37,7 +37,7 @@ pub(crate) fn allow(response: &mut Response, asked: &HeaderMap, allowed: &[Origi
     }
 }
 
-/// Refuses what a page of another site sends, unless the page is one of these.
+/// Rejects a cross-origin request unless its origin is allowed.
 pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), HttpError> {
     let is_foreign = match headers.get(header::ORIGIN) {
         Some(origin) => {
@@ -67,8 +67,8 @@ fn is_origin_of(origin: &HeaderValue, host: Option<&HeaderValue>) -> bool {
     matches!((authority, host), (Some((_, authority)), Some(host)) if authority.eq_ignore_ascii_case(host))
 }
 
-/// An image or a script of a page has no origin. What browsers do say is that the page is of another site (Fetch
-/// Metadata, W3C), though only to nodes on their own machine or behind TLS. A person who follows a link is welcome.
+/// Returns whether another site embeds this URL, for example as an image. Such requests have no `Origin`, but have
+/// Fetch Metadata headers (W3C), which browsers send only to localhost or over TLS. Following a link is not embedding.
 fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
     let says = |name: &str, value: &str| headers.get(name).is_some_and(|said| said == value);
     let is_elsewhere = says("sec-fetch-site", "cross-site") || says("sec-fetch-site", "same-site");
@@ -76,30 +76,30 @@ fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
     is_elsewhere && !is_link
 }
 
-/// Whether a GET or HEAD may come from a link, an image or another element of any page, which a browser loads without
-/// asking. Such a request must change nothing.
+/// Returns whether a GET or HEAD may come from a link, an image or another element that any page can make a browser
+/// load without a preflight. Such a request must have no side effects.
 pub(crate) fn is_by_link(method: &Method, headers: &HeaderMap) -> bool {
     let says = |name: &str, value: &str| headers.get(name).is_some_and(|said| said == value);
-    // `check` has let it pass, so it is a script of a page that may use the node.
+    // The request has passed `check`, so a script that sent it belongs to an allowed page.
     let is_script = headers.contains_key(header::ORIGIN)
         || says("sec-fetch-site", "same-origin") && !says("sec-fetch-mode", "navigate");
     let reads = method == Method::GET || method == Method::HEAD;
     reads && is_browser(headers) && !is_script
 }
 
-/// How the names of browsers begin, and of the parts of a system that load something for them. No page can change the name
-/// in a request that needs no permission.
+/// User agent prefixes of browsers, and of system components that load resources for them. A page cannot change the
+/// user agent without a preflight.
 const BROWSERS: [&str; 5] = [
     "Mozilla/",
-    // Sound and video on Apple's and on older Android devices.
+    // Audio and video on Apple devices and older Android devices.
     "AppleCoreMedia/",
     "stagefright/",
-    // Icons of a page.
+    // Favicons.
     "Safari/",
     "MobileSafari/",
 ];
 
-/// PowerShell is none, and begins its name like one.
+/// Returns whether a browser sent the request. PowerShell's user agent also starts with `Mozilla/`, and is excluded.
 fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT).map(HeaderValue::as_bytes);
     let agent = String::from_utf8_lossy(agent.unwrap_or_default());
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_of_page_elements_are_told_from_others() {
+    fn requests_from_links_and_images_are_detected() {
         const FIREFOX: (&str, &str) = (
             "user-agent",
             "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
@@ -131,7 +131,7 @@ mod tests {
                 )],
                 false,
             ),
-            // An image on a page, to a node on another machine.
+            // An embedded image, requested from a remote node without TLS: no Fetch Metadata.
             (&[FIREFOX, ("referer", "http://evil.example/")], true),
             (
                 &[("sec-fetch-site", "none"), ("sec-fetch-mode", "navigate")],

@@ -1,4 +1,4 @@
-//! What web pages of other sites can make a browser send.
+//! Requests that pages of other sites can make a browser send.
 
 use door_http::ServerOptions;
 use reqwest::Method;
@@ -14,7 +14,7 @@ async fn status_as(node: &Node, host: &str) -> String {
     node.raw(request.as_bytes()).await
 }
 
-/// A page can give its own name the address of any node, and is of the node's origin then.
+/// DNS rebinding: a page can resolve its own domain to the node, which makes its requests same-origin.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
     for address in ["127.0.0.1:0", "0.0.0.0:0"] {
@@ -23,10 +23,13 @@ async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
             ..ServerOptions::default()
         };
         let node = node_on(address, options.into()).await;
-        let answer = status_as(&node, "evil.example").await;
-        assert!(answer.starts_with("HTTP/1.1 403"), "{address}: {answer}");
-        assert!(answer.contains("\"forbidden_host\""), "{answer}");
-        assert!(answer.contains("--allow-host evil.example"), "{answer}");
+        let response = status_as(&node, "evil.example").await;
+        assert!(
+            response.starts_with("HTTP/1.1 403"),
+            "{address}: {response}"
+        );
+        assert!(response.contains("\"forbidden_host\""), "{response}");
+        assert!(response.contains("--allow-host evil.example"), "{response}");
         for host in [
             "localhost",
             "192.0.2.1:7070",
@@ -34,13 +37,13 @@ async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
             "hark-1",
             "hark.example:80",
         ] {
-            let answer = status_as(&node, host).await;
-            assert!(answer.starts_with("HTTP/1.1 200"), "{host}: {answer}");
+            let response = status_as(&node, host).await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{host}: {response}");
         }
     }
 }
 
-/// Browsers load links and images of any page without asking, and a poll of a group commits.
+/// Any page can make a browser load links and images, and a group poll commits offsets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_changes_no_group() {
     let node = node().await;
@@ -50,22 +53,22 @@ async fn a_link_changes_no_group() {
     let image = format!(
         "GET {poll} HTTP/1.1\r\nhost: localhost\r\n{as_browser}\r\nconnection: close\r\n\r\n"
     );
-    let answer = node.raw(image.as_bytes()).await;
-    assert!(answer.starts_with("HTTP/1.1 405"), "{answer}");
-    assert!(answer.contains("POST /poll"), "{answer}");
+    let response = node.raw(image.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 405"), "{response}");
+    assert!(response.contains("POST /poll"), "{response}");
     assert_eq!(node.get("/admin/groups/g").await.0, 404);
 
-    // A page of the node's own site, and a program as in earlier releases.
+    // A browser's POST is allowed, and so is a GET from a non-browser client, as in earlier releases.
     let request = node
         .request(Method::POST, "/poll?topic=t&group=g&consumer=c&max=1")
         .header("user-agent", "Mozilla/5.0");
-    let (status, first) = crate::node::answer(request).await;
+    let (status, first) = crate::node::execute(request).await;
     assert_eq!((status, messages(&first)), (200, vec!["unread"]), "{first}");
     let released = node.get_ok(poll).await;
     assert_eq!(messages(&released), ["unread"]);
 }
 
-/// A node that is read from keeps a gossiped topic, and copies all of it.
+/// An ordinary read subscribes the node to a gossip topic, which then replicates the whole topic.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_subscribes_no_node() {
     let node = node().await;
@@ -81,8 +84,11 @@ async fn a_link_subscribes_no_node() {
     ] {
         let request = node.request(Method::GET, path);
         let request = request.header("user-agent", "Mozilla/5.0");
-        let answer = request.send().await.unwrap().bytes().await.unwrap();
-        assert!(String::from_utf8_lossy(&answer).contains("hello"), "{path}");
+        let response = request.send().await.unwrap().bytes().await.unwrap();
+        assert!(
+            String::from_utf8_lossy(&response).contains("hello"),
+            "{path}"
+        );
         assert_eq!(subscribers().await, json!([]), "{path}");
     }
     let path = "/topics/t/stream?from=earliest";
@@ -104,15 +110,15 @@ async fn parameters_of_a_poll_may_come_in_a_body() {
         node.post_ok("/publish", message).await;
     }
     let poll = json!({"topic": "t", "from": 0, "partition": [0, 2], "max": 10.0});
-    let answer = node.post_ok("/poll", poll).await;
-    let mut came = messages(&answer);
+    let response = node.post_ok("/poll", poll).await;
+    let mut came = messages(&response);
     came.sort_unstable();
     assert_eq!(came, ["0", "2"]);
-    let next = json!({"topic": "t", "partition": "0,2", "cursor": cursor(&answer)});
+    let next = json!({"topic": "t", "partition": "0,2", "cursor": cursor(&response)});
     let message = json!({"topic": "t", "message": "3", "partition": 2});
     node.post_ok("/publish", message).await;
-    let answer = node.post_ok("/poll", next.clone()).await;
-    assert_eq!(messages(&answer), ["3"], "{answer}");
+    let response = node.post_ok("/poll", next.clone()).await;
+    assert_eq!(messages(&response), ["3"], "{response}");
     let (status, refused) = node.post("/poll?max=1", next).await;
     assert_eq!(
         (status, &refused["error"]["code"]),
@@ -120,7 +126,7 @@ async fn parameters_of_a_poll_may_come_in_a_body() {
     );
 }
 
-/// Browsers ask before they send JSON for a page of another site, and show the page only answers that allow it.
+/// Browsers send a preflight before a cross-origin JSON request, and expose only responses with CORS headers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pages_of_allowed_sites_are_welcome() {
     let node = node_with(ServerOptions {
@@ -128,15 +134,21 @@ async fn pages_of_allowed_sites_are_welcome() {
         ..ServerOptions::default()
     })
     .await;
-    let ask =
+    let preflight =
         "access-control-request-method: POST\r\naccess-control-request-headers: content-type\r\n";
     let message = "content-type: application/json\r\ncontent-length: 27\r\n";
     let body = r#"{"topic":"t","message":"m"}"#;
     let cases = [
-        ("OPTIONS /publish", "http://app.example", ask, "", 200),
+        ("OPTIONS /publish", "http://app.example", preflight, "", 200),
         ("POST /publish", "http://app.example", message, body, 200),
         ("GET /topics/none/last", "http://app.example", "", "", 404),
-        ("OPTIONS /publish", "http://evil.example", ask, "", 403),
+        (
+            "OPTIONS /publish",
+            "http://evil.example",
+            preflight,
+            "",
+            403,
+        ),
         ("POST /publish", "http://evil.example", message, body, 403),
         ("POST /publish", "https://app.example", message, body, 403),
     ];
@@ -144,12 +156,12 @@ async fn pages_of_allowed_sites_are_welcome() {
         let request = format!(
             "{line} HTTP/1.1\r\nhost: localhost\r\norigin: {origin}\r\nconnection: close\r\n{headers}\r\n{body}"
         );
-        let answer = node.raw(request.as_bytes()).await;
+        let response = node.raw(request.as_bytes()).await;
         assert!(
-            answer.starts_with(&format!("HTTP/1.1 {status}")),
-            "{line} {origin}: {answer}"
+            response.starts_with(&format!("HTTP/1.1 {status}")),
+            "{line} {origin}: {response}"
         );
         let allows = format!("access-control-allow-origin: {origin}\r\n");
-        assert_eq!(answer.contains(&allows), status != 403, "{answer}");
+        assert_eq!(response.contains(&allows), status != 403, "{response}");
     }
 }
