@@ -1,44 +1,49 @@
-//! The messages of a client. Only what has arrived takes memory, and a slow upload gives way when others need it.
+//! Receives a client's messages. Only received bytes count against the budget, and slow uploads lose their memory when
+//! other clients need it.
 
 use axum_core::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use hyper::HeaderMap;
-use listener::{BodyReader, Budget, LimitError, gunzip};
+use listener::{Budget, LimitError};
+use listener_http::{BodyReader, gunzip};
 use memory::Hold;
+use model::ErrorCode;
 use model::limits::CURSOR_TEXT_BYTES_MAX;
 use prost::Message;
 
+use crate::error::{GrpcError, Status};
 use crate::frames::{self, PREFIX_BYTES};
-use crate::refusal::{Refusal, Status};
 
-/// Largest request that publishes nothing.
+/// Maximum size of a request that is not a publish.
 pub(crate) const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
+const TRUNCATED: &str = "the request ended in the middle of a message";
+const NOT_GZIP: &str = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
 
 /// The body of a call.
 #[derive(Debug)]
 pub(crate) struct Payload {
     body: Body,
     is_gzip: bool,
-    /// Whether the call has the metadata `hark-heartbeat: true`.
+    /// True if the call has the metadata `hark-heartbeat: true`.
     pub(crate) wants_heartbeats: bool,
 }
 
-/// A payload that is being read.
+/// A reader of the messages in a [`Payload`].
 #[derive(Debug)]
 pub(crate) struct Incoming<'a> {
     budget: &'a Budget,
     reader: BodyReader<'a>,
-    /// Received, and not taken yet.
+    /// Received bytes that were not yet returned as messages.
     buffer: BytesMut,
-    /// How the body has ended, once it has.
+    /// The outcome of the body, once it has ended.
     end: Option<Result<(), LimitError>>,
-    /// Largest message.
+    /// Maximum size of one message.
     limit: usize,
     is_gzip: bool,
 }
 
-/// Whole messages, and their memory.
+/// Complete messages with their memory reservation.
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     pub(crate) all: Vec<Bytes>,
@@ -46,24 +51,20 @@ pub(crate) struct Messages {
 }
 
 impl Payload {
-    pub(crate) fn new(headers: &HeaderMap, body: Body) -> Result<Self, Refusal> {
+    pub(crate) fn new(headers: &HeaderMap, body: Body) -> Result<Self, GrpcError> {
         let is_gzip = match headers.get("grpc-encoding").map(|it| it.as_bytes()) {
             None | Some(b"identity") => false,
             Some(b"gzip") => true,
             Some(_) => {
                 let why = "messages are compressed with gzip, or not at all";
-                return Err(Refusal::new(
-                    Status::Unimplemented,
-                    "unsupported_media_type",
-                    why,
-                ));
+                return Err(GrpcError::new(ErrorCode::UnsupportedMediaType, why));
             }
         };
         let wants_heartbeats = match headers.get("hark-heartbeat").map(|it| it.as_bytes()) {
             None => false,
             Some(value) if value.eq_ignore_ascii_case(b"false") => false,
             Some(value) if value.eq_ignore_ascii_case(b"true") => true,
-            Some(_) => return Err(Refusal::request("'hark-heartbeat' is 'true' or 'false'")),
+            Some(_) => return Err(GrpcError::request("'hark-heartbeat' is 'true' or 'false'")),
         };
         Ok(Self {
             body,
@@ -72,7 +73,7 @@ impl Payload {
         })
     }
 
-    /// Reads messages of at most `limit` bytes.
+    /// Returns a reader for messages of at most `limit` bytes.
     pub(crate) fn read(self, budget: &Budget, limit: usize) -> Incoming<'_> {
         Incoming {
             budget,
@@ -84,22 +85,26 @@ impl Payload {
         }
     }
 
-    /// The only message of a call.
+    /// Reads and decodes the single message of a unary or server-streaming call.
     pub(crate) async fn one<M: Message + Default>(
         self,
         budget: &Budget,
         limit: usize,
-    ) -> Result<(M, Hold), Refusal> {
+    ) -> Result<(M, Hold), GrpcError> {
         let (bytes, memory) = Box::pin(self.one_undecoded(budget, limit)).await?;
         Ok((frames::decode(bytes)?, memory))
     }
 
-    async fn one_undecoded(self, budget: &Budget, limit: usize) -> Result<(Bytes, Hold), Refusal> {
+    async fn one_undecoded(
+        self,
+        budget: &Budget,
+        limit: usize,
+    ) -> Result<(Bytes, Hold), GrpcError> {
         let mut incoming = self.read(budget, limit);
         let why = "this method takes exactly one message";
-        let not_one = || Refusal::new(Status::Unimplemented, "invalid_request", why);
+        let not_one = || GrpcError::request(why).with_status(Status::Unimplemented);
         let Messages { mut all, memory } = incoming.next(1, 0).await?.ok_or_else(not_one)?;
-        // Nothing is done for a call that its client does not complete.
+        // Wait for the end of the body, so that a call that the client abandons has no effect.
         match (all.pop(), incoming.next(1, 0).await?) {
             (Some(bytes), None) => Ok((bytes, memory)),
             _ => Err(not_one()),
@@ -108,13 +113,13 @@ impl Payload {
 }
 
 impl Incoming<'_> {
-    /// Waits for a message, and takes with it those that have arrived too: at most `count`, and no further one once they
-    /// have `bytes`. `None` at the end.
+    /// Waits for a message, and returns it with the messages already received after it. Stops at `count` messages, or
+    /// once they total `bytes`. Returns `None` at the end of the body.
     pub(crate) async fn next(
         &mut self,
         count: usize,
         bytes: usize,
-    ) -> Result<Option<Messages>, Refusal> {
+    ) -> Result<Option<Messages>, GrpcError> {
         loop {
             while self.has_room(bytes) && self.receive().now_or_never().is_some() {}
             let messages = self.take(count, bytes).await?;
@@ -122,13 +127,17 @@ impl Incoming<'_> {
                 _ if !messages.all.is_empty() => return Ok(Some(messages)),
                 None => self.receive().await,
                 Some(Ok(())) if self.buffer.is_empty() => return Ok(None),
-                Some(Err(LimitError::BodyBroken)) => return Err(Refusal::cancelled()),
-                Some(end) => return Err(end.err().unwrap_or(LimitError::BodyBroken).into()),
+                Some(Err(LimitError::BodyBroken)) => return Err(GrpcError::cancelled()),
+                Some(Ok(())) => return Err(GrpcError::new(ErrorCode::BodyIncomplete, TRUNCATED)),
+                Some(Err(LimitError::InvalidGzip)) => {
+                    return Err(GrpcError::new(ErrorCode::BodyIncomplete, NOT_GZIP));
+                }
+                Some(Err(error)) => return Err(error.into()),
             }
         }
     }
 
-    /// Receives until `bytes` wait to be taken or the body ends, however long the client is silent. May be dropped.
+    /// Receives until `bytes` are buffered or the body ends, ignoring the body timeout. Cancel safe.
     pub(crate) async fn receive_ahead(&mut self, bytes: usize) {
         while self.has_room(bytes) {
             self.receive().await;
@@ -136,7 +145,7 @@ impl Incoming<'_> {
         }
     }
 
-    /// Returns once others need the memory of what was received.
+    /// Completes when other clients need the memory of the buffered bytes.
     pub(crate) fn is_wanted(&self) -> impl Future<Output = ()> + Send {
         self.reader.is_wanted()
     }
@@ -152,8 +161,9 @@ impl Incoming<'_> {
         }
     }
 
-    /// Whole messages. A fault after the first is reported by the next call, so that earlier messages are served.
-    async fn take(&mut self, count: usize, bytes: usize) -> Result<Messages, Refusal> {
+    /// Splits complete messages off the buffer. An error after the first message is deferred to the next call, so that
+    /// the messages before it are processed.
+    async fn take(&mut self, count: usize, bytes: usize) -> Result<Messages, GrpcError> {
         let (mut taken, mut received, mut size) = (Messages::default(), 0, 0);
         while taken.all.len() < count && (size < bytes || taken.all.is_empty()) {
             let frame = match frames::split(&mut self.buffer, self.limit) {
@@ -182,7 +192,7 @@ impl Incoming<'_> {
         Ok(taken)
     }
 
-    /// A failure ends the body here.
+    /// Decompresses a message. On failure, ends the body with that error and returns `None`.
     async fn expand(&mut self, packed: Bytes, memory: &mut Hold) -> Option<Bytes> {
         let expanded = match self.is_gzip {
             true => gunzip((packed, Hold::default()), self.budget, self.limit).await,

@@ -1,64 +1,64 @@
-//! `Subscribe`: follows a topic, alone or in a group.
+//! The `Subscribe` method: streams a topic, with or without a consumer group.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use broker::{Delivered, GapReason, MemberOptions, Operation, Resource, Start};
-use door::{Door, Follower, Item, Member, ReadOptions};
+use door::{Delivery, Door, MemberSettings, ReadOptions, Subscription};
 use grpc_api::{Gap, Header, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::PartitionIndex;
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, SESSION_TIMEOUT_DEFAULT};
 use tokio::time::Instant;
 
+use crate::error::GrpcError;
+use crate::fields::{self, non_empty};
 use crate::frames;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
 use crate::outgoing::{HEARTBEAT, Outgoing};
-use crate::refusal::Refusal;
-use crate::words::{self, given};
 
-/// A response takes no further record once it has this size. A slow client holds few of them, and the rest can be read again.
+/// Target size of a response. Small, so that a slow client pins little memory; the records behind it can be evicted.
 const RESPONSE_BYTES: usize = 32 * 1024;
-/// The most records in a member's first response. Its first commit then comes soon, and tells the group to wait for it
-/// in a handover.
+/// Maximum number of records in a member's first response. The member then commits soon, which signals that a rebalance
+/// should wait for its commits.
 const FIRST_RECORDS_MAX: usize = 16;
-/// What a cursor takes for each partition, about. Responses grow with it.
+/// Approximate size of a cursor per partition. The target size of a response grows with the cursor.
 const POSITION_BYTES: usize = 16;
 
 pub(crate) async fn subscribe(
     door: Door,
     payload: Payload,
     outgoing: Outgoing,
-) -> Result<(), Refusal> {
+) -> Result<(), GrpcError> {
     let (request, memory) = payload
         .one::<SubscribeRequest>(door.budget(), SMALL_BYTES_MAX)
         .await?;
-    let mut follower = match given(&request.group) {
+    let mut subscription = match non_empty(&request.group) {
         Some(_) => member(&door, request)?,
         None => alone(&door, request).await?,
     };
     drop(memory);
-    let topic = follower.topic().clone();
+    let topic = subscription.topic().clone();
     let may_read = || {
         door.client()
             .check(Operation::Read, Resource::Topic(&topic))
     };
     let mut denied = pin!(door.client().until_denied(may_read));
     let mut closing = pin!(door.listener().closing());
-    // The last response without its records and gaps. Repeated, it is the heartbeat.
+    // The last response without its records and gaps. It is sent again as the heartbeat.
     let mut previous = SubscribeResponse::default();
     let mut response_due = Instant::now();
-    let mut records_max = follower
+    let mut records_max = subscription
         .assignment()
         .map_or(usize::MAX, |_| FIRST_RECORDS_MAX);
     loop {
         let is_ready = async {
             let wait = response_due.saturating_duration_since(Instant::now());
-            follower.fill(wait).await?;
+            subscription.fill(wait).await?;
             tokio::select! {
                 biased;
                 ready = outgoing.ready() => ready,
-                lost = follower.keep_membership() => Err(lost.into()),
+                lost = subscription.keep_membership() => Err(lost.into()),
             }
         };
         tokio::select! {
@@ -67,7 +67,7 @@ pub(crate) async fn subscribe(
             denied = &mut denied => return Err(denied.into()),
             ready = is_ready => ready?,
         }
-        let mut response = next_response(&mut follower, &previous, records_max);
+        let mut response = next_response(&mut subscription, &previous, records_max);
         if response == previous && Instant::now() < response_due {
             continue;
         }
@@ -80,42 +80,42 @@ pub(crate) async fn subscribe(
         tokio::select! {
             biased;
             sent = outgoing.send(encoded) => sent?,
-            lost = follower.keep_membership() => return Err(lost.into()),
+            lost = subscription.keep_membership() => return Err(lost.into()),
         }
         response_due = Instant::now() + HEARTBEAT;
     }
 }
 
-async fn alone(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
-    if given(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
-        return Err(Refusal::request(
+async fn alone(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcError> {
+    if non_empty(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
+        return Err(GrpcError::request(
             "'consumer' and 'session_timeout_ms' need a 'group'",
         ));
     }
     if request.commit.is_some() || request.max_uncommitted.is_some() {
-        return Err(Refusal::request(
+        return Err(GrpcError::request(
             "'commit' and 'max_uncommitted' need a 'group'",
         ));
     }
-    let topic = words::topic_name(&request.topic)?;
-    let start = match (given(&request.cursor), given(&request.start)) {
-        (Some(_), Some(_)) => return Err(Refusal::request("give 'cursor' or 'start', not both")),
-        (Some(cursor), None) => Start::Cursor(words::cursor(cursor)?),
-        (None, Some(start)) => words::start(start, door.client().now())?,
+    let topic = fields::topic_name(&request.topic)?;
+    let start = match (non_empty(&request.cursor), non_empty(&request.start)) {
+        (Some(_), Some(_)) => return Err(GrpcError::request("give 'cursor' or 'start', not both")),
+        (Some(cursor), None) => Start::Cursor(fields::cursor(cursor)?),
+        (None, Some(start)) => fields::start(start, door.client().now())?,
         (None, None) => Start::Latest,
     };
     let by_time = match request.order.as_str() {
         "" | "partition" => false,
         "hlc" => true,
-        _ => return Err(Refusal::request("'order' is 'partition' or 'hlc'")),
+        _ => return Err(GrpcError::request("'order' is 'partition' or 'hlc'")),
     };
-    let prefer = words::preferred_node(door, request.prefer, &request.prefer_name)?;
-    let options = ReadOptions::new(prefer, by_time).map_err(Refusal::request)?;
+    let prefer = fields::preferred_node(door, request.prefer, &request.prefer_name)?;
+    let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
     let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
-    Ok(Follower::alone(door, slot, topic, partitions, start, options).await?)
+    Ok(Subscription::alone(door, slot, topic, partitions, start, options).await?)
 }
 
-fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
+fn member(door: &Door, request: SubscribeRequest) -> Result<Subscription, GrpcError> {
     let of_others = [
         ("cursor", !request.cursor.is_empty()),
         ("partitions", !request.partitions.is_empty()),
@@ -125,29 +125,29 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
         let why = format!(
             "a group assigns the partitions and continues at its commits: leave out '{name}'"
         );
-        return Err(Refusal::request(why));
+        return Err(GrpcError::request(why));
     }
     if request.consumer.is_empty() {
-        return Err(Refusal::request("'group' needs 'consumer'"));
+        return Err(GrpcError::request("'group' needs 'consumer'"));
     }
-    let start = given(&request.start).map(|text| words::start(text, door.client().now()));
+    let start = non_empty(&request.start).map(|text| fields::start(text, door.client().now()));
     let options = MemberOptions {
         after: None,
-        prefer: words::preferred_node(door, request.prefer, &request.prefer_name)?,
+        prefer: fields::preferred_node(door, request.prefer, &request.prefer_name)?,
         never_commits: request.commit == Some(false),
         max_uncommitted: request.max_uncommitted,
     };
     if options.max_uncommitted == Some(0) {
-        return Err(Refusal::request("'max_uncommitted' is at least 1"));
+        return Err(GrpcError::request("'max_uncommitted' is at least 1"));
     }
     if options.max_uncommitted.is_some() && options.never_commits {
-        return Err(Refusal::request(
+        return Err(GrpcError::request(
             "give 'max_uncommitted' or 'commit: false', not both",
         ));
     }
-    let member = Member {
+    let member = MemberSettings {
         options,
-        topic: words::topic_name(&request.topic)?,
+        topic: fields::topic_name(&request.topic)?,
         start: start.transpose()?.unwrap_or(Start::Earliest),
         session_timeout: request
             .session_timeout_ms
@@ -155,22 +155,22 @@ fn member(door: &Door, request: SubscribeRequest) -> Result<Follower, Refusal> {
         group: request.group,
         consumer: request.consumer,
     };
-    Ok(Follower::in_group(door, door.readers().slot()?, member))
+    Ok(Subscription::in_group(door, door.readers().slot()?, member))
 }
 
-fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Refusal> {
+fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, GrpcError> {
     if numbers.len() > PARTITIONS_PER_TOPIC_MAX as usize {
         let why = format!("'partitions' has at most {PARTITIONS_PER_TOPIC_MAX} entries");
-        return Err(Refusal::request(why));
+        return Err(GrpcError::request(why));
     }
     numbers.sort_unstable();
     numbers.dedup();
     Ok((!numbers.is_empty()).then(|| numbers.into_iter().map(PartitionIndex).collect()))
 }
 
-/// The next of the items that were read ahead.
+/// Builds a response from the subscription's prefetched items.
 fn next_response(
-    follower: &mut Follower,
+    subscription: &mut Subscription,
     previous: &SubscribeResponse,
     records_max: usize,
 ) -> SubscribeResponse {
@@ -178,26 +178,26 @@ fn next_response(
         unavailable: previous.unavailable.clone(),
         ..SubscribeResponse::default()
     };
-    let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * follower.cursor().positions().len());
+    let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * subscription.cursor().positions().len());
     while room > 0
         && response.records.len() < records_max
-        && let Some(item) = follower.pop()
+        && let Some(item) = subscription.pop()
     {
         match item {
-            Item::Record(delivered) => {
+            Delivery::Record(delivered) => {
                 room = room.saturating_sub(delivered.record.size());
                 response.records.push(record(delivered));
             }
-            Item::Gap(missing) => response.gaps.push(gap(missing)),
-            Item::Unavailable(away) => {
+            Delivery::Gap(missing) => response.gaps.push(gap(missing)),
+            Delivery::Unavailable(away) => {
                 response.unavailable = away.into_iter().map(unavailable).collect();
             }
         }
     }
-    response.cursor = follower.cursor().encode();
-    if let Some(held) = follower.assignment() {
+    response.cursor = subscription.cursor().encode();
+    if let Some(held) = subscription.assignment() {
         response.generation = held.generation;
-        response.assignment = words::assignment(&held.partitions);
+        response.assignment = fields::assignment(&held.partitions);
     }
     response
 }
@@ -239,7 +239,7 @@ fn gap(gap: broker::Gap) -> Gap {
 fn unavailable(away: broker::Unavailable) -> Unavailable {
     Unavailable {
         partition: away.partition.0,
-        node: away.node.map(words::node),
+        node: away.node.map(fields::node),
         reason: away.reason,
     }
 }

@@ -1,29 +1,27 @@
-//! Raw batches of idempotent producers: what was sent twice is there once.
+//! The routes for idempotent producers, which publish raw record batches.
 //!
-//! A publisher asks once for an identity, numbers its records in each partition from 0, and sends
-//! the same bytes again for as long as it has no answer. The node recognises what it took before and
-//! answers with the place of the original, also after a crash.
+//! A producer requests an id once, numbers its records in each partition from 0, and resends a batch unchanged until it
+//! gets a response. The node detects duplicates, even after a crash, and responds with the offset of the original.
 
 use axum::extract::Request;
 use broker::{PublishError, check_records};
 use http_api::ProducerAnswer;
-use listener::BodyReader;
+use listener_http::BodyReader;
 use model::limits::BATCH_BYTES_MAX;
-use model::{PartitionIndex, TopicId};
+use model::{ErrorCode, PartitionIndex, TopicId};
 use serde::Deserialize;
 use wire::{Batch, Compression};
 
 use crate::convert::{batch_receipt, producer_topic};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Query, Topic, coding, media_type, topic_name};
-use crate::publish::{AcksName, taken};
+use crate::publish::{AcksName, accepted};
 use crate::reply::{self, Reply};
 
-/// The type of a body that is a batch.
+/// The content type of a raw batch.
 const OCTETS: &str = "application/octet-stream";
 
-/// The parameters of a new producer.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -33,8 +31,8 @@ pub(crate) struct ProducerQuery {
     topic: Option<String>,
 }
 
-/// `POST /producers`: a new identity. With `topic` also what a publisher to that
-/// topic must know; the topic is created as by a first publish.
+/// `POST /producers`: allocates a producer id. With `topic`, also describes that topic, and creates it as a first
+/// publish would.
 pub(crate) async fn producers(door: Door, Query(query): Query<ProducerQuery>) -> Reply {
     let (grant, topic) = match query.topic {
         Some(name) => {
@@ -50,7 +48,6 @@ pub(crate) async fn producers(door: Door, Query(query): Query<ProducerQuery>) ->
     })
 }
 
-/// The parameters of a batch.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -65,8 +62,8 @@ pub(crate) struct BatchQuery {
     acks: AcksName,
 }
 
-/// `POST /topics/{topic}/batches`: the body is one Kafka RecordBatch v2, answered with a receipt
-/// once it is on disk.
+/// `POST /topics/{topic}/batches`: appends one Kafka RecordBatch v2, and responds with a receipt once it is
+/// acknowledged.
 pub(crate) async fn append(
     door: Door,
     Topic(topic): Topic,
@@ -77,7 +74,7 @@ pub(crate) async fn append(
     let coding = coding(&parts.headers)?;
     if media_type(&parts.headers).is_some_and(|media| media != OCTETS) {
         let message = "a batch is bytes: send 'content-type: application/octet-stream'";
-        return Err(Refusal::new(Code::UnsupportedType, message));
+        return Err(HttpError::new(ErrorCode::UnsupportedMediaType, message));
     }
     drop(parts);
     let id = query.topic_id.as_deref().map(topic_id).transpose()?;
@@ -91,12 +88,12 @@ pub(crate) async fn append(
     let appended = door.client().append(&topic, id, partition, batch, acks);
     match appended.await? {
         Some(receipt) => reply::ok(&batch_receipt(&topic, &receipt, records)),
-        None => Ok(taken(&topic, records.into())),
+        None => Ok(accepted(&topic, records.into())),
     }
 }
 
-/// The batch, once its records are known to be readable.
-async fn checked(door: &Door, batch: Batch) -> Result<Batch, Refusal> {
+/// Verifies that the batch's records can be decoded, and returns the batch.
+async fn checked(door: &Door, batch: Batch) -> Result<Batch, HttpError> {
     if batch.header().compression == Compression::None {
         check_records(&batch)?;
         return Ok(batch);
@@ -105,13 +102,13 @@ async fn checked(door: &Door, batch: Batch) -> Result<Batch, Refusal> {
     let checked = door.budget().decompress(check).await;
     let checked = checked.map_err(|error| {
         tracing::error!(%error, "a batch could not be checked");
-        Refusal::new(Code::Internal, "the batch could not be checked")
+        HttpError::new(ErrorCode::InternalError, "the batch could not be checked")
     })?;
     Ok(checked?)
 }
 
-fn topic_id(text: &str) -> Result<TopicId, Refusal> {
+fn topic_id(text: &str) -> Result<TopicId, HttpError> {
     text.parse().map_err(|error: model::TopicIdError| {
-        Refusal::new(Code::InvalidQuery, format!("query: topic_id: {error}"))
+        HttpError::new(ErrorCode::InvalidQuery, format!("query: topic_id: {error}"))
     })
 }

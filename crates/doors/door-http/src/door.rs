@@ -1,54 +1,66 @@
-//! What every handler can reach.
+//! The state that every route handler receives.
 
 use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use axum::http::Extensions;
 use axum::http::request::Parts;
+use axum::http::{Extensions, StatusCode};
+use model::ErrorCode;
 
 use crate::ServerOptions;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::metrics::Lags;
 
-/// What all doors have, and what only this one has, as one request sees it. Cheap to clone.
+/// The shared door with one client's rights, plus the HTTP-specific state. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Door {
     common: ::door::Door,
-    own: Arc<Own>,
+    http: Arc<HttpState>,
 }
 
 #[derive(Debug)]
-struct Own {
+struct HttpState {
     options: ServerOptions,
     lags: Lags,
+    requests: Arc<::door::RequestCounter>,
 }
 
 impl Door {
     pub(crate) fn new(common: ::door::Door, options: ServerOptions) -> Self {
         let lags = Lags::default();
-        let own = Arc::new(Own { options, lags });
-        Self { common, own }
+        let requests =
+            common.register_counter("http_requests", "Requests answered", ["route", "status"]);
+        let http = Arc::new(HttpState {
+            options,
+            lags,
+            requests,
+        });
+        Self { common, http }
     }
 
-    /// The same for a client that has entered.
+    /// Returns this door with the rights of an authenticated client.
     pub(crate) fn with(&self, common: ::door::Door) -> Self {
-        let own = Arc::clone(&self.own);
-        Self { common, own }
+        let http = Arc::clone(&self.http);
+        Self { common, http }
     }
 
-    /// The door that was attached to a request.
-    pub(crate) fn of(request: &Extensions) -> Result<Self, Refusal> {
+    /// Returns the door that was attached to a request.
+    pub(crate) fn of(request: &Extensions) -> Result<Self, HttpError> {
         let door = request.get().cloned();
-        door.ok_or_else(|| Refusal::new(Code::Internal, "the request has no caller"))
+        door.ok_or_else(|| HttpError::new(ErrorCode::InternalError, "the request has no caller"))
     }
 
     pub(crate) fn options(&self) -> &ServerOptions {
-        &self.own.options
+        &self.http.options
+    }
+
+    pub(crate) fn count_request(&self, route: &'static str, status: StatusCode) {
+        self.http.requests.add(route, status.as_u16());
     }
 
     pub(crate) fn lags(&self) -> &Lags {
-        &self.own.lags
+        &self.http.lags
     }
 }
 
@@ -61,9 +73,9 @@ impl Deref for Door {
 }
 
 impl FromRequestParts<()> for Door {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
         Self::of(&parts.extensions)
     }
 }

@@ -1,4 +1,4 @@
-//! Groups: joining, leaving, commits, and looking after them.
+//! The routes for consumer groups: join, leave, commit and administration.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -7,12 +7,12 @@ use http_api::{
     AssignmentAnswer, CommitAnswer, CommitRequest, DeletedAnswer, NodeRef, ResetRequest,
     SubscribeRequest, UnsubscribeRequest,
 };
-use model::TopicName;
+use model::{ErrorCode, TopicName};
 use serde::Deserialize;
 
 use crate::convert::{assignment, cursor, group_answer, groups_answer};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
 use crate::poll::session_timeout;
 use crate::reply::{self, Reply};
@@ -58,7 +58,7 @@ pub(crate) async fn unsubscribe(
     };
     if request.topic.is_some() || !request.topics.is_empty() {
         let why = "a consumer leaves its group with all topics: leave out 'topic' and 'topics'";
-        return Err(Refusal::new(Code::InvalidRequest, why));
+        return Err(HttpError::new(ErrorCode::InvalidRequest, why));
     }
     door.client().group_unsubscribe(&group, &consumer).await?;
     reply::ok(&CommitAnswer {
@@ -67,12 +67,12 @@ pub(crate) async fn unsubscribe(
     })
 }
 
-/// The group and the consumer of a request; `None` if it is about a node.
+/// Returns the group and the consumer of a request, or `None` if the request subscribes a node.
 fn member(
     group: Option<String>,
     consumer: Option<String>,
     node: Option<&NodeRef>,
-) -> Result<Option<(String, String)>, Refusal> {
+) -> Result<Option<(String, String)>, HttpError> {
     let why = match (group, consumer) {
         (Some(group), Some(consumer)) if node.is_none() => return Ok(Some((group, consumer))),
         (None, None) => return Ok(None),
@@ -80,16 +80,16 @@ fn member(
         (Some(_), None) => "a group needs a 'consumer'",
         (None, Some(_)) => "a consumer needs a 'group'",
     };
-    Err(Refusal::new(Code::InvalidRequest, why))
+    Err(HttpError::new(ErrorCode::InvalidRequest, why))
 }
 
-fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicName>, Refusal> {
+fn topics_named(topic: Option<&String>, topics: &[String]) -> Result<Vec<TopicName>, HttpError> {
     let names = match (topic, topics) {
         (Some(topic), []) => std::slice::from_ref(topic),
         (None, topics) if !topics.is_empty() => topics,
         _ => {
             let why = "give either 'topic' or 'topics'";
-            return Err(Refusal::new(Code::InvalidRequest, why));
+            return Err(HttpError::new(ErrorCode::InvalidRequest, why));
         }
     };
     names.iter().map(|name| topic_name(name)).collect()
@@ -113,8 +113,8 @@ pub(crate) async fn commit(
     })
 }
 
-/// The group that a path is about. Clients and proxies resolve `.` and `..` in a path, so the query may have the name, and the
-/// path a dash in its place.
+/// The group that a request names. Clients and proxies normalize `.` and `..` in paths, so the name may instead be in
+/// the query, with `-` in the path.
 pub(crate) struct Group(String);
 
 #[derive(Debug, Deserialize)]
@@ -128,16 +128,16 @@ pub(crate) struct GroupQuery {
 }
 
 impl FromRequestParts<()> for Group {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
         let Param(in_path) = Param::from_request_parts(parts, &()).await?;
         let Query(query) = Query::<GroupQuery>::from_request_parts(parts, &()).await?;
         match query.group {
             None => Ok(Self(in_path)),
             Some(name) if in_path == "-" => Ok(Self(name)),
-            Some(_) => Err(Refusal::new(
-                Code::InvalidQuery,
+            Some(_) => Err(HttpError::new(
+                ErrorCode::InvalidQuery,
                 "with 'group' in the query, the path is /admin/groups/-",
             )),
         }

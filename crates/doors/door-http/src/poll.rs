@@ -12,17 +12,16 @@ use model::limits::{
     PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX, POLL_TIMEOUT_DEFAULT,
     POLL_TIMEOUT_MAX, SESSION_TIMEOUT_DEFAULT,
 };
-use model::{PartitionIndex, Timestamp, TopicName};
+use model::{ErrorCode, PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
 
 use crate::convert::{assignment, cursor, gap_answer, unavailable};
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 use crate::input::{Params, Reader, parse_from, topic_name};
 use crate::paced;
 use crate::reply::{self, Reply};
 
-/// The parameters of a poll.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -69,16 +68,16 @@ pub(crate) struct PollQuery {
     order: Option<Order>,
 }
 
-/// In which order records of several partitions come.
+/// The order of records from several partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[cfg_attr(test, schemars(inline, extend("default" = "partition")))]
 #[cfg_attr(test, schemars(transform = http_api::schema::plain_enum))]
 pub(crate) enum Order {
-    /// Those of each partition in their order, and all partitions in turn.
+    /// Partition by partition, each in offset order.
     Partition,
-    /// By their times, which are hybrid logical ones where the publisher gives none.
+    /// By timestamp, which comes from a hybrid logical clock unless the publisher set it.
     Hlc,
 }
 
@@ -86,17 +85,17 @@ pub(crate) fn read_options(
     door: &Door,
     prefer: Option<&NodeRef>,
     order: Option<Order>,
-) -> Result<ReadOptions, Refusal> {
+) -> Result<ReadOptions, HttpError> {
     let options = ReadOptions::new(door.resolve_node(prefer)?, order == Some(Order::Hlc));
     options.map_err(|why| invalid(why.to_owned()))
 }
 
-/// Waits for something to deliver. Without a cursor it begins at `from`, or else at the latest
-/// record; in a group, where the group stands, or else at the earliest.
+/// Waits for records. Without a group, starts at `cursor`, at `from`, or by default at the end of the topic. In a
+/// group, starts at the committed offsets, at `from`, or by default at the beginning.
 pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQuery>) -> Reply {
-    // The waiting futures are boxed, and all that is not needed to wait is gone by then.
+    // To keep long polls small, the waiting futures are boxed, and the query is consumed before they start.
     if query.group.is_some() {
-        // Joining a group takes partitions from its other members, and a cursor commits.
+        // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
         reader.refuse_link("a browser reads for a group with POST /poll")?;
         let prefer = door.resolve_node(query.prefer.as_ref())?;
         let (poll, options) = group_poll(query, door.client().now())?;
@@ -111,7 +110,7 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
         if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
-        reader.check_kept(&door, &poll.topic)?;
+        reader.check_stored_locally(&door, &poll.topic)?;
         Box::pin(wait(&door, &reader, poll, options)).await
     }
 }
@@ -121,7 +120,7 @@ async fn head(door: &Door, topic: &TopicName) -> Reply {
     Ok(reply::head("application/json"))
 }
 
-pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, Refusal> {
+pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, HttpError> {
     let of_groups = [
         ("consumer", query.consumer.is_some()),
         ("session_timeout_ms", query.session_timeout_ms.is_some()),
@@ -144,7 +143,7 @@ pub(crate) fn plain_poll(query: PollQuery, now: Timestamp) -> Result<Poll, Refus
 pub(crate) fn group_poll(
     query: PollQuery,
     now: Timestamp,
-) -> Result<(GroupPoll, MemberOptions), Refusal> {
+) -> Result<(GroupPoll, MemberOptions), HttpError> {
     if query.partition.is_some() {
         return Err(invalid(
             "a group assigns the partitions: leave out 'partition'".into(),
@@ -195,8 +194,9 @@ pub(crate) fn group_poll(
 async fn wait(door: &Door, reader: &Reader, poll: Poll, options: ReadOptions) -> Reply {
     let topic = poll.topic.clone();
     let polled = door.client().poll(options.request(door, poll));
-    let polled = door.wait_for_records(&reader.connection, polled).await??;
-    answer(door, topic, polled, None)
+    reader.connection.allow_parking();
+    let polled = door.wait_for_records(polled).await??;
+    respond(door, topic, polled, None)
 }
 
 async fn wait_in_group(
@@ -207,18 +207,17 @@ async fn wait_in_group(
 ) -> Reply {
     let topic = poll.topic.clone();
     let answered = door.client().group_poll(poll, options);
-    let answered = door
-        .wait_for_records(&reader.connection, answered)
-        .await??;
-    answer(door, topic, answered.polled, Some(&answered.assignment))
+    reader.connection.allow_parking();
+    let answered = door.wait_for_records(answered).await??;
+    respond(door, topic, answered.polled, Some(&answered.assignment))
 }
 
-fn answer(
+fn respond(
     door: &Door,
     topic: TopicName,
     mut polled: Polled,
     given: Option<&broker::Assignment>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let large = paced::if_large(&mut polled.records);
     let answer = PollAnswer {
         records: polled.records.iter().map(record_answer).collect(),
@@ -234,12 +233,12 @@ fn answer(
     }
 }
 
-/// Where a reader without a group begins.
+/// Returns the start position of a reader without a group.
 pub(crate) fn start(
     now: Timestamp,
     at: Option<&str>,
     from: Option<&str>,
-) -> Result<Start, Refusal> {
+) -> Result<Start, HttpError> {
     match (at, from) {
         (Some(_), Some(_)) => Err(invalid("give 'cursor' or 'from', not both".into())),
         (Some(text), None) => cursor(text).map(Start::Cursor),
@@ -248,8 +247,8 @@ pub(crate) fn start(
     }
 }
 
-/// Partitions as numbers with commas between, or as the list that JSON has.
-pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, Refusal> {
+/// Parses comma-separated partition numbers, optionally in brackets as in JSON.
+pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, HttpError> {
     let inner = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     let text = inner.unwrap_or(text);
     if text
@@ -270,12 +269,12 @@ pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, Refusal> {
     Ok(list)
 }
 
-/// How long a member may be silent. Its bounds are the broker's.
+/// Returns the session timeout of a group member. The broker checks its bounds.
 pub(crate) fn session_timeout(millis: Option<u64>) -> Duration {
     millis.map_or(SESSION_TIMEOUT_DEFAULT, Duration::from_millis)
 }
 
-fn max_records(max: Option<usize>) -> Result<usize, Refusal> {
+fn max_records(max: Option<usize>) -> Result<usize, HttpError> {
     match max {
         Some(0) => Err(invalid("'max' is at least 1".into())),
         max => Ok(max.unwrap_or(POLL_RECORDS_DEFAULT).min(POLL_RECORDS_MAX)),
@@ -288,6 +287,6 @@ pub(crate) fn wait_time(millis: Option<u64>) -> Duration {
         .min(POLL_TIMEOUT_MAX)
 }
 
-fn invalid(message: String) -> Refusal {
-    Refusal::new(Code::InvalidQuery, message)
+fn invalid(message: String) -> HttpError {
+    HttpError::new(ErrorCode::InvalidQuery, message)
 }

@@ -1,24 +1,25 @@
-//! Parameters that are too long for a query may come in a body.
+//! Parameters from either the query or a JSON body. A cursor can be too long for a query.
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::Method;
-use listener::BodyReader;
+use listener_http::BodyReader;
+use model::ErrorCode;
 use serde::de::DeserializeOwned;
 
 use super::content::coding;
 use super::json::Json;
 use super::query::Query;
 use crate::door::Door;
-use crate::error::{Code, Refusal};
+use crate::error::HttpError;
 
-/// The parameters of a request: its query, or the JSON object that a POST has for a body.
+/// The parameters of a request, from the JSON body of a POST or else from the query.
 #[derive(Debug)]
 pub(crate) struct Params<T>(pub(crate) T);
 
 impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
-    type Rejection = Refusal;
+    type Rejection = HttpError;
 
-    async fn from_request(request: Request, (): &()) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, (): &()) -> Result<Self, HttpError> {
         let has_body = !axum::body::HttpBody::is_end_stream(request.body());
         if request.method() != Method::POST || !has_body {
             let (mut parts, _) = request.into_parts();
@@ -28,14 +29,14 @@ impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
         if request.uri().query().is_some_and(|query| !query.is_empty()) {
             return Err(in_both());
         }
-        // The memory is given back: a poll may wait for minutes, and keeps only what it needs of the body.
+        // Release the reservation now: a poll may wait for minutes, and keeps little of the body.
         let Json(params, _) = Json::from_request(request, &()).await?;
         Ok(Self(params))
     }
 }
 
-/// Refuses a body that says something, for a request whose parameters are in its query.
-pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), Refusal> {
+/// Rejects a body other than nothing or `{}`, for a request whose parameters are in the query.
+pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), HttpError> {
     let coding = coding(request.headers())?;
     let limit = door.limits().body_bytes_max;
     let (body, _memory) =
@@ -46,7 +47,7 @@ pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), Ref
     }
 }
 
-fn in_both() -> Refusal {
+fn in_both() -> HttpError {
     let message = "give the parameters in the query or in the body, not in both";
-    Refusal::new(Code::InvalidQuery, message)
+    HttpError::new(ErrorCode::InvalidQuery, message)
 }

@@ -1,0 +1,80 @@
+//! Conversions of fields that several methods share. In protobuf, an empty string means that the field is not set.
+
+use broker::Start;
+use door::Door;
+use grpc_api::{Assignment, NodeName};
+
+use model::{ErrorCode, Mode, NodeId, PartitionIndex, STARTS, Timestamp, TopicName};
+use wire::cursor::Cursor;
+
+use crate::error::GrpcError;
+
+pub(crate) fn non_empty(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+pub(crate) fn topic_name(text: &str) -> Result<TopicName, GrpcError> {
+    text.parse()
+        .map_err(|error| GrpcError::new(ErrorCode::InvalidTopicName, error))
+}
+
+pub(crate) fn cursor(text: &str) -> Result<Cursor, GrpcError> {
+    text.parse()
+        .map_err(|error| GrpcError::new(ErrorCode::InvalidCursor, error))
+}
+
+pub(crate) fn start(text: &str, now: Timestamp) -> Result<Start, GrpcError> {
+    let invalid = || GrpcError::new(ErrorCode::InvalidFrom, format!("'start' is {STARTS}"));
+    door::parse_start(text, now).ok_or_else(invalid)
+}
+
+/// Narrows a field to `u16`, a type that protobuf lacks.
+pub(crate) fn narrow_to_u16(field: &str, number: Option<u32>) -> Result<Option<u16>, GrpcError> {
+    let too_large = |_| GrpcError::request(format!("'{field}' is at most {}", u16::MAX));
+    number.map(u16::try_from).transpose().map_err(too_large)
+}
+
+pub(crate) fn mode(text: &str) -> Result<Mode, GrpcError> {
+    let mut modes = [Mode::Leader, Mode::Gossip].into_iter();
+    let found = modes.find(|mode| mode.as_str() == text);
+    found.ok_or_else(|| GrpcError::request("'mode' is 'leader' or 'gossip'"))
+}
+
+pub(crate) fn node(id: NodeId) -> u32 {
+    id.0.into()
+}
+
+pub(crate) fn nodes(ids: &[NodeId]) -> Vec<u32> {
+    ids.iter().copied().map(node).collect()
+}
+
+/// Returns the node names that are unique in the cluster.
+pub(crate) fn node_names(door: &Door) -> Vec<NodeName> {
+    let names = door.client().node_names().unambiguous().into_iter();
+    names
+        .map(|(id, name)| NodeName { id: node(id), name })
+        .collect()
+}
+
+/// Returns the node that the field `prefer` or `prefer_name` refers to.
+pub(crate) fn preferred_node(
+    door: &Door,
+    id: Option<u32>,
+    name: &str,
+) -> Result<Option<NodeId>, GrpcError> {
+    match (narrow_to_u16("prefer", id)?, non_empty(name)) {
+        (Some(_), Some(_)) => Err(GrpcError::request(
+            "give 'prefer' or 'prefer_name', not both",
+        )),
+        (id, None) => Ok(id.map(NodeId)),
+        (None, Some(name)) => Ok(door.resolve_node(Some(name))?),
+    }
+}
+
+pub(crate) fn assignment(held: &[(TopicName, Vec<PartitionIndex>)]) -> Vec<Assignment> {
+    let of_topic = |(topic, partitions): &(TopicName, Vec<PartitionIndex>)| Assignment {
+        topic: topic.to_string(),
+        partitions: partitions.iter().map(|index| index.0).collect(),
+    };
+    held.iter().map(of_topic).collect()
+}

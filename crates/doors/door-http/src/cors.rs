@@ -1,0 +1,170 @@
+//! CORS and cross-site request checks. Only the node's own origin and those in `--allow-origin` may use it.
+//!
+//! Any web page can make a browser send requests to a node that the browser can reach. The `Origin` and Fetch Metadata
+//! headers identify such requests.
+
+use axum::http::{HeaderMap, HeaderValue, Method, header};
+use axum::response::Response;
+use model::ErrorCode;
+use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
+
+use crate::Origin;
+use crate::error::HttpError;
+
+/// Returns the layer that adds the CORS headers for these origins, and handles preflight requests.
+pub(crate) fn layer(allowed: &[Origin]) -> CorsLayer {
+    let allowed = allowed.to_vec();
+    let origins = AllowOrigin::predicate(move |origin, _| is_allowed(origin, &allowed));
+    CorsLayer::new()
+        .allow_origin(origins)
+        .allow_methods(AllowMethods::mirror_request())
+        .allow_headers(AllowHeaders::mirror_request())
+        .allow_private_network(true)
+        .expose_headers(Any)
+}
+
+/// Adds CORS headers to a response that bypassed the router and its CORS layer.
+pub(crate) fn allow(response: &mut Response, request_headers: &HeaderMap, allowed: &[Origin]) {
+    let headers = response.headers_mut();
+    if !allowed.is_empty() {
+        headers.insert(header::VARY, HeaderValue::from_static("origin"));
+    }
+    let origin = request_headers.get(header::ORIGIN);
+    if let Some(origin) = origin.filter(|it| is_allowed(it, allowed)) {
+        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+        let all = HeaderValue::from_static("*");
+        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, all);
+    }
+}
+
+/// Rejects a cross-origin request unless its origin is allowed.
+pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), HttpError> {
+    let is_foreign = match headers.get(header::ORIGIN) {
+        Some(origin) => {
+            !is_allowed(origin, allowed) && !is_origin_of(origin, headers.get(header::HOST))
+        }
+        None => is_embedded_elsewhere(headers),
+    };
+    if is_foreign {
+        return Err(HttpError::new(
+            ErrorCode::CrossOrigin,
+            "pages of other sites may not use this node, unless it is started with --allow-origin ORIGIN",
+        ));
+    }
+    Ok(())
+}
+
+fn is_allowed(origin: &HeaderValue, allowed: &[Origin]) -> bool {
+    allowed.iter().any(|it| it.matches(origin))
+}
+
+fn is_origin_of(origin: &HeaderValue, host: Option<&HeaderValue>) -> bool {
+    let authority = origin
+        .to_str()
+        .ok()
+        .and_then(|origin| origin.split_once("://"));
+    let host = host.and_then(|host| host.to_str().ok());
+    matches!((authority, host), (Some((_, authority)), Some(host)) if authority.eq_ignore_ascii_case(host))
+}
+
+/// Returns whether another site embeds this URL, for example as an image. Such requests have no `Origin`, but have
+/// Fetch Metadata headers (W3C), which browsers send only to localhost or over TLS. Following a link is not embedding.
+fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
+    let says = |name: &str, value: &str| headers.get(name).is_some_and(|said| said == value);
+    let is_elsewhere = says("sec-fetch-site", "cross-site") || says("sec-fetch-site", "same-site");
+    let is_link = says("sec-fetch-mode", "navigate") && says("sec-fetch-dest", "document");
+    is_elsewhere && !is_link
+}
+
+/// Returns whether a GET or HEAD may come from a link, an image or another element that any page can make a browser
+/// load without a preflight. Such a request must have no side effects.
+pub(crate) fn is_by_link(method: &Method, headers: &HeaderMap) -> bool {
+    let says = |name: &str, value: &str| headers.get(name).is_some_and(|said| said == value);
+    // The request has passed `check`, so a script that sent it belongs to an allowed page.
+    let is_script = headers.contains_key(header::ORIGIN)
+        || says("sec-fetch-site", "same-origin") && !says("sec-fetch-mode", "navigate");
+    let reads = method == Method::GET || method == Method::HEAD;
+    reads && is_browser(headers) && !is_script
+}
+
+/// User agent prefixes of browsers, and of system components that load resources for them. A page cannot change the
+/// user agent without a preflight.
+const BROWSERS: [&str; 5] = [
+    "Mozilla/",
+    // Audio and video on Apple devices and older Android devices.
+    "AppleCoreMedia/",
+    "stagefright/",
+    // Favicons.
+    "Safari/",
+    "MobileSafari/",
+];
+
+/// Returns whether a browser sent the request. PowerShell's user agent also starts with `Mozilla/`, and is excluded.
+fn is_browser(headers: &HeaderMap) -> bool {
+    let agent = headers.get(header::USER_AGENT).map(HeaderValue::as_bytes);
+    let agent = String::from_utf8_lossy(agent.unwrap_or_default());
+    let is_named_so = BROWSERS.iter().any(|name| agent.starts_with(name));
+    is_named_so && !agent.contains("PowerShell/") || headers.contains_key("sec-fetch-site")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_from_links_and_images_are_detected() {
+        const FIREFOX: (&str, &str) = (
+            "user-agent",
+            "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
+        );
+        let cases: [(&[(&str, &str)], bool); 10] = [
+            (&[], false),
+            (&[("user-agent", "curl/8.5.0")], false),
+            (
+                &[("user-agent", "AppleCoreMedia/1.0.0.8C148 (iPhone; U)")],
+                true,
+            ),
+            (
+                &[(
+                    "user-agent",
+                    "Mozilla/5.0 (Windows NT; en-US) WindowsPowerShell/5.1",
+                )],
+                false,
+            ),
+            // An embedded image, requested from a remote node without TLS: no Fetch Metadata.
+            (&[FIREFOX, ("referer", "http://evil.example/")], true),
+            (
+                &[("sec-fetch-site", "none"), ("sec-fetch-mode", "navigate")],
+                true,
+            ),
+            (&[FIREFOX, ("sec-fetch-site", "cross-site")], true),
+            (
+                &[
+                    FIREFOX,
+                    ("sec-fetch-site", "same-origin"),
+                    ("sec-fetch-mode", "navigate"),
+                ],
+                true,
+            ),
+            (
+                &[
+                    FIREFOX,
+                    ("sec-fetch-site", "same-origin"),
+                    ("sec-fetch-mode", "cors"),
+                ],
+                false,
+            ),
+            (&[FIREFOX, ("origin", "http://app.example")], false),
+        ];
+        for (given, expected) in cases {
+            let mut headers = HeaderMap::new();
+            for (name, value) in given {
+                headers.insert(*name, value.parse().unwrap());
+            }
+            let by_link = is_by_link(&Method::GET, &headers);
+            assert_eq!(by_link, expected, "{given:?}");
+            assert_eq!(is_by_link(&Method::HEAD, &headers), by_link);
+            assert!(!is_by_link(&Method::POST, &headers));
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Requests that pages of other sites can make a browser send.
+
+use door_http::ServerOptions;
+use reqwest::Method;
+use serde_json::json;
+
+use crate::node::{Node, cursor, messages, node, node_on, node_with};
+
+async fn status_as(node: &Node, host: &str) -> String {
+    let request = format!(
+        "POST /publish HTTP/1.1\r\nhost: {host}\r\norigin: http://{host}\r\nconnection: close\r\n\
+         content-length: 27\r\n\r\n{{\"topic\":\"t\",\"message\":\"m\"}}"
+    );
+    node.raw(request.as_bytes()).await
+}
+
+/// DNS rebinding: a page can resolve its own domain to the node, which makes its requests same-origin.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_that_is_not_the_nodes_own_is_refused_on_every_address() {
+    for address in ["127.0.0.1:0", "0.0.0.0:0"] {
+        let options = ServerOptions {
+            hosts: vec!["hark.example".parse().unwrap()],
+            ..ServerOptions::default()
+        };
+        let node = node_on(address, options.into()).await;
+        let response = status_as(&node, "evil.example").await;
+        assert!(
+            response.starts_with("HTTP/1.1 403"),
+            "{address}: {response}"
+        );
+        assert!(response.contains("\"forbidden_host\""), "{response}");
+        assert!(response.contains("--allow-host evil.example"), "{response}");
+        for host in [
+            "localhost",
+            "192.0.2.1:7070",
+            "[::1]",
+            "hark-1",
+            "hark.example:80",
+        ] {
+            let response = status_as(&node, host).await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{host}: {response}");
+        }
+    }
+}
+
+/// Any page can make a browser load links and images, and a group poll commits offsets.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_changes_no_group() {
+    let node = node().await;
+    node.publish("t", "unread").await;
+    let poll = "/poll?topic=t&group=g&consumer=c&timeout_ms=0&auto_commit=true";
+    let as_browser = "user-agent: Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
+    let image = format!(
+        "GET {poll} HTTP/1.1\r\nhost: localhost\r\n{as_browser}\r\nconnection: close\r\n\r\n"
+    );
+    let response = node.raw(image.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 405"), "{response}");
+    assert!(response.contains("POST /poll"), "{response}");
+    assert_eq!(node.get("/admin/groups/g").await.0, 404);
+
+    // A browser's POST is allowed, and so is a GET from a non-browser client, as in earlier releases.
+    let request = node
+        .request(Method::POST, "/poll?topic=t&group=g&consumer=c&max=1")
+        .header("user-agent", "Mozilla/5.0");
+    let (status, first) = crate::node::execute(request).await;
+    assert_eq!((status, messages(&first)), (200, vec!["unread"]), "{first}");
+    let released = node.get_ok(poll).await;
+    assert_eq!(messages(&released), ["unread"]);
+}
+
+/// An ordinary read subscribes the node to a gossip topic, which then replicates the whole topic.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_subscribes_no_node() {
+    let node = node().await;
+    let gossiped = json!({"name": "t", "mode": "gossip"});
+    node.create(gossiped).await;
+    node.publish("t", "hello").await;
+    let subscribers = async || node.get("/subscribers").await.1["topics"][0]["nodes"].clone();
+    for path in [
+        "/poll?topic=t&from=earliest",
+        "/poll?topic=t&from=earliest&prefer=0",
+        "/topics/t/last",
+        "/topics/t/batches?from=earliest",
+    ] {
+        let request = node.request(Method::GET, path);
+        let request = request.header("user-agent", "Mozilla/5.0");
+        let response = request.send().await.unwrap().bytes().await.unwrap();
+        assert!(
+            String::from_utf8_lossy(&response).contains("hello"),
+            "{path}"
+        );
+        assert_eq!(subscribers().await, json!([]), "{path}");
+    }
+    let path = "/topics/t/stream?from=earliest";
+    let stream = node.request(Method::GET, path);
+    let stream = stream.header("user-agent", "Mozilla/5.0").send().await;
+    assert!(stream.unwrap().chunk().await.unwrap().is_some());
+    assert_eq!(subscribers().await, json!([]));
+    node.get("/poll?topic=t&from=earliest").await;
+    assert_eq!(subscribers().await, json!([0]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn parameters_of_a_poll_may_come_in_a_body() {
+    let node = node().await;
+    let topic = json!({"name": "t", "partitions": 3});
+    node.create(topic).await;
+    for partition in 0..3 {
+        let message = json!({"topic": "t", "message": partition, "partition": partition});
+        node.post_ok("/publish", message).await;
+    }
+    let poll = json!({"topic": "t", "from": 0, "partition": [0, 2], "max": 10.0});
+    let response = node.post_ok("/poll", poll).await;
+    let mut came = messages(&response);
+    came.sort_unstable();
+    assert_eq!(came, ["0", "2"]);
+    let next = json!({"topic": "t", "partition": "0,2", "cursor": cursor(&response)});
+    let message = json!({"topic": "t", "message": "3", "partition": 2});
+    node.post_ok("/publish", message).await;
+    let response = node.post_ok("/poll", next.clone()).await;
+    assert_eq!(messages(&response), ["3"], "{response}");
+    let (status, refused) = node.post("/poll?max=1", next).await;
+    assert_eq!(
+        (status, &refused["error"]["code"]),
+        (400, &json!("invalid_query"))
+    );
+}
+
+/// Browsers send a preflight before a cross-origin JSON request, and expose only responses with CORS headers.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_of_allowed_sites_are_welcome() {
+    let node = node_with(ServerOptions {
+        origins: vec!["http://app.example".parse().unwrap()],
+        ..ServerOptions::default()
+    })
+    .await;
+    let preflight =
+        "access-control-request-method: POST\r\naccess-control-request-headers: content-type\r\n";
+    let message = "content-type: application/json\r\ncontent-length: 27\r\n";
+    let body = r#"{"topic":"t","message":"m"}"#;
+    let cases = [
+        ("OPTIONS /publish", "http://app.example", preflight, "", 200),
+        ("POST /publish", "http://app.example", message, body, 200),
+        ("GET /topics/none/last", "http://app.example", "", "", 404),
+        (
+            "OPTIONS /publish",
+            "http://evil.example",
+            preflight,
+            "",
+            403,
+        ),
+        ("POST /publish", "http://evil.example", message, body, 403),
+        ("POST /publish", "https://app.example", message, body, 403),
+    ];
+    for (line, origin, headers, body, status) in cases {
+        let request = format!(
+            "{line} HTTP/1.1\r\nhost: localhost\r\norigin: {origin}\r\nconnection: close\r\n{headers}\r\n{body}"
+        );
+        let response = node.raw(request.as_bytes()).await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}")),
+            "{line} {origin}: {response}"
+        );
+        let allows = format!("access-control-allow-origin: {origin}\r\n");
+        assert_eq!(response.contains(&allows), status != 403, "{response}");
+    }
+}

@@ -1,0 +1,204 @@
+//! Receives and decompresses request bodies. Only received bytes count against the budget, and slow uploads lose their
+//! memory when other clients need it.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum_core::body::Body;
+use bytes::Bytes;
+use compress::DecompressError;
+use futures_util::stream;
+use http_body_util::BodyExt;
+use hyper::body::Body as _;
+use listener::{Blocks, Budget, LimitError};
+use memory::{Full, Hold, Upload};
+use model::limits::HTTP_BODY_RATE_MIN;
+use wire::Compression;
+
+/// Size of the chunks in which a decompressed body is returned.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// The content encoding of a body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Coding {
+    Plain,
+    Gzip,
+}
+
+/// Reads a request body in chunks, within the body timeout and the memory budget.
+#[derive(Debug)]
+pub struct BodyReader<'a> {
+    body: Body,
+    budget: &'a Budget,
+    /// The reservation for received bytes that [`Self::serve`] has not yet handed to the caller.
+    memory: Upload,
+    /// A chunk that was received but has no reservation yet.
+    waiting: Option<Bytes>,
+}
+
+impl<'a> BodyReader<'a> {
+    /// Returns the whole body, decompressed, with its memory reservation. `limit` applies both before and after
+    /// decompression.
+    pub async fn whole(
+        body: Body,
+        coding: Coding,
+        budget: &'a Budget,
+        limit: usize,
+    ) -> Result<(Bytes, Hold), LimitError> {
+        let received = Self::new(body, budget).all(limit).await?;
+        match coding {
+            Coding::Plain => Ok(received),
+            Coding::Gzip => gunzip(received, budget, limit).await,
+        }
+    }
+
+    /// Creates a reader of decompressed chunks. A compressed body is received in full first.
+    pub async fn pieces(
+        body: Body,
+        coding: Coding,
+        budget: &'a Budget,
+    ) -> Result<Self, LimitError> {
+        if coding == Coding::Plain {
+            return Ok(Self::new(body, budget));
+        }
+        let limit = budget.limits().body_bytes_max;
+        let (bytes, memory) = Self::whole(body, coding, budget, limit).await?;
+        let pieces = (0..bytes.len()).step_by(PIECE_BYTES).map(move |at| {
+            // Keeps the reservation until the last chunk is consumed.
+            let _memory = &memory;
+            Ok::<_, Infallible>(bytes.slice(at..bytes.len().min(at + PIECE_BYTES)))
+        });
+        Ok(Self::new(Body::from_stream(stream::iter(pieces)), budget))
+    }
+
+    /// Creates a reader that returns the body as it arrives, without decompressing it.
+    pub fn new(body: Body, budget: &'a Budget) -> Self {
+        Self {
+            body,
+            memory: budget.upload(),
+            budget,
+            waiting: None,
+        }
+    }
+
+    /// Returns the next chunk, or `None` at the end of the body. Cancel safe.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, LimitError> {
+        if self.waiting.is_none() {
+            self.waiting = self.next_piece().await?;
+        }
+        let bytes = self.waiting.as_ref().map_or(0, Bytes::len);
+        self.grow(bytes).await?;
+        Ok(self.waiting.take())
+    }
+
+    /// Completes when other clients need the memory that this reader holds.
+    pub fn is_wanted(&self) -> impl Future<Output = ()> + Send {
+        self.memory.is_wanted()
+    }
+
+    /// Drops the body, so that the connection sees at once that the rest will not be read.
+    pub fn end(&mut self) {
+        self.body = Body::empty();
+    }
+
+    /// Splits off the reservation for `bytes` that the caller now processes. The slow-upload timer restarts for the
+    /// rest.
+    pub fn serve(&mut self, bytes: usize) -> Hold {
+        let served = self.memory.serve(bytes);
+        if self.memory.bytes() == 0 {
+            // Start a new reservation, so that a client that holds no memory is not evicted.
+            self.memory = self.budget.upload();
+        }
+        served
+    }
+
+    async fn all(mut self, limit: usize) -> Result<(Bytes, Hold), LimitError> {
+        let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
+        if announced > limit {
+            return Err(LimitError::BodyTooLarge(limit));
+        }
+        // The body holds memory while it arrives, so its total time is limited too.
+        let slowest = Duration::from_secs((limit / HTTP_BODY_RATE_MIN) as u64);
+        let total_timeout = self.budget.limits().body_timeout.saturating_add(slowest);
+        let read = self.gather(announced, limit);
+        let whole = tokio::time::timeout(total_timeout, read).await;
+        Ok((
+            whole.map_err(|_| LimitError::BodyTimeout)??,
+            self.memory.finish(),
+        ))
+    }
+
+    async fn gather(&mut self, announced: usize, limit: usize) -> Result<Bytes, LimitError> {
+        let Some(first) = self.next_piece().await? else {
+            return Ok(Bytes::new());
+        };
+        if first.len() >= announced && self.body.is_end_stream() {
+            self.grow(first.len()).await?;
+            return Ok(first);
+        }
+        let (mut whole, mut next) = (Blocks::default(), Some(first));
+        while let Some(piece) = next {
+            if whole.len() + piece.len() > limit {
+                return Err(LimitError::BodyTooLarge(limit));
+            }
+            whole.push(&piece, |_| ());
+            drop(piece);
+            self.grow(whole.held().saturating_sub(self.memory.bytes()))
+                .await?;
+            next = self.next_piece().await?;
+        }
+        Ok(whole.into_bytes())
+    }
+
+    async fn grow(&mut self, bytes: usize) -> Result<(), LimitError> {
+        let timeout = self.budget.limits().memory_timeout;
+        let grown = self.memory.grow(bytes, timeout).await;
+        grown.map_err(|Full| self.budget.exhausted())
+    }
+
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, LimitError> {
+        let timeout = self.budget.limits().body_timeout;
+        loop {
+            let frame = tokio::select! {
+                biased;
+                frame = tokio::time::timeout(timeout, self.body.frame()) => frame,
+                () = self.memory.is_wanted() => return Err(LimitError::TooSlow),
+            };
+            match frame.map_err(|_| LimitError::BodyTimeout)? {
+                None => return Ok(None),
+                Some(Err(_)) => return Err(LimitError::BodyBroken),
+                Some(Ok(frame)) => {
+                    if let Ok(data) = frame.into_data() {
+                        return Ok(Some(data));
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Decompresses gzip data to at most `limit` bytes. Releases the reservation of the input, and returns one for the
+/// output.
+pub async fn gunzip(
+    (packed, packed_memory): (Bytes, Hold),
+    budget: &Budget,
+    limit: usize,
+) -> Result<(Bytes, Hold), LimitError> {
+    // Reserve the limit: the output can be a thousand times larger than the input, and its size is not known in
+    // advance.
+    let mut memory = budget.reserve(limit).await?;
+    let unpack = move || {
+        let _held = packed_memory;
+        compress::decompress(Compression::Gzip, &packed, limit)
+    };
+    let unpacked = budget.decompress(unpack).await.map_err(|error| {
+        tracing::error!(%error, "a body could not be decompressed");
+        LimitError::DecompressionFailed
+    })?;
+    let bytes = unpacked.map_err(|error| match error {
+        DecompressError::TooLarge { .. } => LimitError::ExpandsTooMuch(limit),
+        DecompressError::Corrupt { .. } => LimitError::InvalidGzip,
+    })?;
+    memory.shrink_to(bytes.len());
+    Ok((bytes, memory))
+}

@@ -1,0 +1,110 @@
+//! The HTTP state of one connection, shared by its socket and its requests.
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+
+use hyper::Version;
+
+use tokio::sync::Notify;
+
+/// An HTTP connection. It counts against the connection limit until its last reference is dropped.
+#[derive(Debug)]
+pub struct Connection {
+    accepted: listener::Connection,
+    phase: AtomicU8,
+    /// True if the current request uses HTTP/1.0, which has no interim (1xx) responses.
+    pub(crate) is_http_10: AtomicBool,
+    /// True if hyper has written all its output to the socket.
+    is_flushed: AtomicBool,
+    /// Notified when the client has closed its sending side.
+    pub(crate) half_closed: Notify,
+}
+
+/// The state of a connection, which selects its read timeout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Phase {
+    /// A request head is arriving, or the connection is new.
+    Head,
+    /// A request is being handled, and its response has not started.
+    Serving,
+    /// Like `Serving`, but the request is a long poll that may wait for minutes.
+    Waiting,
+    /// The response is being sent.
+    Responding,
+    /// Between two requests.
+    Idle,
+    /// The connection uses WebSocket or HTTP/2, which have their own pings.
+    Upgraded,
+    /// The connection closes after its last bytes are sent.
+    Closing,
+}
+
+impl Connection {
+    pub(crate) fn new(accepted: listener::Connection) -> Self {
+        Self {
+            accepted,
+            phase: AtomicU8::new(Phase::Head as u8),
+            is_http_10: AtomicBool::new(false),
+            is_flushed: AtomicBool::new(true),
+            half_closed: Notify::new(),
+        }
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        match self.phase.load(Ordering::Acquire) {
+            0 => Phase::Head,
+            1 => Phase::Serving,
+            2 => Phase::Waiting,
+            3 => Phase::Responding,
+            4 => Phase::Idle,
+            5 => Phase::Upgraded,
+            _ => Phase::Closing,
+        }
+    }
+
+    /// Completes once the client has closed its sending side. Only a write can reveal whether the client still reads.
+    pub async fn half_closed(&self) {
+        self.half_closed.notified().await;
+    }
+
+    /// Marks the current request as a long poll, so that an HTTP/1 connection can be parked until the response is ready.
+    pub fn allow_parking(&self) {
+        if self.phase() == Phase::Serving {
+            self.enter(Phase::Waiting);
+        }
+    }
+
+    /// Makes the next flush shut down the connection.
+    pub fn close_after_flush(&self) {
+        self.enter(Phase::Closing);
+    }
+
+    pub(crate) fn begin_request(&self, version: Version) {
+        self.is_http_10
+            .store(version < Version::HTTP_11, Ordering::Release);
+        self.enter(Phase::Serving);
+    }
+
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.is_flushed.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_flushed(&self, is_flushed: bool) {
+        self.is_flushed.store(is_flushed, Ordering::Release);
+    }
+
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.phase.store(phase as u8, Ordering::Release);
+        // hyper may have buffered a response that it has not written yet.
+        self.set_flushed(false);
+    }
+}
+
+impl Deref for Connection {
+    type Target = listener::Connection;
+
+    fn deref(&self) -> &Self::Target {
+        &self.accepted
+    }
+}

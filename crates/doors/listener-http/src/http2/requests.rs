@@ -1,0 +1,119 @@
+//! Counts the requests of a connection, and prevents streaming calls from using all its HTTP/2 streams.
+
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use listener::LimitError;
+use model::limits::HTTP2_STREAMING_CALLS_MAX;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+/// If no streaming call has started for this long, the running calls are assumed to be long-lived, and waiting calls
+/// are refused.
+const TURNOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Minimum wait for a slot: a call that the client has just cancelled may still hold one.
+const SLOT_WAIT_MIN: Duration = Duration::from_millis(50);
+
+/// The requests in progress on one connection.
+pub(super) struct Requests {
+    count: watch::Sender<usize>,
+    streaming: Arc<StreamingCalls>,
+}
+
+#[derive(Debug)]
+struct StreamingCalls {
+    slots: Arc<Semaphore>,
+    last_start: Mutex<Instant>,
+}
+
+/// A guard for a request in progress. It is dropped once the body has arrived and the response is written to the
+/// socket.
+#[derive(Debug)]
+pub(super) struct RequestGuard {
+    count: watch::Sender<usize>,
+    streaming: Arc<StreamingCalls>,
+    slot: OnceLock<OwnedSemaphorePermit>,
+}
+
+/// An extension of every HTTP/2 request. A door acquires it before it starts a call that may stay open indefinitely.
+///
+/// gRPC clients queue calls beyond the limit of streams without an error, so a queue behind subscriptions would never move.
+#[derive(Debug, Clone)]
+pub struct StreamingSlot(pub(super) Arc<RequestGuard>);
+
+impl StreamingSlot {
+    /// Holds one of the connection's streaming slots until the request ends. Keeps waiting as long as slots are being
+    /// freed.
+    pub async fn acquire(self) -> Result<(), LimitError> {
+        let calls = &self.0.streaming;
+        let earliest = Instant::now() + SLOT_WAIT_MIN;
+        let deadline = || earliest.max(*calls.last_start.lock() + TURNOVER_TIMEOUT);
+        let mut acquired = pin!(Arc::clone(&calls.slots).acquire_owned());
+        loop {
+            tokio::select! {
+                biased;
+                Ok(slot) = &mut acquired => {
+                    *calls.last_start.lock() = Instant::now();
+                    self.0.slot.get_or_init(|| slot);
+                    return Ok(());
+                }
+                () = sleep_until(deadline()) => {}
+            }
+            if deadline() <= Instant::now() {
+                return Err(LimitError::StreamingCalls);
+            }
+        }
+    }
+}
+
+impl Requests {
+    pub(super) fn new() -> Self {
+        Self {
+            count: watch::Sender::new(0),
+            streaming: Arc::new(StreamingCalls {
+                slots: Arc::new(Semaphore::new(HTTP2_STREAMING_CALLS_MAX)),
+                last_start: Mutex::new(Instant::now()),
+            }),
+        }
+    }
+
+    /// Counts a request until its ticket is dropped.
+    pub(super) fn begin(&self) -> RequestGuard {
+        self.count.send_modify(|count| *count += 1);
+        RequestGuard {
+            count: self.count.clone(),
+            streaming: Arc::clone(&self.streaming),
+            slot: OnceLock::new(),
+        }
+    }
+
+    /// Completes once no request has been in progress for `time`.
+    pub(super) async fn idle_for(&self, time: Duration) {
+        let mut count = self.count.subscribe();
+        loop {
+            // The sender lives as long as `self`.
+            let _ = count.wait_for(|count| *count == 0).await;
+            tokio::select! {
+                biased;
+                _ = count.changed() => {}
+                () = sleep(time) => return,
+            }
+        }
+    }
+
+    /// Completes when the first request begins, or after `time`.
+    pub(super) async fn first(&self, time: Duration) {
+        let mut count = self.count.subscribe();
+        if *count.borrow() == 0 {
+            let _ = timeout(time, count.changed()).await;
+        }
+    }
+}
+
+impl Drop for RequestGuard {
+    fn drop(&mut self) {
+        self.count.send_modify(|count| *count -= 1);
+    }
+}
