@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::blocking::unblock;
 use crate::bond::{ALONE, bind};
-use crate::error::OpenError;
+use crate::error::{Corruption, OpenError};
 use crate::seams::{
     CallError, Clock, Cluster, ClusterError, ClusterOverview, Entropy, Liveness, NodeOverview,
     ProposeError, Role,
@@ -75,7 +75,7 @@ impl Alone {
         });
         match opened.await {
             Ok(opened) => opened,
-            Err(_) => Err(OpenError::Corrupt("the start was interrupted".to_owned())),
+            Err(_) => Err(OpenError::Corrupt(Corruption::Interrupted)),
         }
     }
 }
@@ -209,5 +209,5 @@ fn read(data: &Path) -> Result<Option<Catalog>, OpenError> {
 }
 
 fn corrupt(why: impl std::fmt::Display) -> OpenError {
-    OpenError::Corrupt(format!("{FILE}: {why}"))
+    OpenError::Corrupt(Corruption::Unreadable(format!("{FILE}: {why}")))
 }

@@ -27,7 +27,7 @@ pub use self::read::*;
 pub use self::settings::check_settings;
 pub use self::share::Share;
 pub use self::totals::{Predecessor, Totals};
-use crate::error::{PublishError, TopicError};
+use crate::error::{InvalidSetting, PublishError, TopicError};
 
 /// What a broker is told at its start.
 #[derive(Debug, Clone)]
@@ -116,10 +116,9 @@ pub enum TopicKind {
 
 impl TopicKind {
     /// The kind with these properties.
-    pub fn of(is_compacted: bool, is_signed: bool) -> Result<Self, TopicError> {
-        let why = "a topic cannot be both signed and compacted: a compacted batch has no signature";
+    pub const fn of(is_compacted: bool, is_signed: bool) -> Result<Self, TopicError> {
         match (is_compacted, is_signed) {
-            (true, true) => Err(TopicError::Setting(why.to_owned())),
+            (true, true) => Err(TopicError::Setting(InvalidSetting::SignedAndCompacted)),
             (true, false) => Ok(Self::Compacted),
             (false, true) => Ok(Self::Signed),
             (false, false) => Ok(Self::Plain),

@@ -10,7 +10,7 @@ use std::path::Path;
 use catalog::Claim;
 use model::ClusterId;
 
-use crate::error::OpenError;
+use crate::error::{ForeignData, OpenError};
 use crate::metadata::{Metadata, Owner};
 
 /// The cluster id of a node that has joined none.
@@ -44,15 +44,11 @@ fn check(owner: &Owner, start: &Claim) -> Result<(), OpenError> {
     if owner.storage == start.storage && is_known {
         return Ok(());
     }
-    let what = if owner.storage == start.storage || owner.boot.is_none() {
-        "is older than the rest of this data directory, so acknowledged records would be lost"
-    } else {
-        "belongs to another data directory than control.db"
-    };
-    Err(OpenError::Foreign(format!(
-        "hark.db {what}; restore the whole data directory, or run `hark node replace ID` \
-         on another node of its cluster, empty this directory, and start the node with --id ID"
-    )))
+    let is_stale = owner.storage == start.storage || owner.boot.is_none();
+    Err(OpenError::Foreign(match is_stale {
+        true => ForeignData::Stale,
+        false => ForeignData::OtherDirectory,
+    }))
 }
 
 /// Whether a `hark.db` that follows this cluster is that of a node that stood alone: its topics are to

@@ -20,7 +20,7 @@ use self::provisional::Provisional;
 use self::registration::Registration;
 use crate::api::{BrokerOptions, Counters};
 use crate::blocking::unblock;
-use crate::error::{FetchError, TopicError};
+use crate::error::{FetchError, StoreFailure, TopicError};
 use crate::metadata::Metadata;
 use crate::seams::{Clock, Cluster, Entropy};
 
@@ -158,7 +158,7 @@ impl Node {
         &self,
         read: impl FnOnce(&dyn Store) -> T + Send + 'static,
     ) -> Result<T, FetchError> {
-        let stopping = || FetchError::Io("the node is stopping".to_owned());
+        let stopping = || FetchError::Io(StoreFailure::Stopping);
         let turn = Arc::clone(&self.budget.disk_reads).acquire_owned().await;
         let turn = turn.map_err(|_| stopping())?;
         let store = Arc::clone(&self.store);
@@ -188,7 +188,7 @@ impl Node {
         let store = Arc::clone(&self.store);
         match unblock(move || change(&*store)).await {
             Ok(result) => result.map_err(TopicError::from),
-            Err(_) => Err(TopicError::Stopped("the node is stopping".to_owned())),
+            Err(_) => Err(TopicError::Stopped(StoreFailure::Stopping)),
         }
     }
 

@@ -18,7 +18,7 @@ use crate::api::BrokerOptions;
 use crate::api::settings::{check_settings, effective};
 use crate::blocking::unblock;
 use crate::bond::stood_alone;
-use crate::error::OpenError;
+use crate::error::{Corruption, ForeignData, OpenError};
 use crate::groups::old_log;
 use crate::metadata::rows::SavedAges;
 use crate::metadata::{Metadata, Owner, TopicRow, provisional};
@@ -50,7 +50,7 @@ pub(crate) async fn restore(
     };
     let data = data.to_owned();
     let restored = unblock(move || opening.restore(&data)).await;
-    restored.map_err(|_| OpenError::Corrupt("the start was interrupted".to_owned()))?
+    restored.map_err(|_| OpenError::Corrupt(Corruption::Interrupted))?
 }
 
 struct Opening {
@@ -111,19 +111,13 @@ impl Opening {
             me.is_some_and(|me| me.storage == owner.storage && (is_waiting || me.boot == boot))
         };
         let Some(boot) = owner.boot.filter(|boot| is_mine(*boot)) else {
-            return Err(OpenError::Foreign(
-                "another process has been registered as this node since it started".to_owned(),
-            ));
+            return Err(OpenError::Foreign(ForeignData::Replaced));
         };
         let is_of_users = |id: &PartitionId| *id != old_log();
         if owner.is_opened || !self.store.partitions().iter().any(is_of_users) {
             return Ok(boot);
         }
-        Err(OpenError::Corrupt(
-            "hark.db is missing or empty, but the store has records, which cannot be used without \
-             it; restore hark.db, or choose another data directory"
-                .to_owned(),
-        ))
+        Err(OpenError::Corrupt(Corruption::RecordsWithoutMetadata))
     }
 
     /// A topic whose partitions the store does not have lost its records: that must not look like
@@ -132,11 +126,10 @@ impl Opening {
         let held: BTreeSet<PartitionId> = self.store.partitions().into_iter().collect();
         for row in rows.values() {
             if let Some(missing) = row.held_ids().iter().find(|id| !held.contains(id)) {
-                return Err(OpenError::Corrupt(format!(
-                    "hark.db has the topic '{}', but the store does not hold its partition {}; \
-                     was the data written with another --store, or were files removed?",
-                    row.name, missing.index
-                )));
+                return Err(OpenError::Corrupt(Corruption::MissingPartition {
+                    topic: row.name.clone(),
+                    partition: missing.index,
+                }));
             }
         }
         Ok(())

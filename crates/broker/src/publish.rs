@@ -31,7 +31,7 @@ use self::producer_ids::ProducerIds;
 use self::sources::Publishers;
 use crate::access::Permit;
 use crate::api::{Acks, Publish, Published, Receipt};
-use crate::error::{PublishError, TopicError};
+use crate::error::{PublishError, StoreFailure, TopicError, TopicRef};
 use crate::gossip::Gossip;
 use crate::node::Node;
 use crate::partition::Partition;
@@ -133,8 +133,10 @@ impl Publishing {
                 .for_each(|it| it.copies = it.copies.max(copies));
         }
         let refusal = match (refusal, publish) {
-            (Some(cause), Some(rest)) if *cause == PublishError::Succeeded || is_drained(cause) => {
-                let former = (*cause == PublishError::Succeeded).then_some(&topic);
+            (Some(cause), Some(rest))
+                if *cause == PublishError::Superseded || is_drained(cause) =>
+            {
+                let former = (*cause == PublishError::Superseded).then_some(&topic);
                 let published =
                     Box::pin(self.publish_rest(former, rest, &mut receipts, acks, permit));
                 published.await.err()
@@ -166,7 +168,7 @@ impl Publishing {
         let is_held = topic.is_former() || topic.has_copies();
         let again = is_held.then(|| batch.clone());
         match (self.append_in(&topic, index, batch, acks).await, again) {
-            (Err(PublishError::Succeeded), Some(again)) => {
+            (Err(PublishError::Superseded), Some(again)) => {
                 Box::pin(self.append_to_successors(topic, index, again, acks)).await
             }
             (appended, _) => appended,
@@ -359,7 +361,7 @@ impl Publishing {
             _ => false,
         };
         if is_gone {
-            TopicError::Unknown(topic.name.to_string()).into()
+            TopicError::Unknown(TopicRef::from(&topic.name)).into()
         } else {
             error
         }
@@ -376,7 +378,7 @@ impl Accepted<'_> {
             // The store dropped its callback, which only a store that died does.
             Self::Local(appended) => appended
                 .await
-                .unwrap_or_else(|_| Err(PublishError::Stopped("the store is gone".to_owned()))),
+                .unwrap_or(Err(PublishError::Stopped(StoreFailure::Gone))),
             Self::Remote(forwarded) => forwarded.outcome().await,
         }
     }

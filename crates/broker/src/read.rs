@@ -41,7 +41,7 @@ pub(crate) use self::scan::{Purpose, Scan};
 pub(crate) use self::start::check_cursor;
 use self::stored::Stored;
 use crate::api::{Batches, Polled, Positions, ReadRequest, deadline};
-use crate::error::FetchError;
+use crate::error::{FetchError, TopicRef};
 use crate::gossip::Gossip;
 use crate::gossip::interest::is_quiet;
 use crate::node::Node;
@@ -248,7 +248,7 @@ impl Reading {
             return Ok(None);
         }
         if scan.topic.is_deleted() {
-            return Err(FetchError::UnknownTopic(scan.topic.name.to_string()));
+            return Err(FetchError::UnknownTopic(TopicRef::from(&scan.topic.name)));
         }
         let now = Instant::now();
         let until = match &read.fetches {

@@ -44,6 +44,7 @@ use self::message::{Ask, Request};
 pub(crate) use self::message::{
     Copied, Followed, Following, GroupAsk, Lane, Led, Moved, Next, Pushed, Response, Session,
 };
+use crate::error::Outage;
 use crate::node::counts::Counts;
 use crate::seams::{CallError, Cluster};
 
@@ -92,15 +93,19 @@ struct Leaders {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Trouble {
     /// It has done nothing: it does not lead, or does not know yet that it does.
-    Moved(String),
+    Moved(Outage),
     /// It has done nothing: it was not reached, or did not understand.
-    Unavailable(String),
+    Unavailable(Outage),
     /// What it has done is not known.
-    Unknown(String),
+    Unknown(Outage),
 }
 
 impl Trouble {
     pub(crate) fn into_text(self) -> String {
+        self.into_cause().to_string()
+    }
+
+    pub(crate) fn into_cause(self) -> Outage {
         match self {
             Self::Moved(why) | Self::Unavailable(why) | Self::Unknown(why) => why,
         }
@@ -172,14 +177,16 @@ impl Remote {
         patience: Duration,
     ) -> Result<Response, Trouble> {
         match self.ask_once(to, revision, ask, patience).await? {
-            Response::NotLeader { leader, .. } => Err(Trouble::Moved(match leader {
-                Some(leader) => format!("node {to} says that node {leader} leads"),
-                None => format!("node {to} says that nobody leads"),
-            })),
-            Response::Behind { revision } => Err(Trouble::Moved(format!(
-                "node {to} has not learned enough yet, only revision {revision}"
-            ))),
-            Response::Refused(why) => Err(Trouble::Unavailable(format!("node {to}: {why}"))),
+            Response::NotLeader { leader, .. } => {
+                Err(Trouble::Moved(Outage::NotLeader { node: to, leader }))
+            }
+            Response::Behind { revision } => {
+                Err(Trouble::Moved(Outage::Behind { node: to, revision }))
+            }
+            Response::Refused(why) => {
+                let why = Box::new(codec::parse_outage(&why));
+                Err(Trouble::Unavailable(Outage::Rejected(to, why)))
+            }
             answer => Ok(answer),
         }
     }
@@ -193,7 +200,7 @@ impl Remote {
         patience: Duration,
     ) -> Result<Response, Trouble> {
         if self.cluster.is_down(to) {
-            return Err(Trouble::Unavailable(format!("node {to} is down")));
+            return Err(Trouble::Unavailable(Outage::Down(to)));
         }
         let (mut request, mut timeout) = (Request { revision, ask }, patience);
         let mut retries = 0..REROUTED_RETRIES_MAX;
@@ -218,14 +225,15 @@ impl Remote {
             }
         };
         let answer = called.map_err(|error| {
-            let why = format!("node {to}: {error}");
-            match error.may_have_arrived() {
+            let may_have_arrived = error.may_have_arrived();
+            let why = Outage::Call(to, Box::new(error));
+            match may_have_arrived {
                 true => Trouble::Unknown(why),
                 false => Trouble::Unavailable(why),
             }
         })?;
         Response::decode(answer)
-            .map_err(|error| Trouble::Unknown(format!("node {to} sent an invalid answer: {error}")))
+            .map_err(|error| Trouble::Unknown(Outage::InvalidResponse(to, Box::new(error))))
     }
 
     /// Learns what the cluster has agreed on meanwhile, as far as that can be had.
@@ -236,16 +244,16 @@ impl Remote {
 }
 
 /// Nobody can be asked.
-pub(crate) fn nobody() -> Trouble {
-    Trouble::Unavailable("no node leads it at the moment".to_owned())
+pub(crate) const fn nobody() -> Trouble {
+    Trouble::Unavailable(Outage::NoLeader)
 }
 
 /// An answer to something else than what was asked.
-pub(crate) fn unfitting(to: NodeId) -> Trouble {
-    Trouble::Unknown(format!("node {to} answered another question"))
+pub(crate) const fn unfitting(to: NodeId) -> Trouble {
+    Trouble::Unknown(Outage::UnexpectedResponse(to))
 }
 
 /// Why an answer is not the expected one.
-fn unexpected(from: NodeId, answer: Result<Response, Trouble>) -> String {
-    answer.err().unwrap_or_else(|| unfitting(from)).into_text()
+fn unexpected(from: NodeId, answer: Result<Response, Trouble>) -> Outage {
+    answer.err().unwrap_or_else(|| unfitting(from)).into_cause()
 }

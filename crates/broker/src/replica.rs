@@ -39,7 +39,7 @@ use self::producers::{ProducerTable, Remembered, Verdict};
 use self::unfinished::Unfinished;
 use crate::ages::Marks;
 use crate::api::Acks;
-use crate::error::{PublishError, TopicError};
+use crate::error::{Outage, PublishError, StoreFailure, TopicError, TopicRef};
 use crate::node::counts::Counts;
 use crate::waiters::Waiters;
 
@@ -348,7 +348,7 @@ impl Replica {
             let judged = judge(&log, &batch, self.is_origin_log());
             // What it has taken before it still knows.
             if self.context.closed.load(Ordering::SeqCst) && !matches!(judged, Ok(Some(_))) {
-                return Err(PublishError::Succeeded);
+                return Err(PublishError::Superseded);
             }
             if let Some(original) = judged? {
                 match self.follow(&log, original) {
@@ -361,7 +361,7 @@ impl Replica {
             batch = batch.placed_at(log.next, self.leader_epoch());
             match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {
                 Err(AppendError::OutOfOrder { .. }) if self.apply_losses(&mut log) > attempt => {}
-                result => return result.map_err(PublishError::from),
+                result => return result.map_err(|it| PublishError::from_append(it, self.id)),
             }
         }
     }
@@ -419,16 +419,13 @@ pub(crate) fn bytes_of(batches: &[Batch]) -> usize {
     batches.iter().map(|batch| batch.bytes().len()).sum()
 }
 
-/// Why a node does not take a batch for a partition that it led until now.
-const DEPOSED: &str = "it no longer leads the partition";
-
-pub(crate) fn deposed() -> PublishError {
-    PublishError::LeaderUnavailable(DEPOSED.to_owned())
+pub(crate) const fn deposed() -> PublishError {
+    PublishError::LeaderUnavailable(Outage::Deposed)
 }
 
 /// Whether a batch was not taken because another node leads by now, or is about to.
-pub(crate) fn is_deposed(error: &PublishError) -> bool {
-    matches!(error, PublishError::LeaderUnavailable(why) if why == DEPOSED)
+pub(crate) const fn is_deposed(error: &PublishError) -> bool {
+    matches!(error, PublishError::LeaderUnavailable(Outage::Deposed))
 }
 
 /// What the producers' rules say of a batch: the original, if it was taken before.
@@ -462,20 +459,21 @@ fn judge(
     }
 }
 
-impl From<AppendError> for PublishError {
-    fn from(error: AppendError) -> Self {
+impl PublishError {
+    fn from_append(error: AppendError, partition: PartitionId) -> Self {
         match error {
             AppendError::Full => Self::Full,
             AppendError::TooLarge { bytes, bytes_max } => Self::TooLarge {
                 size: bytes,
                 max: bytes_max,
             },
-            AppendError::Stopped(why) => Self::Stopped(why),
-            // Named by the caller, who knows the topic's name.
-            AppendError::NoPartition => Self::Topic(TopicError::Unknown(String::new())),
-            AppendError::OutOfOrder { expected, given } => Self::Stopped(format!(
-                "a batch at {given} met a partition that ends at {expected}"
-            )),
+            AppendError::Stopped(why) => Self::store_failed(why),
+            AppendError::NoPartition => {
+                Self::Topic(TopicError::Unknown(TopicRef::Id(partition.topic)))
+            }
+            AppendError::OutOfOrder { expected, given } => {
+                Self::Stopped(StoreFailure::Misplaced { given, expected })
+            }
         }
     }
 }

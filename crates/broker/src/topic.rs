@@ -19,7 +19,7 @@ pub(crate) use self::gossiped::GossipedTopic;
 use self::mode::Kind;
 use crate::api::settings::effective;
 use crate::api::{EffectiveSettings, TopicDescription, TopicSettings};
-use crate::error::FetchError;
+use crate::error::{FetchError, Outage};
 use crate::partition::Partition;
 use crate::partition::list::Partitions;
 use crate::replica::Replica;
@@ -288,7 +288,9 @@ pub(crate) fn led_elsewhere(topic: &Topic, index: PartitionIndex) -> FetchError 
     let leader = topic
         .partition(index)
         .and_then(|partition| partition.agreed().leader);
-    let leader = leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"));
-    let name = &topic.name;
-    FetchError::LeaderUnavailable(format!("partition {index} of '{name}' is led by {leader}"))
+    FetchError::LeaderUnavailable(Outage::LedElsewhere {
+        topic: Box::new(topic.name.clone()),
+        partition: index,
+        leader,
+    })
 }

@@ -24,7 +24,7 @@ use self::replicas::Shared;
 use self::snapshots::Snapshots;
 use crate::ages::Ages;
 use crate::api::TopicDescription;
-use crate::error::{NO_MAJORITY, TopicError};
+use crate::error::{Outage, TopicError};
 use crate::metadata::rows::SavedAges;
 use crate::node::Node;
 use crate::remote::Remote;
@@ -182,7 +182,7 @@ impl Topics {
     /// A topic of users, as far as this node knows.
     pub(crate) fn topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         let found = self.by_name(name);
-        found.ok_or_else(|| TopicError::Unknown(name.to_string()))
+        found.ok_or_else(|| TopicError::Unknown(name.into()))
     }
 
     /// A topic of users. One that this node does not know may have been made through another node a
@@ -190,7 +190,7 @@ impl Topics {
     pub(crate) async fn find_topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         match self.by_name(name) {
             Some(topic) => Ok(topic),
-            None if name.is_internal() => Err(TopicError::Unknown(name.to_string())),
+            None if name.is_internal() => Err(TopicError::Unknown(name.into())),
             None => {
                 Box::pin(self.refresh()).await?;
                 self.topic(name)
@@ -201,15 +201,17 @@ impl Topics {
     /// Waits until this node knows every topic that was acknowledged before.
     pub(crate) async fn refresh(&self) -> Result<(), TopicError> {
         let until = Instant::now() + LOOK_AGAIN_PATIENCE;
-        let unavailable = |why: String| Err(TopicError::Unavailable(why));
+        let unavailable = |why: Outage| Err(TopicError::Unavailable(why));
         let catalog = match timeout_at(until, self.node.cluster.fresh()).await {
             Ok(Ok(catalog)) => catalog,
-            Ok(Err(ClusterError::Unavailable(why))) => return unavailable(why),
-            Err(_) => return unavailable(NO_MAJORITY.to_owned()),
+            Ok(Err(ClusterError::Unavailable(why))) => {
+                return unavailable(Outage::CatalogRead(why.into()));
+            }
+            Err(_) => return unavailable(Outage::NoMajority),
         };
         match timeout_at(until, self.applied.reached(catalog.revision())).await {
             Ok(()) => Ok(()),
-            Err(_) => unavailable("this node has not applied the change yet".to_owned()),
+            Err(_) => unavailable(Outage::CatalogBehind),
         }
     }
 

@@ -8,14 +8,7 @@ use model::limits::{
 use seglog::PartitionSettings;
 
 use super::{CopySettings, EffectiveSettings, NewTopic, TopicChanges, TopicSettings};
-use crate::error::TopicError;
-
-/// Why a gossiped topic has no least number of copies in sync.
-pub(crate) fn without_sync() -> TopicError {
-    let why =
-        "a gossiped topic has no 'min_isr': publishers choose the number of copies with 'acks'";
-    TopicError::Setting(why.to_owned())
-}
+use crate::error::{InvalidSetting, TopicError};
 
 /// Checks everything about a topic to be made but whether its name is free. Gives its partitions.
 pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32, TopicError> {
@@ -23,7 +16,8 @@ pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32
     if topic.name.is_internal() {
         return Err(TopicError::Reserved);
     }
-    login::check_no_credential(topic.name.as_str()).map_err(|why| TopicError::Setting(why.0))?;
+    login::check_no_credential(topic.name.as_str())
+        .map_err(|why| TopicError::Setting(InvalidSetting::Name(Box::new(why))))?;
     if partitions == 0 || partitions > PARTITIONS_PER_TOPIC_MAX {
         return Err(TopicError::Partitions(partitions));
     }
@@ -39,17 +33,14 @@ pub(crate) fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32
         in_sync_min: topic.in_sync_min,
     };
     if copies.check().is_err() {
-        let most = topic.replication_factor.map_or(REPLICAS_MAX, usize::from);
-        return Err(TopicError::Setting(format!(
-            "min_isr must lie between 1 and {most}"
-        )));
+        let max = topic.replication_factor.map_or(REPLICAS_MAX, usize::from);
+        return Err(TopicError::Setting(InvalidSetting::MinIsr { max }));
     }
     if topic.mode == Mode::Gossip && topic.partitions.is_some() {
-        let why = "a gossiped topic has one log for each publishing node: leave out the number of partitions";
-        return Err(TopicError::Setting(why.to_owned()));
+        return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
     }
     if topic.mode == Mode::Gossip && copies.in_sync_min.is_some() {
-        return Err(without_sync());
+        return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
     }
     check_settings(&topic.settings)?;
     Ok(partitions)
@@ -83,18 +74,14 @@ pub fn check_settings(settings: &TopicSettings) -> Result<(), TopicError> {
     let message = MESSAGE_BYTES_LIMIT_MIN..=BATCH_BYTES_MAX;
     let is_outside = |bytes: u64| !segment.contains(&bytes);
     if settings.retention.is_some_and(|time| time.as_millis() == 0) {
-        return refuse("retention must be at least one millisecond".to_owned());
+        return Err(TopicError::Setting(InvalidSetting::Retention));
     }
     if settings.segment_bytes.is_some_and(is_outside) {
-        let (min, max) = (segment.start(), segment.end());
-        return refuse(format!("segment_bytes must lie between {min} and {max}"));
+        return Err(TopicError::Setting(InvalidSetting::SegmentBytes));
     }
     let is_outside = |bytes: usize| !message.contains(&bytes);
     if settings.max_message_bytes.is_some_and(is_outside) {
-        let (min, max) = (message.start(), message.end());
-        return refuse(format!(
-            "max_message_bytes must lie between {min} and {max}"
-        ));
+        return Err(TopicError::Setting(InvalidSetting::MaxMessageBytes));
     }
     Ok(())
 }
@@ -120,10 +107,6 @@ impl EffectiveSettings {
             retention_bytes: self.retention_bytes,
         }
     }
-}
-
-const fn refuse(why: String) -> Result<(), TopicError> {
-    Err(TopicError::Setting(why))
 }
 
 #[cfg(test)]

@@ -1,56 +1,47 @@
-//! What goes wrong with a node as a whole.
+//! Errors of node administration and of opening a broker.
 
 use catalog::Refusal;
-use model::NodeId;
+use model::{NodeId, PartitionIndex, TopicName};
 use thiserror::Error;
 
-use super::{Fault, TopicError, again, not_registered};
+use super::{Fault, LoginError, NotRegistered, Outage, PermissionError, TopicError};
 use crate::seams::ProposeError;
 
-/// Why nothing was changed about a node.
+/// A failure to drain, replace or remove a node.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NodeError {
-    /// No such node.
     #[error("there is no node {0}; list them with `hark node list`")]
     Unknown(NodeId),
-    /// The text identifies no node, or several.
     #[error("{0}")]
-    Name(String),
-    /// It runs, or ended so short a time ago that the cluster has not noticed.
+    Name(Box<NodeNameError>),
     #[error(
         "node {0} is running, or has ended a moment ago; stop it first, and try again in a few seconds"
     )]
     Running(NodeId),
-    /// It is drained, and others do not have all yet that it took.
     #[error(
         "node {0} has messages of gossiped topics that no other node has yet; try again in a moment, or accept their loss with --lose-partitions"
     )]
     HandsOn(NodeId),
-    /// It runs a release that takes messages until it ends.
     #[error(
         "node {0} runs an older release, which takes messages for gossiped topics until it ends, and they would be lost; stop it first"
     )]
     Older(NodeId),
-    /// Nobody knows what it took last.
     #[error(
         "node {0} is down or cut off, and may have taken messages for gossiped topics that no other node has; start it and drain it, or accept their loss with --lose-partitions"
     )]
     Silent(NodeId),
-    /// It holds what nobody else has, or it is the last one.
+    /// The node holds the only replica of some data, or is the last node.
     #[error("{0}")]
     InUse(Refusal),
-    /// The cluster did not answer. The change may have been made nonetheless.
-    #[error("{}", again(.0))]
-    Unavailable(String),
-    /// The cluster has not registered this start of the node yet. Nothing was taken.
-    #[error("{}", not_registered(.0))]
-    NotRegistered(String),
-    /// See [`Denied::Login`](super::Denied::Login).
+    /// The change may still have been applied.
+    #[error("{}", .0.with_advice())]
+    Unavailable(Outage),
+    #[error("{}", .0.with_advice())]
+    NotRegistered(NotRegistered),
     #[error("{0}")]
-    NoLogin(String),
-    /// See [`Denied::Right`](super::Denied::Right).
+    NoLogin(LoginError),
     #[error("{0}")]
-    Denied(String),
+    Denied(PermissionError),
 }
 codes!(NodeError {
     Self::NoLogin(_) => NotAuthenticated, Login;
@@ -63,6 +54,24 @@ codes!(NodeError {
     Self::NotRegistered(_) => NotRegistered, Busy;
 });
 
+/// A name or id that does not identify exactly one node.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum NodeNameError {
+    #[error("several nodes are named '{name}'; use one of their ids: {}", list(.ids.iter().map(ToString::to_string)))]
+    Ambiguous { name: String, ids: Vec<NodeId> },
+    #[error("no node has the name or id '{}'; the nodes are {}", .name.escape_debug(), list(.nodes.iter().map(label)))]
+    Unknown {
+        name: String,
+        nodes: Vec<(NodeId, Option<String>)>,
+    },
+}
+
+impl From<NodeNameError> for NodeError {
+    fn from(error: NodeNameError) -> Self {
+        Self::Name(Box::new(error))
+    }
+}
+
 impl From<ProposeError> for NodeError {
     fn from(error: ProposeError) -> Self {
         match error {
@@ -71,32 +80,87 @@ impl From<ProposeError> for NodeError {
             }
             ProposeError::Refused(Refusal::Running(id)) => Self::Running(id),
             ProposeError::Refused(refusal) => Self::InUse(refusal),
-            error @ ProposeError::Unavailable(_) => Self::Unavailable(error.to_string()),
+            error @ ProposeError::Unavailable(_) => Self::Unavailable(error.into()),
         }
     }
 }
 
-/// Why a broker could not be started.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The records.
     #[error(transparent)]
     Store(#[from] seglog::StoreError),
-    /// The control database.
     #[error("{what} in hark.db: {source}")]
     Control {
-        /// A verb phrase: what was tried.
+        /// The attempted step, such as "reading topics".
         what: &'static str,
-        /// What SQLite said.
         source: rusqlite::Error,
     },
-    /// The defaults for topics are outside their bounds.
     #[error("defaults for topics: {0}")]
     Defaults(TopicError),
-    /// `hark.db` is not that of this start of this node; with what to do.
     #[error("{0}")]
-    Foreign(String),
-    /// Something stored cannot be understood.
+    Foreign(ForeignData),
     #[error("{0}")]
-    Corrupt(String),
+    Corrupt(Corruption),
+}
+
+/// The reason why `hark.db` does not belong to this boot of this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum ForeignData {
+    #[error(
+        "hark.db is missing or empty, but this node has run before, so acknowledged records would be lost; {RESTORE}"
+    )]
+    Missing,
+    #[error(
+        "hark.db is older than the rest of this data directory, so acknowledged records would be lost; {RESTORE}"
+    )]
+    Stale,
+    #[error("hark.db belongs to another data directory than control.db; {RESTORE}")]
+    OtherDirectory,
+    #[error("another process has been registered as this node since it started")]
+    Replaced,
+}
+
+const RESTORE: &str = "restore the whole data directory, or run `hark node replace ID` on another node of its \
+    cluster, empty this directory, and start the node with --id ID";
+
+/// The reason why the stored state cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Corruption {
+    #[error("the start was interrupted")]
+    Interrupted,
+    #[error(
+        "hark.db is missing or empty, but the store has records, which cannot be used without it; restore hark.db, or choose another data directory"
+    )]
+    RecordsWithoutMetadata,
+    #[error(
+        "hark.db has the topic '{topic}', but the store does not hold its partition {partition}; was the data written with another --store, or were files removed?"
+    )]
+    MissingPartition {
+        topic: TopicName,
+        partition: PartitionIndex,
+    },
+    #[error(
+        "hark.db has the schema version {found}, this program knows {supported}; use the program that made it, or a newer one"
+    )]
+    NewerSchema { found: i64, supported: i64 },
+    /// Opaque text from the operating system, SQLite or a decoder.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+/// Joins the first few items, and counts the rest.
+fn list(mut items: impl Iterator<Item = String>) -> String {
+    const LISTED_MAX: usize = 12;
+    let shown: Vec<String> = items.by_ref().take(LISTED_MAX).collect();
+    match items.count() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
+fn label((id, name): &(NodeId, Option<String>)) -> String {
+    match name {
+        Some(name) => format!("{name} ({id})"),
+        None => id.to_string(),
+    }
 }

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use model::{BootId, StorageId};
-use thiserror::Error;
 
-use crate::error::{AccessError, FetchError, GroupError, NodeError, PublishError, TopicError};
+use crate::error::NotRegistered;
 use crate::seams::Cluster;
 
 /// Whether the cluster has registered this start.
@@ -22,11 +21,6 @@ pub(crate) struct Registration {
     /// It stays so: the process ends if another one takes its place.
     is_registered: AtomicBool,
 }
-
-/// The cluster has not registered this start yet; with what it waits for.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{0}")]
-pub(crate) struct NotRegistered(String);
 
 impl Registration {
     /// For the start that `hark.db` was bound to.
@@ -40,7 +34,7 @@ impl Registration {
 
     /// What is waited for, as in "waiting for …"; none once this start is registered.
     pub(crate) fn waits_for(&self) -> Option<String> {
-        self.check().err().map(|NotRegistered(why)| why)
+        self.check().err().map(|why| why.to_string())
     }
 
     /// The same for what a node may take on its own: it waits for nobody, but ends when another process has taken
@@ -58,51 +52,14 @@ impl Registration {
             return Ok(());
         }
         if let Some(why) = self.cluster.waits_for() {
-            return Err(NotRegistered(why));
+            return Err(NotRegistered::Reported(why.into()));
         }
         let catalog = self.cluster.catalog();
         let me = catalog.node(self.cluster.me());
         if me.map(|node| (node.storage, node.boot)) != Some(self.start) {
-            let why = "this node, whose place another process has taken".to_owned();
-            return Err(NotRegistered(why));
+            return Err(NotRegistered::Replaced);
         }
         self.is_registered.store(true, Ordering::Relaxed);
         Ok(())
-    }
-}
-
-impl From<NotRegistered> for TopicError {
-    fn from(NotRegistered(why): NotRegistered) -> Self {
-        Self::NotRegistered(why)
-    }
-}
-
-impl From<NotRegistered> for PublishError {
-    fn from(why: NotRegistered) -> Self {
-        TopicError::from(why).into()
-    }
-}
-
-impl From<NotRegistered> for FetchError {
-    fn from(NotRegistered(why): NotRegistered) -> Self {
-        Self::NotRegistered(why)
-    }
-}
-
-impl From<NotRegistered> for GroupError {
-    fn from(why: NotRegistered) -> Self {
-        FetchError::from(why).into()
-    }
-}
-
-impl From<NotRegistered> for AccessError {
-    fn from(NotRegistered(why): NotRegistered) -> Self {
-        Self::NotRegistered(why)
-    }
-}
-
-impl From<NotRegistered> for NodeError {
-    fn from(NotRegistered(why): NotRegistered) -> Self {
-        Self::NotRegistered(why)
     }
 }

@@ -10,7 +10,7 @@ use wire::{Batch, BatchError, Spread};
 
 use super::Publishing;
 use crate::api::Acks;
-use crate::error::{PublishError, TopicError};
+use crate::error::{InvalidSetting, PublishError, TopicError};
 use crate::gossip::Disks;
 use crate::partition::Partition;
 use crate::topic::{GossipedTopic, Topic};
@@ -116,13 +116,10 @@ impl Publishing {
 }
 
 /// What the leader of a partition waits for.
-fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
+const fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
     match acks {
         Acks::Usual => Ok(Acks::All),
-        Acks::Copies(_) => {
-            let why = "'acks=copies=N' works only with gossiped topics: use 'acks=all' and the setting 'min_isr'";
-            Err(TopicError::Setting(why.to_owned()))
-        }
+        Acks::Copies(_) => Err(TopicError::Setting(InvalidSetting::CopiesWithoutGossip)),
         acks => Ok(acks),
     }
 }
@@ -190,10 +187,14 @@ pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishErro
 /// long as decompressing the batch does.
 pub fn check_records(batch: &Batch) -> Result<(), PublishError> {
     let records = compress::records(batch);
-    let mut records = records.map_err(|error| PublishError::Undecodable(error.to_string()))?;
+    let mut records = records.map_err(|error| PublishError::Undecodable {
+        why: error.to_string(),
+    })?;
     let fault = records.find_map(Result::err);
     fault.map_or(Ok(()), |error| {
-        Err(PublishError::Undecodable(error.to_string()))
+        Err(PublishError::Undecodable {
+            why: error.to_string(),
+        })
     })
 }
 

@@ -10,7 +10,7 @@ use wire::{Batch, BatchHeader};
 use super::Publishing;
 use super::check::{Checked, Route};
 use crate::api::{Acks, Receipt};
-use crate::error::{Fault, PublishError};
+use crate::error::{Fault, Outage, PublishError, TopicRef};
 use crate::remote::copying::ANSWER_PATIENCE;
 use crate::remote::version::VERSION_OF_DRAINING;
 use crate::replica::{Appended, Replica};
@@ -19,8 +19,6 @@ use crate::topic::duplicates::find;
 
 /// How long a node takes messages itself after it found that all others run an older release.
 const ALONE_FOR: Duration = Duration::from_secs(5);
-/// Why a batch was not taken by a node that has just been drained. Another node takes it.
-const DRAINED: &str = "this node is drained and takes nothing for gossiped topics";
 
 impl Publishing {
     /// Appends a batch to this node's log, unless its producer gave it to another node before.
@@ -123,7 +121,7 @@ impl Publishing {
         };
         let revision = topic.agreed().changed;
         let until = Instant::now() + ANSWER_PATIENCE;
-        let mut why = "no other node can be reached".to_owned();
+        let mut why = Outage::Isolated;
         let mut is_older = Vec::new();
         for node in self.gossip.staying(topic) {
             let _permit = self
@@ -143,14 +141,14 @@ impl Publishing {
                 {
                     return Err(error);
                 }
-                Err(error @ (PublishError::Succeeded | PublishError::Partial { .. })) => {
+                Err(error @ (PublishError::Superseded | PublishError::Partial { .. })) => {
                     return Err(error);
                 }
                 Err(error) if matches!(error.fault(), Fault::Busy | Fault::Node) => {
                     is_older.push(self.remote.is_older(node, VERSION_OF_DRAINING).await);
                     why = match error {
                         PublishError::LeaderUnavailable(why) => why,
-                        error => error.to_string(),
+                        error => Outage::Publish(Box::new(error)),
                     };
                 }
                 Err(error) => return Err(error),
@@ -164,8 +162,8 @@ impl Publishing {
                 .be_alone_among_old(self.node.now().after(ALONE_FOR));
             return Err(drained());
         }
-        Err(PublishError::LeaderUnavailable(format!(
-            "this node is drained, and no other one takes the message: {why}"
+        Err(PublishError::LeaderUnavailable(Outage::NoOtherOrigin(
+            Box::new(why),
         )))
     }
 
@@ -176,23 +174,23 @@ impl Publishing {
         batch: Batch,
         acks: Acks,
     ) -> Appended {
-        let unknown = || crate::error::TopicError::Unknown(topic.to_string());
+        let unknown = || crate::error::TopicError::Unknown(TopicRef::Id(topic));
         let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
         if self.gossip.passes_on(topic.id) {
             return Err(drained());
         }
-        let topic = topic.gossiped().ok_or(PublishError::Succeeded)?;
+        let topic = topic.gossiped().ok_or(PublishError::Superseded)?;
         let own = self.gossip.begin_own_log(&topic).await?;
         let taken = Box::pin(self.append_in(&topic, own, batch, acks)).await?;
         taken.ok_or_else(PublishError::stopping)
     }
 }
 
-pub(crate) fn drained() -> PublishError {
-    PublishError::LeaderUnavailable(DRAINED.to_owned())
+pub(crate) const fn drained() -> PublishError {
+    PublishError::LeaderUnavailable(Outage::Drained)
 }
 
 /// Whether a batch was not taken because the node is drained.
-pub(crate) fn is_drained(error: &PublishError) -> bool {
-    matches!(error, PublishError::LeaderUnavailable(why) if why == DRAINED)
+pub(crate) const fn is_drained(error: &PublishError) -> bool {
+    matches!(error, PublishError::LeaderUnavailable(Outage::Drained))
 }

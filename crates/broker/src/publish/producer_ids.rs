@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::Publishing;
 use crate::api::ProducerGrant;
-use crate::error::{PublishError, TopicError};
+use crate::error::{Outage, PublishError, TopicError};
 use crate::metadata::Metadata;
 use crate::revision::News;
 use crate::seams::Cluster;
@@ -92,8 +92,8 @@ impl ProducerIds {
         let taken = self.cluster.propose(Command::TakeProducerIds { count });
         let block = match taken.await {
             Ok(Outcome::ProducerIds { first, count }) => first..first + u64::from(count),
-            Ok(_) => return Err(unavailable("an answer to another question")),
-            Err(error) => return Err(unavailable(&error.to_string())),
+            Ok(_) => return Err(unavailable(Outage::UnexpectedOutcome)),
+            Err(error) => return Err(unavailable(error.into())),
         };
         let next = block.end;
         let noted = self.metadata.run(move |db| db.raise_next_producer_id(next));
@@ -160,6 +160,6 @@ impl Publishing {
     }
 }
 
-fn unavailable(why: &str) -> PublishError {
-    TopicError::Unavailable(format!("no producer id was given out: {why}")).into()
+fn unavailable(why: Outage) -> PublishError {
+    TopicError::Unavailable(Outage::NoProducerId(Box::new(why))).into()
 }

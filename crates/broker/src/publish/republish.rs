@@ -51,13 +51,13 @@ impl Publishing {
             let read = self
                 .node
                 .try_on_disk(move |store| store.read(log, from, READ_BYTES));
-            let batches = read.await.map_err(PublishError::Stopped)?;
+            let batches = read.await.map_err(PublishError::store_failed)?;
             let Some(last) = batches.last().map(|batch| batch.header().last_offset) else {
                 break;
             };
             for batch in batches.iter().filter(|batch| !batch.header().is_control) {
-                for item in compress::records(batch).map_err(unreadable)? {
-                    let (offset, record) = item.map_err(unreadable)?;
+                for item in compress::records(batch).map_err(PublishError::store_failed)? {
+                    let (offset, record) = item.map_err(PublishError::store_failed)?;
                     count += 1;
                     if let Some((index, batch)) = batcher.push(offset, &record)? {
                         self.append_again(target, index, batch).await?;
@@ -129,8 +129,4 @@ fn numbered(id: ProducerId, next: &mut Sequence, builder: BatchBuilder) -> Optio
     };
     *next = next.wrapping_add(batch.header().record_count);
     Some(batch.produced_by(producer))
-}
-
-fn unreadable(error: impl std::fmt::Display) -> PublishError {
-    PublishError::Stopped(error.to_string())
 }

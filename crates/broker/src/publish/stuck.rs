@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Publishing;
 use super::check::Asked;
 use crate::api::Acks;
-use crate::error::{PublishError, REPLACED};
+use crate::error::{Outage, PublishError};
 use crate::replica::{Appended, Replica};
 
 /// How often to check whether a batch can still be confirmed.
@@ -21,11 +21,8 @@ impl Publishing {
     /// Refuses a batch that the leader could not commit.
     pub(super) fn check_replicas(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
         self.node.registration.check()?;
-        if let Some((there, needed)) = replica.lacks_copies() {
-            let are = if there == 1 { "copy is" } else { "copies are" };
-            let why = format!(
-                "only {there} {are} in sync, and {needed} are needed; start the nodes that are down, or lower the topic's min_isr (--min-isr)"
-            );
+        if let Some((in_sync, needed)) = replica.lacks_copies() {
+            let why = Outage::BelowMinIsr { in_sync, needed };
             return Err(PublishError::LeaderUnavailable(why));
         }
         self.check_can_confirm(replica, acks)
@@ -47,8 +44,8 @@ impl Publishing {
         if self.node.cluster.has_majority() {
             return Ok(());
         }
-        Err(PublishError::LeaderUnavailable(format!(
-            "node {down} is down, which has a copy in sync, and only a majority of the voters can agree to go on without it"
+        Err(PublishError::LeaderUnavailable(Outage::IsrCannotShrink(
+            *down,
         )))
     }
 
@@ -66,8 +63,7 @@ impl Publishing {
                 return outcome;
             }
             if look == until || self.check_can_confirm(replica, acks).is_err() {
-                let why = "too few of the other copies answer";
-                return Err(PublishError::OutcomeUnknown(why.to_owned()));
+                return Err(PublishError::OutcomeUnknown(Outage::FollowersSilent));
             }
         }
     }
@@ -91,6 +87,6 @@ impl Publishing {
         {
             return refusal;
         }
-        PublishError::LeaderUnavailable(REPLACED.to_owned())
+        PublishError::LeaderUnavailable(Outage::EpochUnconfirmed)
     }
 }

@@ -31,7 +31,7 @@ impl Publishing {
         if topic.id == id {
             Ok(topic)
         } else {
-            Err(TopicError::Replaced(name.to_string()))
+            Err(TopicError::Replaced(name.into()))
         }
     }
 
@@ -70,7 +70,7 @@ impl Publishing {
             topic = self.topics.successor_of(&topic).await?;
             let index = index_in(&topic, first.places_keys().then_some(from), &batch);
             match Box::pin(self.append_in(&topic, index, batch.clone(), acks)).await {
-                Err(PublishError::Succeeded) => {}
+                Err(PublishError::Superseded) => {}
                 appended => {
                     // The next one of this publisher has waited, so that it does not overtake.
                     first

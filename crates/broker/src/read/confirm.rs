@@ -10,7 +10,7 @@ use catalog::Catalog;
 use model::{PartitionId, TopicName};
 
 use super::Reading;
-use crate::error::{FetchError, REPLACED};
+use crate::error::{FetchError, Outage};
 
 impl Reading {
     /// What a reader is told whose position is behind the end. `before` is what this node knew when it was
@@ -40,7 +40,7 @@ impl Reading {
         });
         match known {
             Some((id, epoch, 2..)) if wanted > end && !self.node.is_epoch_now(id, epoch).await => {
-                FetchError::LeaderUnavailable(REPLACED.to_owned())
+                FetchError::LeaderUnavailable(Outage::EpochUnconfirmed)
             }
             _ => error,
         }

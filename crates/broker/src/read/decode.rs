@@ -56,7 +56,7 @@ impl Read<Decoder> {
     /// The answer to a client that came with the cursor `before`.
     pub(crate) fn into_polled(mut self, before: Option<&Cursor>) -> Polled {
         let failed = self.stop().into_iter();
-        let unavailable = failed.map(|(index, why)| self.scan.topic.unavailable(index, why));
+        let unavailable = failed.map(|(index, why)| self.scan.topic.unavailable(index, &why));
         Polled {
             unavailable: unavailable.collect(),
             cursor: self.scan.cursor(before),

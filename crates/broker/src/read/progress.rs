@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::output::Output;
 use super::scan::Scan;
 use crate::api::FetchedPartition;
+use crate::error::Outage;
 use crate::remote::{Fetches, Remote};
 use crate::waiters::Waiter;
 
@@ -51,7 +52,7 @@ impl<O: Output> Read<O> {
     }
 
     /// Cancels the fetches and stops waiting. Returns the partitions whose leaders failed to answer, and why.
-    pub(crate) fn stop(&mut self) -> BTreeMap<PartitionIndex, String> {
+    pub(crate) fn stop(&mut self) -> BTreeMap<PartitionIndex, Outage> {
         self.waiter = None;
         self.fetches.take().map(|it| it.failed).unwrap_or_default()
     }

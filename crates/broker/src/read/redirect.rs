@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{Decoder, Read, Reading};
 use crate::api::{Poll, Polled, Positions, ReadRequest, Start};
-use crate::error::FetchError;
+use crate::error::{FetchError, TopicRef};
 use crate::topic::Topic;
 
 impl Reading {
@@ -20,7 +20,7 @@ impl Reading {
         next: TopicId,
     ) -> Result<Arc<Topic>, FetchError> {
         self.topics.look_for(next).await?;
-        let gone = || FetchError::UnknownTopic(finished.name.to_string());
+        let gone = || FetchError::UnknownTopic(TopicRef::from(&finished.name));
         let next = self.topics.by_id(next).ok_or_else(gone)?;
         match finished.places_keys() && next.places_keys() {
             true => request.positions.rewind(),

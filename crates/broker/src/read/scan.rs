@@ -13,7 +13,7 @@ use wire::cursor::Cursor;
 
 use super::output::{Output, Source};
 use crate::api::{BEGIN_TO_COME, END_TO_COME, FetchedPartition, Gap, GapReason, Share, is_to_come};
-use crate::error::FetchError;
+use crate::error::{FetchError, StoreFailure};
 use crate::replica::Replica;
 use crate::replica::fresh::Decoded;
 use crate::topic::Topic;
@@ -368,7 +368,7 @@ impl Span<'_> {
             replica.moved_start(bounds.start);
             if self.next >= bounds.start {
                 // The reader is within the committed records, so the fault is not its own.
-                return FetchError::Io(format!("the store has no batch at offset {}", self.next));
+                return FetchError::Io(StoreFailure::MissingBatch(self.next));
             }
         }
         read_failed(error, self.topic, replica)

@@ -14,7 +14,7 @@ use super::Read;
 use super::output::{Output, Source};
 use super::scan::Span;
 use crate::api::{Batches, FetchedPartition, Gap, GapReason, Part};
-use crate::error::FetchError;
+use crate::error::{FetchError, Outage};
 use crate::remote::FetchSize;
 use crate::replica::fresh::Decoded;
 use crate::topic::Topic;
@@ -187,10 +187,9 @@ impl Read<Stored> {
         for part in &mut parts {
             match &mut part.batches {
                 Ok(run) => *run = run.drain(..).map(Batch::without_signature).collect(),
-                Err(error) => unavailable.push(
-                    scan.topic
-                        .unavailable(part.index, error.clone().into_reason()),
-                ),
+                Err(error) => {
+                    unavailable.push(scan.topic.unavailable(part.index, &error.clone().into()));
+                }
             }
         }
         if !scan.purpose.is_exact() {
@@ -210,9 +209,7 @@ impl Read<Stored> {
     }
 }
 
-fn unanswered(topic: &Topic, index: PartitionIndex) -> String {
-    match topic.partition(index).and_then(|it| it.agreed().leader) {
-        Some(node) => format!("node {node} has not answered yet"),
-        None => "no node leads it at the moment".to_owned(),
-    }
+fn unanswered(topic: &Topic, index: PartitionIndex) -> Outage {
+    let leader = topic.partition(index).and_then(|it| it.agreed().leader);
+    leader.map_or(Outage::NoLeader, Outage::Pending)
 }

@@ -4,16 +4,17 @@ use model::{NodeId, PartitionIndex};
 
 use super::Reading;
 use crate::api::{GroupPolled, Polled, Unavailable};
+use crate::error::Outage;
 use crate::topic::Topic;
 
 impl Topic {
     /// A partition of this topic that cannot be read, for this reason.
-    pub(crate) fn unavailable(&self, partition: PartitionIndex, reason: String) -> Unavailable {
+    pub(crate) fn unavailable(&self, partition: PartitionIndex, reason: &Outage) -> Unavailable {
         let known = self.partition(partition);
         Unavailable {
             partition,
             node: known.and_then(|partition| partition.agreed().leader),
-            reason,
+            reason: reason.to_string(),
         }
     }
 }
@@ -31,11 +32,11 @@ impl Reading {
         let partitions = partitions.into_iter();
         let away = partitions.filter_map(|index| {
             let reason = match topic.partition(index)?.agreed().leader {
-                Some(node) if self.node.cluster.is_down(node) => format!("node {node} is down"),
+                Some(node) if self.node.cluster.is_down(node) => Outage::Down(node),
                 Some(_) => return None,
-                None => "no node leads it at the moment".to_owned(),
+                None => Outage::NoLeader,
             };
-            Some(topic.unavailable(index, reason))
+            Some(topic.unavailable(index, &reason))
         });
         away.collect()
     }

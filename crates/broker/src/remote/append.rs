@@ -23,7 +23,7 @@ use wire::Batch;
 use super::message::{Ask, Led, Response};
 use super::{Remote, Trouble, unfitting};
 use crate::api::{Acks, Receipt};
-use crate::error::PublishError;
+use crate::error::{Outage, PublishError};
 use crate::node::round_trip;
 use crate::replica::{Appended, is_deposed};
 
@@ -275,9 +275,7 @@ impl Remote {
         };
         let patience = until.saturating_duration_since(Instant::now());
         if patience.is_zero() {
-            return Err(Trouble::Unavailable(
-                "there is no time left to ask".to_owned(),
-            ));
+            return Err(Trouble::Unavailable(Outage::DeadlinePassed));
         }
         let answer = self.ask(leader, revision, ask, patience);
         let last_words = match can_ask_again {
@@ -321,7 +319,7 @@ impl Remote {
         tokio::select! {
             biased;
             answer = answer => answer,
-            () = deposed => Err(Trouble::Unknown("another node leads it since, and this one is silent".to_owned())),
+            () = deposed => Err(Trouble::Unknown(Outage::OldLeaderSilent)),
         }
     }
 
@@ -381,7 +379,6 @@ fn is_refused(outcome: &Appended) -> bool {
 }
 
 /// A batch that never left this node.
-pub(crate) fn too_late() -> PublishError {
-    let why = "it has not answered earlier batches";
-    PublishError::LeaderUnavailable(why.to_owned())
+pub(crate) const fn too_late() -> PublishError {
+    PublishError::LeaderUnavailable(Outage::QueueTimeout)
 }

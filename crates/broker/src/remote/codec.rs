@@ -1,9 +1,12 @@
 //! The format of messages between brokers: that of [`wire::codec`], with limits on texts and lists.
 
+mod compat;
 mod errors;
 mod nouns;
 
 use wire::codec::Format;
+
+pub(super) use self::compat::parse_outage;
 
 /// The format of messages between brokers.
 #[derive(Debug)]

@@ -35,7 +35,7 @@ impl Remote {
         match self.ask(leader, revision, ask, patience).await {
             Ok(Response::Followed(parts)) => Ok(Some(parts)),
             Ok(Response::NoSession) => Ok(None),
-            other => Err(unexpected(leader, other)),
+            other => Err(unexpected(leader, other).to_string()),
         }
     }
 
@@ -87,7 +87,7 @@ impl Remote {
                 let batches = part.map(|part| part.batches).unwrap_or(Ok(Vec::new()));
                 batches.map_err(|error| error.to_string())
             }
-            other => Err(unexpected(node, other)),
+            other => Err(unexpected(node, other).to_string()),
         }
     }
 }

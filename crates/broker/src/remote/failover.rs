@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::message::{Ask, Led};
 use super::{Remote, Trouble};
+use crate::error::Outage;
 use crate::node::round_trip;
 use crate::revision::{News, Revision};
 
@@ -74,14 +75,14 @@ impl Remote {
             // Most calls to a live suspect end in this time, and need no ping.
             sleep(CHECK_INTERVAL).await;
             let is_silent = !self.cluster.answers(to, ping).await && self.suspects.contains(to);
-            return is_silent.then(|| Trouble::Unknown(format!("node {to} is down")));
+            return is_silent.then_some(Trouble::Unknown(Outage::Down(to)));
         };
         let mut changes = self.cluster.changes();
         let has_moved = |catalog: &Arc<Catalog>| has_moved(catalog, to, topic, &partitions);
         let moved = timeout(CHECK_INTERVAL, changes.wait_for(has_moved));
         let has_moved = moved.await.ok()?.is_ok();
         sleep(GRACE + round_trip).await;
-        let why = format!("node {to} does not answer, and another node has taken over");
+        let why = Outage::FailedOver(to);
         has_moved.then(|| match ask.is_repeatable() {
             true => Trouble::Moved(why),
             false => Trouble::Unknown(why),

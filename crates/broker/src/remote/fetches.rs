@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::message::{Ask, Led, Response};
 use super::{Remote, Trouble, nobody, unfitting};
 use crate::api::FetchedPartition;
-use crate::error::FetchError;
+use crate::error::{FetchError, Outage};
 use crate::topic::Topic;
 
 /// How long a leader that did not answer is left alone.
@@ -38,7 +38,7 @@ pub(crate) struct Fetches {
     idle: BTreeSet<PartitionIndex>,
     in_flight: FuturesUnordered<BoxFuture<'static, (Vec<PartitionIndex>, Answer)>>,
     /// Those whose last fetch failed, and why.
-    pub(crate) failed: BTreeMap<PartitionIndex, String>,
+    pub(crate) failed: BTreeMap<PartitionIndex, Outage>,
     some_failed_since: Option<Instant>,
     all_failed_since: Option<Instant>,
 }
@@ -136,7 +136,7 @@ impl Fetches {
         let Some((partitions, answer)) = self.in_flight.next().await else {
             return pending().await;
         };
-        let answer = answer.map_err(Trouble::into_text);
+        let answer = answer.map_err(Trouble::into_cause);
         for index in partitions {
             self.idle.insert(index);
             match &answer {
@@ -155,8 +155,8 @@ impl Fetches {
     /// Counts the fetches in flight as failed.
     pub(crate) fn time_out(&mut self) {
         let late = self.partitions.iter().filter(|it| !self.idle.contains(it));
-        let why = || Trouble::Unknown("its leader has not answered in time".to_owned()).into_text();
-        self.failed.extend(late.map(|index| (*index, why())));
+        self.failed
+            .extend(late.map(|index| (*index, Outage::LeaderTimeout)));
     }
 
     /// The deadline of a read that needs any leader. Fails once none has answered for a while, or at the deadline.
@@ -225,7 +225,7 @@ impl Fetch {
         let patience = self.wait + self.remote.patience(leader);
         match self.remote.ask(leader, revision, ask, patience).await? {
             Response::Fetched(parts) => Ok(parts),
-            Response::FetchFailed(error) => Err(Trouble::Unavailable(error.into_reason())),
+            Response::FetchFailed(error) => Err(Trouble::Unavailable(error.into())),
             _ => Err(unfitting(leader)),
         }
     }

@@ -264,5 +264,5 @@ fn by_partition(
 }
 
 fn silent(trouble: Trouble) -> FetchError {
-    FetchError::LeaderUnavailable(trouble.into_text())
+    FetchError::LeaderUnavailable(trouble.into_cause())
 }

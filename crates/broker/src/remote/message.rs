@@ -42,7 +42,7 @@ use crate::api::{
     Acks, Delivered, Extent, FetchedPartition, GroupDescription, Lag, NodeHealth, Poll, Polled,
     Publisher, Start,
 };
-use crate::error::{FetchError, GroupError, PublishError};
+use crate::error::{FetchError, GroupError, Limit, PublishError};
 use crate::metadata::provisional::Stage;
 
 /// The first byte of every message.
@@ -283,7 +283,7 @@ pub(crate) enum Response {
     /// 33: how the store and the disk of this node are.
     Health(NodeHealth),
     /// 41: the profile of this node after the change, or the limit that prevented it.
-    Profile(Result<Profile, String>),
+    Profile(Result<Profile, Limit>),
     /// 16: the session is not known; another one is to begin.
     NoSession,
 }

@@ -8,6 +8,7 @@ use super::message::profile::Profile;
 use super::message::{Ask, Response};
 use super::version::VERSION_OF_COPY_SETTINGS;
 use super::{Remote, unexpected};
+use crate::error::{Limit, Outage};
 
 /// The first version of messages with profiles.
 const VERSION_OF_PROFILES: u8 = 10;
@@ -16,14 +17,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Remote {
     /// Returns whether the release of a node has profiles, or an error if the node does not answer.
-    pub(crate) async fn supports_profiles(&self, node: NodeId) -> Result<bool, String> {
+    pub(crate) async fn supports_profiles(&self, node: NodeId) -> Result<bool, Outage> {
         match self.is_older(node, VERSION_OF_PROFILES).await {
             Some(false) => Ok(true),
             // A node that is shutting down refuses every version, so check one that all releases accept.
             Some(true) if self.is_older(node, VERSION_OF_COPY_SETTINGS).await == Some(false) => {
                 Ok(false)
             }
-            _ => Err(format!("node {node} does not answer")),
+            _ => Err(Outage::Silent(node)),
         }
     }
 
@@ -32,7 +33,7 @@ impl Remote {
         &self,
         node: NodeId,
         profiles: Vec<Profile>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Outage> {
         match self.ask(node, 0, Ask::Profiles { profiles }, TIMEOUT).await {
             Ok(Response::Noted) => Ok(()),
             other => Err(unexpected(node, other)),
@@ -48,7 +49,7 @@ impl Remote {
         node: NodeId,
         topics: &[TopicName],
         is_on: bool,
-    ) -> Result<Result<Profile, String>, String> {
+    ) -> Result<Result<Profile, Limit>, Outage> {
         let ask = Ask::ChangeSubscriptions {
             node,
             topics: topics.to_vec(),

@@ -12,7 +12,7 @@ use super::message::receipt::PeerReceipt;
 use super::message::{Ask, Pushed, Response};
 use super::{Remote, Trouble, unexpected, unfitting};
 use crate::api::{Acks, FetchedPartition, Receipt};
-use crate::error::PublishError;
+use crate::error::{Outage, PublishError};
 use crate::metadata::provisional::Stage;
 
 /// How long records may take to another node's disk.
@@ -31,7 +31,7 @@ impl Remote {
         let ask = Ask::Push { parts };
         match self.ask(to, revision, ask, PUSH_PATIENCE).await {
             Ok(Response::Taken(ends)) if ends.len() == count => Ok(ends),
-            other => Err(unexpected(to, other)),
+            other => Err(unexpected(to, other).to_string()),
         }
     }
 
@@ -65,7 +65,7 @@ impl Remote {
         };
         match self.ask(to, revision, ask, ANSWER_PATIENCE).await {
             Ok(Response::Ahead(heads)) => Ok(heads),
-            other => Err(unexpected(to, other)),
+            other => Err(unexpected(to, other).to_string()),
         }
     }
 
@@ -76,7 +76,7 @@ impl Remote {
         topic: TopicId,
         revision: u64,
         is_on: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Outage> {
         let ask = Ask::Subscribe { topic, is_on };
         match self.ask(node, revision, ask, PUSH_PATIENCE).await {
             Ok(Response::Noted) => Ok(()),
@@ -98,9 +98,11 @@ impl Remote {
             Ok(Response::TakenFor { taken, copies }) => {
                 taken.map(|(log, place)| PeerReceipt { copies, ..place }.receipt(Mode::Gossip, log))
             }
-            Ok(_) => Err(PublishError::OutcomeUnknown(unfitting(node).into_text())),
+            Ok(_) => Err(PublishError::OutcomeUnknown(Outage::UnexpectedResponse(
+                node,
+            ))),
             Err(Trouble::Unknown(why)) => Err(PublishError::OutcomeUnknown(why)),
-            Err(trouble) => Err(PublishError::LeaderUnavailable(trouble.into_text())),
+            Err(trouble) => Err(PublishError::LeaderUnavailable(trouble.into_cause())),
         }
     }
 
@@ -117,7 +119,7 @@ impl Remote {
         };
         match self.ask(node, revision, ask, ANSWER_PATIENCE).await {
             Ok(Response::Stage(stage)) => Ok(stage),
-            other => Err(unexpected(node, other)),
+            other => Err(unexpected(node, other).to_string()),
         }
     }
 
@@ -151,7 +153,7 @@ impl Remote {
                 part.ok_or_else(|| unfitting(to).into_text())
             }
             Ok(Response::FetchFailed(error)) => Err(error.to_string()),
-            other => Err(unexpected(to, other)),
+            other => Err(unexpected(to, other).to_string()),
         }
     }
 }

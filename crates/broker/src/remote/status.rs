@@ -26,7 +26,7 @@ impl Remote {
         match self.ask_once(node, 0, Ask::Health(health), PATIENCE).await {
             Ok(Response::Health(health)) => Ok(Some(health)),
             Ok(Response::Refused(_)) => Ok(None),
-            other => Err(unexpected(node, other)),
+            other => Err(unexpected(node, other).to_string()),
         }
     }
 
@@ -44,10 +44,11 @@ impl Remote {
         node: NodeId,
         logs: Vec<PartitionId>,
     ) -> Result<Vec<Vec<(Offset, Duration)>>, String> {
-        self.understands(node, VERSION_OF_AGES).await?;
+        let supported = self.understands(node, VERSION_OF_AGES).await;
+        supported.map_err(|why| why.to_string())?;
         match self.ask(node, 0, Ask::Ages { logs }, TIME_PATIENCE).await {
             Ok(Response::Ages(ages)) => Ok(ages),
-            other => Err(unexpected(node, other)),
+            other => Err(unexpected(node, other).to_string()),
         }
     }
 

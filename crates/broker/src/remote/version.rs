@@ -1,6 +1,5 @@
 //! The versions of commands and messages. A cluster uses a feature once all its nodes understand it.
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use catalog::{Catalog, Command};
@@ -9,7 +8,7 @@ use model::NodeId;
 use super::copying::ANSWER_PATIENCE;
 use super::message::{Ask, Lane, Response, Session};
 use super::{Remote, Trouble};
-use crate::error::TopicError;
+use crate::error::{Outage, TopicError};
 
 /// The first version in which a partition has several copies.
 pub(crate) const VERSION_OF_COPIES: u8 = 1;
@@ -79,18 +78,15 @@ impl Remote {
         let nodes = catalog.nodes_not_announcing(version).map(|node| node.id);
         let others: Vec<NodeId> = nodes.filter(|id| *id != self.cluster.me()).collect();
         for node in others {
-            self.understands(node, version).await.map_err(|why| {
-                unavailable(format!(
-                    "all nodes must support this feature, and node {node} last started with an older release ({why}); \
-                     start it with this release, or remove it"
-                ))
-            })?;
+            self.understands(node, version)
+                .await
+                .map_err(|why| unavailable(Outage::OlderRelease(node, Box::new(why))))?;
         }
         Ok(())
     }
 
     /// Whether a node understands commands and messages of this version, or why that cannot be said.
-    pub(crate) async fn understands(&self, node: NodeId, version: u8) -> Result<(), String> {
+    pub(crate) async fn understands(&self, node: NodeId, version: u8) -> Result<(), Outage> {
         let ask = match version <= VERSION_OF_COPIES {
             // A node of that version does not know the other question.
             true => Ask::Follow {
@@ -103,8 +99,8 @@ impl Remote {
             false => Ask::Understands { version },
         };
         match self.ask_once(node, 0, ask, ANSWER_PATIENCE).await {
-            Ok(Response::Refused(_)) => Err(format!("node {node} does not know version {version}")),
-            answer => answer.map(drop).map_err(Trouble::into_text),
+            Ok(Response::Refused(_)) => Err(Outage::UnknownVersion { node, version }),
+            answer => answer.map(drop).map_err(Trouble::into_cause),
         }
     }
 
@@ -119,6 +115,6 @@ impl Remote {
     }
 }
 
-fn unavailable(why: impl Display) -> TopicError {
-    TopicError::Unavailable(why.to_string())
+fn unavailable(why: impl Into<Outage>) -> TopicError {
+    TopicError::Unavailable(why.into())
 }

@@ -16,7 +16,7 @@ use super::producers::Verdict;
 use super::signer::Signer;
 use super::{Appended, LeftOut, Replica};
 use crate::api::{Acks, Receipt};
-use crate::error::PublishError;
+use crate::error::{PublishError, StoreFailure};
 
 /// What only the logs of a gossiped topic use.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Replica {
         let previous_end = log.next;
         let epoch = OriginEpoch::after(previous_end.max(elsewhere), now);
         let start = EpochStart { previous_end }.into_batch(now);
-        let start = start.ok_or_else(|| PublishError::Stopped("no epoch can begin".to_owned()))?;
+        let start = start.ok_or(PublishError::Stopped(StoreFailure::EpochStart))?;
         let leader_epoch = LeaderEpoch(epoch.get());
         log.next = epoch.first_offset();
         log.epoch_start = Some((log.next, previous_end));
@@ -62,7 +62,7 @@ impl Replica {
         stored.map_err(|error| {
             // The next try must not tell others that the log went further.
             log.next = previous_end;
-            PublishError::from(error)
+            PublishError::from_append(error, self.id)
         })
     }
 

@@ -14,10 +14,10 @@ use wire::{Batch, BatchHeader};
 use super::producers::Remembered;
 use super::{Log, Replica};
 use crate::api::{Acks, Receipt};
-use crate::error::PublishError;
+use crate::error::{Outage, PublishError};
 
 /// Why the outcome of a batch is not known.
-pub(super) const MOVED: &str = "another node leads the partition since it was written here";
+pub(super) const MOVED: &Outage = &Outage::LeaderChanged;
 
 /// The outcome of a batch that the partition took.
 pub(crate) type Appended = Result<Receipt, PublishError>;
@@ -95,7 +95,7 @@ impl Replica {
                 tracing::debug!(partition = %self.id, %base, %error, "append refused");
                 self.context.counts.publishes_failed.add(1);
                 let retries = self.lost(attempt, base);
-                let error = PublishError::from(error);
+                let error = PublishError::from_append(error, self.id);
                 for answer in retries.into_iter().chain([answer]) {
                     let _ = answer.send(Err(error.clone()));
                 }
@@ -204,13 +204,13 @@ impl Replica {
 
     /// The node stops, and nothing is copied from it any more.
     pub(crate) fn abandon(&self) {
-        let given_up = Self::give_up(&mut self.outcomes.lock(), "the node is stopping");
+        let given_up = Self::give_up(&mut self.outcomes.lock(), &Outage::Stopping);
         given_up.tell();
     }
 
     /// Another copy may have what was not committed, or not.
-    pub(super) fn give_up(outcomes: &mut Outcomes, why: &str) -> Due {
-        let unknown = || Err(PublishError::OutcomeUnknown(why.to_owned()));
+    pub(super) fn give_up(outcomes: &mut Outcomes, why: &Outage) -> Due {
+        let unknown = || Err(PublishError::OutcomeUnknown(why.clone()));
         let waiting = std::mem::take(&mut outcomes.waiting).into_iter();
         Due(waiting.map(|waiting| (waiting, unknown())).collect())
     }

@@ -11,7 +11,7 @@ use wire::{Batch, EpochStart, Gap};
 
 use super::Topic;
 use crate::api::Delivered;
-use crate::error::FetchError;
+use crate::error::{FetchError, StoreFailure, TopicRef};
 use crate::replica::Replica;
 
 /// A read of this size returns exactly one batch.
@@ -219,7 +219,7 @@ pub(crate) fn find_time(
 pub(crate) fn read_failed(error: ReadError, topic: &Topic, replica: &Replica) -> FetchError {
     let partition = replica.id.index;
     match error {
-        ReadError::NoPartition => FetchError::UnknownTopic(topic.name.to_string()),
+        ReadError::NoPartition => FetchError::UnknownTopic(TopicRef::from(&topic.name)),
         ReadError::OutOfRange { wanted, bounds } => FetchError::OutOfRange {
             partition,
             wanted,
@@ -231,6 +231,6 @@ pub(crate) fn read_failed(error: ReadError, topic: &Topic, replica: &Replica) ->
             at,
             resume_at,
         },
-        ReadError::Io(why) => FetchError::Io(why),
+        ReadError::Io(why) => FetchError::Io(StoreFailure::reported(why)),
     }
 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::Topics;
 use super::replicas::Failure;
-use crate::error::{OpenError, TopicError};
+use crate::error::{Corruption, OpenError, TopicError};
 use crate::metadata::{SavedProducers, TopicRow};
 use crate::revision::{News, Revision};
 use crate::topic::Topic;
@@ -139,9 +139,9 @@ impl Applied {
             Failure::Unreadable(why) => Some(why.clone()),
             Failure::Topic(_) => None,
         });
-        unreadable
-            .next()
-            .map_or(Ok(()), |why| Err(OpenError::Corrupt(why)))
+        unreadable.next().map_or(Ok(()), |why| {
+            Err(OpenError::Corrupt(Corruption::Unreadable(why)))
+        })
     }
 
     pub(crate) fn is_complete(&self) -> bool {

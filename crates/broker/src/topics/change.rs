@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Topics;
 use crate::access::Permit;
 use crate::api::{NewTopic, TopicChanges, TopicDescription, settings};
-use crate::error::TopicError;
+use crate::error::{InvalidSetting, Limit, Outage, StoreFailure, TopicError, TopicRef};
 use crate::remote::version::{
     VERSION_OF_COMPACTION, VERSION_OF_COPY_SETTINGS, VERSION_OF_GOSSIP, VERSION_OF_SIGNING,
 };
@@ -116,7 +116,7 @@ impl Topics {
         }
         let topic = self.by_id(id);
         // Deleted again already, by somebody who saw it.
-        let topic = topic.ok_or_else(|| TopicError::Unknown(name.to_string()))?;
+        let topic = topic.ok_or(TopicError::Unknown(TopicRef::Name(name)))?;
         Ok(self.described(&topic))
     }
 
@@ -154,7 +154,7 @@ impl Topics {
     ) -> Result<TopicDescription, TopicError> {
         let topic = self.find_topic(name).await?;
         if !topic.needs_leaders() && changes.in_sync_min.is_some() {
-            return Err(settings::without_sync());
+            return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
         }
         if let Some(Some(copies)) = changes.copies {
             self.check_copies(copies)?;
@@ -183,11 +183,10 @@ impl Topics {
         let until = Instant::now() + FOLLOW_PATIENCE;
         let followed = self.applied.reached(self.node.catalog().revision());
         if timeout_at(until, followed).await.is_err() {
-            let why = "the cluster has made the change, but this node has not applied it yet";
-            return Err(TopicError::Unavailable(why.to_owned()));
+            return Err(TopicError::Unavailable(Outage::ChangeNotApplied));
         }
         if self.node.is_closed() {
-            return Err(TopicError::Stopped("the node is stopping".to_owned()));
+            return Err(TopicError::Stopped(StoreFailure::Stopping));
         }
         Ok(outcome)
     }
@@ -243,8 +242,7 @@ impl Topics {
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         if new.mode != Mode::Gossip {
-            let why = "only gossiped topics can be signed";
-            return Err(TopicError::Setting(why.to_owned()));
+            return Err(TopicError::Setting(InvalidSetting::SignedWithoutGossip));
         }
         self.remote.know_version(VERSION_OF_SIGNING).await?;
         let (id, name) = (self.new_topic_id(), new.name.clone());
@@ -263,21 +261,21 @@ impl Topics {
 fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     let refusal = match error {
         ProposeError::Refused(refusal) if refusal.is_of_too_many_topics() => {
-            return TopicError::TooManyTopics(refusal.to_string());
+            return TopicError::TooManyTopics(Limit::Reported(refusal.to_string().into()));
         }
         ProposeError::Refused(refusal) => refusal,
-        ProposeError::Unavailable(_) => return TopicError::Unavailable(error.to_string()),
+        ProposeError::Unavailable(_) => return TopicError::Unavailable(error.into()),
     };
     match refusal {
-        Refusal::TopicExists(name) => TopicError::Exists(name),
-        Refusal::UnknownTopic => TopicError::Unknown(name.to_string()),
+        Refusal::TopicExists(name) => TopicError::Exists(name.as_str().into()),
+        Refusal::UnknownTopic => TopicError::Unknown(name.into()),
         Refusal::Partitions(count) => TopicError::Partitions(count),
         Refusal::Replication(factor) => TopicError::Replication(factor),
         Refusal::Mode => TopicError::Mode,
         Refusal::NoPlace => TopicError::NoPlace,
-        Refusal::Limit(why) => TopicError::TooMany(why),
-        Refusal::Invalid(why) => TopicError::Setting(why),
-        other => TopicError::Unavailable(other.to_string()),
+        Refusal::Limit(why) => TopicError::TooMany(Limit::Reported(why.into())),
+        Refusal::Invalid(why) => TopicError::Setting(InvalidSetting::Reported(why.into())),
+        other => TopicError::Unavailable(Outage::Refused(Box::new(other))),
     }
 }
 

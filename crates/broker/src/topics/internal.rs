@@ -6,7 +6,7 @@ use model::{Mode, TopicId, TopicName};
 
 use super::Topics;
 use crate::api::{BrokerOptions, TopicSettings};
-use crate::error::{NO_MAJORITY, TopicError};
+use crate::error::{Outage, TopicError, TopicRef};
 use crate::seams::ProposeError;
 
 pub(crate) const SUBSCRIPTIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__subscribe");
@@ -35,7 +35,7 @@ impl Topics {
         let name = name.parse();
         let made = self.node.cluster.propose(Command::PlaceTopic {
             id,
-            name: name.map_err(|_| TopicError::Unknown(id.to_string()))?,
+            name: name.map_err(|_| TopicError::Unknown(TopicRef::Id(id)))?,
             places: Vec::new(),
             copies: None,
             mode: Mode::Gossip,
@@ -45,10 +45,8 @@ impl Topics {
         match made.await {
             // Another node may have made it a moment ago.
             Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(()),
-            Err(ProposeError::Unavailable(_)) => {
-                Err(TopicError::Unavailable(NO_MAJORITY.to_owned()))
-            }
-            Err(error) => Err(TopicError::Unavailable(error.to_string())),
+            Err(ProposeError::Unavailable(_)) => Err(TopicError::Unavailable(Outage::NoMajority)),
+            Err(error) => Err(TopicError::Unavailable(error.into())),
         }
     }
 

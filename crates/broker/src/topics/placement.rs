@@ -10,7 +10,7 @@ use catalog::{Catalog, Command, NodeState};
 use model::{NodeId, TopicId};
 
 use super::Topics;
-use crate::error::TopicError;
+use crate::error::{InvalidSetting, Limit, TopicError};
 use crate::remote::version::VERSION_OF_COPIES;
 use crate::revision::{News, every};
 use crate::topic::Topic;
@@ -116,7 +116,7 @@ impl Topics {
             .preview(topic, partitions, wanted.max(1));
         places.map(Some).map_err(|refusal| match refusal {
             catalog::Refusal::NoPlace => TopicError::NoPlace,
-            other => TopicError::TooMany(other.to_string()),
+            other => TopicError::TooMany(Limit::Reported(other.to_string().into())),
         })
     }
 
@@ -139,10 +139,10 @@ impl Topics {
         let nodes = self.node.catalog().nodes().count().max(1);
         let most = usize::from(copies).min(nodes);
         match usize::from(min) > most {
-            true => Err(TopicError::Setting(format!(
-                "'min_isr' is {min}, but the topic would have only {most} {}: nobody could publish",
-                if most == 1 { "copy" } else { "copies" }
-            ))),
+            true => Err(TopicError::Setting(InvalidSetting::MinIsrAboveReplicas {
+                min_isr: min,
+                replicas: most,
+            })),
             false => Ok(()),
         }
     }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::Topics;
 use crate::access::Permit;
 use crate::api::NewTopic;
-use crate::error::{NO_MAJORITY, TopicError};
+use crate::error::{Outage, TopicError};
 use crate::metadata::provisional::{Entry, Stage};
 use crate::topic::Topic;
 
@@ -96,9 +96,7 @@ impl Topics {
             return Ok(false);
         }
         if self.node.provisional.count() >= PROVISIONAL_TOPICS_MAX {
-            return Err(TopicError::Unavailable(format!(
-                "{NO_MAJORITY}, and a node creates at most {PROVISIONAL_TOPICS_MAX} topics without one"
-            )));
+            return Err(TopicError::Unavailable(Outage::TooManyProvisionalTopics));
         }
         let topic = ProvisionalTopic {
             id,
@@ -136,7 +134,7 @@ impl Topics {
     /// Waits until the reconciler has opened the topic of this name.
     pub(crate) async fn until_opened(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         let _ = timeout(OPEN_TIMEOUT, self.until_created(name)).await;
-        let late = || TopicError::Unavailable("this node has not opened the topic yet".to_owned());
+        let late = || TopicError::Unavailable(Outage::TopicNotOpen);
         self.by_name(name).ok_or_else(late)
     }
 

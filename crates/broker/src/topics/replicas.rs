@@ -15,7 +15,7 @@ use super::Topics;
 use super::applied::Inventory;
 use crate::ages::Marks;
 use crate::blocking::unblock;
-use crate::error::TopicError;
+use crate::error::{StoreFailure, TopicError};
 use crate::metadata::{Metadata, MetadataError, SavedProducers, TopicRow};
 use crate::node::Node;
 use crate::node::counts::Counts;
@@ -95,7 +95,7 @@ impl Topics {
         let done = unblock(move || work.carry_out(&*store, &metadata, prefill)).await;
         let held = match done {
             Ok(held) => held?,
-            Err(_) => return Err(TopicError::Stopped("the node is stopping".to_owned()).into()),
+            Err(_) => return Err(TopicError::Stopped(StoreFailure::Stopping).into()),
         };
         inventory.rows.insert(row.id, row);
         for (index, held) in held {
@@ -347,7 +347,7 @@ impl From<Failure> for TopicError {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Topic(error) => error,
-            Failure::Unreadable(why) => Self::Stopped(why),
+            Failure::Unreadable(why) => Self::Stopped(StoreFailure::reported(why)),
         }
     }
 }

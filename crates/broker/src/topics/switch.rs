@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Topics;
 use crate::access::Permit;
 use crate::api::{Start, TopicDescription, is_to_come};
-use crate::error::{PublishError, TopicError};
+use crate::error::{InvalidSetting, Outage, PublishError, TopicError};
 use crate::remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
 use crate::topic::{GossipedTopic, Topic};
 
@@ -42,7 +42,9 @@ impl Topics {
         };
         let next = self.new_topic_id();
         let places = match mode {
-            Mode::Gossip if partitions.is_some() => return Err(without_partitions()),
+            Mode::Gossip if partitions.is_some() => {
+                return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
+            }
             Mode::Gossip => {
                 self.remote.know_version(version).await?;
                 self.create_subscriptions_topic().await?;
@@ -143,8 +145,7 @@ impl Topics {
                 return Ok(next);
             }
             if Instant::now() >= until || self.node.is_closed() {
-                let why = "the topic goes on in another mode, and this node has not learned of it";
-                return Err(TopicError::Unavailable(why.to_owned()).into());
+                return Err(TopicError::Unavailable(Outage::SuccessorUnknown).into());
             }
             if self.refresh().await.is_err() {
                 sleep(LEARN_INTERVAL).await;
@@ -195,12 +196,6 @@ impl Topics {
         };
         positions.iter().all(is_at_end).then_some(after.next)
     }
-}
-
-fn without_partitions() -> TopicError {
-    let why =
-        "a gossiped topic has one log for each publishing node: leave out the number of partitions";
-    TopicError::Setting(why.to_owned())
 }
 
 /// When the next topic begins. Offsets follow from that second, and those of one that a node has begun now must be

@@ -32,7 +32,7 @@ wire::coded! { Rpc:
         3 => Empty,
         4 => TooLarge { size, max },
         5 => Invalid(error),
-        6 => Undecodable(why),
+        6 => Undecodable { why },
         7 => Fenced,
         8 => OutOfOrder { expected, given },
         9 => Partial { acknowledged, of, cause },
@@ -40,7 +40,7 @@ wire::coded! { Rpc:
         11 => Stopped(why),
         12 => LeaderUnavailable(why),
         13 => OutcomeUnknown(why),
-        14 => Succeeded,
+        14 => Superseded,
     }
     enum FetchError {
         1 => UnknownTopic(name),
@@ -58,8 +58,8 @@ wire::coded! { Rpc:
     }
     enum GroupError {
         1 => InvalidName,
-        2 => Unknown(name),
-        3 => NotMember(consumer),
+        2 => Unknown { group },
+        3 => NotMember { consumer },
         4 => Rebalanced,
         5 => NotEmpty,
         6 => SessionTimeout,

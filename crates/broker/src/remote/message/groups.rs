@@ -10,7 +10,7 @@ use crate::api::{
     Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupSubscribe, MemberOptions,
     Start,
 };
-use crate::error::GroupError;
+use crate::error::{GroupError, Outage};
 use crate::remote::codec::Rpc;
 
 /// What a node has heard of one consumer.
@@ -115,11 +115,17 @@ impl GroupAsk {
     /// The answer while there is no group at all.
     pub(crate) fn of_no_group(&self) -> GroupError {
         match self {
-            Self::Unsubscribe { consumer, .. } => GroupError::NotMember(consumer.clone()),
+            Self::Unsubscribe { consumer, .. } => GroupError::NotMember {
+                consumer: consumer.clone(),
+            },
             Self::Commit(commit) if let Some(consumer) = &commit.consumer => {
-                GroupError::NotMember(consumer.clone())
+                GroupError::NotMember {
+                    consumer: consumer.clone(),
+                }
             }
-            _ => GroupError::Unknown(self.group().to_owned()),
+            _ => GroupError::Unknown {
+                group: self.group().to_owned(),
+            },
         }
     }
 
@@ -166,8 +172,8 @@ impl GroupAnswer {
     }
 }
 
-fn wrong_answer() -> GroupError {
-    GroupError::CoordinatorUnavailable("it answered another question".to_owned())
+const fn wrong_answer() -> GroupError {
+    GroupError::CoordinatorUnavailable(Outage::UnexpectedGroupResponse)
 }
 
 wire::coded! { Rpc:

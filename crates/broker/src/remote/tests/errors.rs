@@ -5,24 +5,52 @@ use wire::BatchError;
 use wire::batch::RecordFault;
 
 use super::words::{index, offset, text};
-use crate::error::{FetchError, GroupError, PublishError, TopicError};
+use crate::error::{
+    FetchError, GroupError, InvalidSetting, Limit, NotRegistered, Outage, PublishError,
+    StoreFailure, TopicError, TopicRef,
+};
+use crate::remote::codec::parse_outage;
+
+pub(super) fn reported() -> impl Strategy<Value = Box<str>> {
+    text().prop_map(Box::from)
+}
+
+fn topic() -> impl Strategy<Value = TopicRef> {
+    text().prop_map(|text| text.as_str().into())
+}
+
+fn outage() -> impl Strategy<Value = Outage> {
+    prop_oneof![
+        Just(Outage::Deposed),
+        Just(Outage::Drained),
+        text().prop_map(|text| parse_outage(&text)),
+    ]
+}
 
 fn topic_error() -> impl Strategy<Value = TopicError> {
     prop_oneof![
-        text().prop_map(TopicError::Unknown),
-        text().prop_map(TopicError::Exists),
-        text().prop_map(TopicError::Replaced),
+        topic().prop_map(TopicError::Unknown),
+        topic().prop_map(TopicError::Exists),
+        topic().prop_map(TopicError::Replaced),
         Just(TopicError::Reserved),
         any::<u32>().prop_map(TopicError::Partitions),
         any::<u16>().prop_map(TopicError::Replication),
         Just(TopicError::Mode),
-        text().prop_map(TopicError::Setting),
-        text().prop_map(TopicError::TooMany),
+        reported()
+            .prop_map(InvalidSetting::Reported)
+            .prop_map(TopicError::Setting),
+        reported()
+            .prop_map(Limit::Reported)
+            .prop_map(TopicError::TooMany),
         Just(TopicError::NoPlace),
-        text().prop_map(TopicError::Unavailable),
+        outage().prop_map(TopicError::Unavailable),
         Just(TopicError::Full),
-        text().prop_map(TopicError::Stopped),
-        text().prop_map(TopicError::NotRegistered),
+        text()
+            .prop_map(StoreFailure::reported)
+            .prop_map(TopicError::Stopped),
+        reported()
+            .prop_map(NotRegistered::Reported)
+            .prop_map(TopicError::NotRegistered),
     ]
 }
 
@@ -37,7 +65,7 @@ pub(super) fn publish_error() -> impl Strategy<Value = PublishError> {
             max: max as usize
         }),
         batch_error().prop_map(PublishError::Invalid),
-        text().prop_map(PublishError::Undecodable),
+        text().prop_map(|why| PublishError::Undecodable { why }),
         Just(PublishError::Fenced),
         (any::<i32>(), any::<i32>())
             .prop_map(|(expected, given)| PublishError::OutOfOrder { expected, given }),
@@ -48,10 +76,12 @@ pub(super) fn publish_error() -> impl Strategy<Value = PublishError> {
                 cause,
             }
         }),
-        text().prop_map(PublishError::LeaderUnavailable),
-        text().prop_map(PublishError::OutcomeUnknown),
+        outage().prop_map(PublishError::LeaderUnavailable),
+        outage().prop_map(PublishError::OutcomeUnknown),
         Just(PublishError::Full),
-        text().prop_map(PublishError::Stopped),
+        text()
+            .prop_map(StoreFailure::reported)
+            .prop_map(PublishError::Stopped),
     ]
 }
 
@@ -97,7 +127,7 @@ fn batch_error() -> impl Strategy<Value = BatchError> {
 
 pub(super) fn fetch_error() -> impl Strategy<Value = FetchError> {
     prop_oneof![
-        text().prop_map(FetchError::UnknownTopic),
+        topic().prop_map(FetchError::UnknownTopic),
         (text(), index()).prop_map(|(topic, partition)| FetchError::Partition { topic, partition }),
         (index(), offset(), offset(), offset()).prop_map(|(partition, wanted, start, end)| {
             FetchError::OutOfRange {
@@ -118,24 +148,30 @@ pub(super) fn fetch_error() -> impl Strategy<Value = FetchError> {
             at,
             why
         }),
-        text().prop_map(FetchError::LeaderUnavailable),
-        text().prop_map(FetchError::Unavailable),
-        text().prop_map(FetchError::Io),
-        text().prop_map(FetchError::NotRegistered),
+        outage().prop_map(FetchError::LeaderUnavailable),
+        outage().prop_map(FetchError::Unavailable),
+        text()
+            .prop_map(StoreFailure::reported)
+            .prop_map(FetchError::Io),
+        reported()
+            .prop_map(NotRegistered::Reported)
+            .prop_map(FetchError::NotRegistered),
     ]
 }
 
 pub(super) fn group_error() -> impl Strategy<Value = GroupError> {
     prop_oneof![
         Just(GroupError::InvalidName),
-        text().prop_map(GroupError::Unknown),
-        text().prop_map(GroupError::NotMember),
+        text().prop_map(|group| GroupError::Unknown { group }),
+        text().prop_map(|consumer| GroupError::NotMember { consumer }),
         Just(GroupError::Rebalanced),
         Just(GroupError::NotEmpty),
         Just(GroupError::SessionTimeout),
-        text().prop_map(GroupError::Limit),
-        text().prop_map(GroupError::CoordinatorUnavailable),
-        text().prop_map(GroupError::NotDurable),
+        reported()
+            .prop_map(Limit::Reported)
+            .prop_map(GroupError::Limit),
+        outage().prop_map(GroupError::CoordinatorUnavailable),
+        outage().prop_map(GroupError::NotDurable),
         fetch_error().prop_map(GroupError::Fetch),
     ]
 }

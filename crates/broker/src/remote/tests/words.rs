@@ -14,8 +14,9 @@ use seglog::DiskSpace;
 use wire::cursor::Cursor;
 use wire::{Batch, BatchBuilder};
 
-use super::errors::{fetch_error, group_error, publish_error};
+use super::errors::{fetch_error, group_error, publish_error, reported};
 use crate::api::{Condition, NodeHealth, *};
+use crate::error::Limit;
 use crate::metadata::provisional::Stage;
 use crate::remote::message::groups::Visit;
 use crate::remote::message::profile::Profile;
@@ -46,7 +47,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         vec(publisher(), 0..3).prop_map(Response::Publishers),
         vec(vec((offset(), duration()), 0..3), 0..3).prop_map(Response::Ages),
         health().prop_map(Response::Health),
-        either(profile(), text()).prop_map(Response::Profile),
+        either(profile(), reported().prop_map(Limit::Reported)).prop_map(Response::Profile),
         group_error().prop_map(Response::GroupFailed),
         (vec(group_description(), 0..3), any::<bool>())
             .prop_map(|(groups, more)| Response::Groups { groups, more }),
