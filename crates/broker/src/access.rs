@@ -22,7 +22,7 @@ pub(crate) use self::permit::{Claim, Permit, Right};
 pub use self::principal::Principal;
 use self::principal::Who;
 use crate::api::{LoginMode, LoginOptions};
-use crate::error::Denied;
+use crate::error::{Denied, LoginError, PermissionError};
 use crate::node::Node;
 use crate::remote::Remote;
 
@@ -87,9 +87,7 @@ impl Access {
             Right::ToCreateByPublishing(name) => {
                 let topic = Resource::Topic(name);
                 if rules.deny(user, Operation::Create, topic) {
-                    return Err(Denied::Right(format!(
-                        "{topic} does not exist, and a rule denies this client the right 'create'"
-                    )));
+                    return Err(PermissionError::AutoCreate(Box::new(name.clone())).into());
                 }
                 (Operation::Write, topic)
             }
@@ -97,15 +95,7 @@ impl Access {
         if rules.allow(user, operation, resource) {
             return Ok(());
         }
-        let right = login::operation_name(operation);
-        Err(match principal.user() {
-            Some(user) => Denied::Right(format!(
-                "user '{user}' lacks the right '{right}' on {resource}"
-            )),
-            None => Denied::Login(format!(
-                "log in first: anonymous clients lack the right '{right}' on {resource}"
-            )),
-        })
+        Err(Denied::lacking(user, operation, resource))
     }
 
     /// Whether the principal may do everything; an error if it may do nothing, because its login has ended or it needs one.
@@ -117,11 +107,9 @@ impl Access {
     ) -> Result<bool, Denied> {
         match &principal.0 {
             Who::Owner => Ok(true),
-            Who::User(session) => session.is_admin(catalog, self.node.time()),
+            Who::User(session) => Ok(session.is_admin(catalog, self.node.time())?),
             Who::Anonymous => match self.mode(options, catalog) {
-                LoginMode::Required => Err(Denied::Login(
-                    "log in first, with a name and a password, a token or a certificate".to_owned(),
-                )),
+                LoginMode::Required => Err(LoginError::Required.into()),
                 mode => Ok(mode == LoginMode::Off),
             },
         }

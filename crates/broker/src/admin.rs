@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::{Extent, NodeStatus, PartitionCounts, PartitionDescription, StoreStatus};
 use crate::directory::Directory;
-use crate::error::FetchError;
+use crate::error::{FetchError, Outage, StoreFailure, TopicRef};
 use crate::gossip::Gossip;
 use crate::groups::Groups;
 use crate::node::Node;
@@ -144,13 +144,13 @@ impl Admin {
         }
         // A start cannot read in the log what producers wrote there. A full disk may not take it, and needs the space.
         self.topics.save_producers().await;
-        let unknown = topic.name.to_string();
+        let unknown = TopicRef::from(&topic.name);
         let deleted = Arc::clone(&replica);
         let left = self.node.on_disk(move |store| {
             let bounds = store.delete_before(replica.id, before);
             let bounds = bounds.map_err(|error| match error {
                 StoreError::Invalid(_) => FetchError::UnknownTopic(unknown),
-                other => FetchError::Io(other.to_string()),
+                other => FetchError::Io(StoreFailure::reported(other)),
             })?;
             replica.shrunk(store, bounds.start);
             Ok::<_, FetchError>(extent(&replica))
@@ -166,8 +166,7 @@ impl Admin {
         self.topics.shared.copying.notify_waiters();
         while !replica.is_deleted_before(before) {
             if Instant::now() >= until || self.node.is_closed() {
-                let why = "the records are deleted on this node, but not yet on every in-sync copy";
-                return Err(FetchError::Unavailable(why.to_owned()));
+                return Err(FetchError::Unavailable(Outage::DeletionNotReplicated));
             }
             sleep(DELETE_INTERVAL).await;
         }

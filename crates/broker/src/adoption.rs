@@ -19,7 +19,7 @@ use model::{PartitionId, TopicId};
 use tokio::time::{sleep, timeout};
 
 use crate::access::Permit;
-use crate::error::{PublishError, TopicError};
+use crate::error::{Outage, PublishError, TopicError};
 use crate::metadata::provisional::{Entry, Stage};
 use crate::node::Node;
 use crate::publish::Publishing;
@@ -98,7 +98,7 @@ impl Adoption {
     async fn resolve(&self, entry: &Entry, progress: &mut Progress) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         if !self.node.cluster.catalog().is_id_used(topic.id) {
-            let late = || TopicError::Unavailable("the cluster did not answer in time".to_owned());
+            let late = || TopicError::Unavailable(Outage::ClusterTimeout);
             let agreed = timeout(AGREEMENT_TIMEOUT, self.propose(topic)).await;
             agreed.map_err(|_| late())??;
         }
@@ -131,7 +131,7 @@ impl Adoption {
         };
         match self.node.cluster.propose(command).await {
             Ok(_) | Err(ProposeError::Refused(Refusal::TopicExists(_) | Refusal::Stale)) => Ok(()),
-            Err(error) => Err(TopicError::Unavailable(error.to_string())),
+            Err(error) => Err(TopicError::Unavailable(error.into())),
         }
     }
 
@@ -184,7 +184,7 @@ impl Adoption {
         log: PartitionId,
     ) -> Result<(), PublishError> {
         let bounds = self.node.try_on_disk(move |store| store.bounds(log));
-        let bounds = bounds.await.map_err(PublishError::Stopped)?;
+        let bounds = bounds.await.map_err(PublishError::store_failed)?;
         if bounds.start == bounds.end {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 pub use self::names::{NodeNames, NodeSyntax};
 use self::sharing::Peer;
-use crate::error::{OpenError, TopicError};
+use crate::error::{Corruption, Limit, OpenError, TopicError};
 use crate::node::Node;
 use crate::remote::Remote;
 pub(crate) use crate::remote::message::profile::Profile;
@@ -40,7 +40,9 @@ impl Directory {
         let stored = node.metadata.run(|it| Ok((it.profiles()?, it.awaited()?)));
         let (stored, awaited) = stored.await.map_err(|error| {
             let error = TopicError::from(error);
-            OpenError::Corrupt(format!("reading node profiles in hark.db: {error}"))
+            OpenError::Corrupt(Corruption::Unreadable(format!(
+                "reading node profiles in hark.db: {error}"
+            )))
         })?;
         let mut profiles = BTreeMap::new();
         for bytes in stored {
@@ -106,10 +108,7 @@ impl Directory {
             return Ok(());
         }
         if after.awaited().count() > TOPICS_AWAITED_MAX.max(before.awaited().count()) {
-            return Err(TopicError::TooMany(format!(
-                "a node holds at most {TOPICS_AWAITED_MAX} subscriptions for topics that do not exist or for nodes that are \
-                 down; create the topic or start the node first"
-            )));
+            return Err(TopicError::TooMany(Limit::AwaitedSubscriptions));
         }
         after.version = before.version.saturating_add(1);
         self.save(vec![after]).await

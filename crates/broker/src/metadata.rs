@@ -39,7 +39,7 @@ use statedb::StateDb;
 use self::rows::SavedAges;
 use crate::api::TopicSettings;
 use crate::blocking::unblock;
-use crate::error::{OpenError, PublishError, TopicError};
+use crate::error::{OpenError, PublishError, StoreFailure, TopicError};
 
 /// A topic of which the store holds something.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -403,7 +403,7 @@ impl From<MetadataError> for TopicError {
     fn from(error: MetadataError) -> Self {
         match error {
             MetadataError::Full => Self::Full,
-            MetadataError::Failed(why) => Self::Stopped(why),
+            MetadataError::Failed(why) => Self::Stopped(StoreFailure::reported(why)),
         }
     }
 }
@@ -412,7 +412,7 @@ impl From<MetadataError> for PublishError {
     fn from(error: MetadataError) -> Self {
         match error {
             MetadataError::Full => Self::Full,
-            MetadataError::Failed(why) => Self::Stopped(why),
+            MetadataError::Failed(why) => Self::Stopped(StoreFailure::reported(why)),
         }
     }
 }

@@ -22,7 +22,7 @@ use model::{NodeId, PartitionIndex, TopicId};
 use tokio::time::sleep;
 
 use crate::access::Access;
-use crate::error::{OpenError, TopicError};
+use crate::error::{Corruption, OpenError, TopicError};
 use crate::gossip::Gossip;
 use crate::groups::{Groups, carry_over, old_log};
 use crate::node::Node;
@@ -369,7 +369,7 @@ impl Reconciler {
     pub(crate) async fn open_topics(&self) -> Result<(), OpenError> {
         let catalog = self.node.cluster.catalog();
         let dropped = self.drop_strays(&catalog).await;
-        dropped.map_err(|error| OpenError::Corrupt(error.to_string()))?;
+        dropped.map_err(|error| OpenError::Corrupt(Corruption::Unreadable(error.to_string())))?;
         self.reconcile(catalog).await;
         // What was made before this node belonged to the cluster is in the catalog only now.
         self.reconcile(self.node.cluster.catalog()).await;

@@ -14,7 +14,7 @@ use super::Access;
 use super::principal::{Means, Principal, Session, Who, account_of};
 use crate::api::{LoginMode, LoginOptions};
 use crate::blocking::unblock;
-use crate::error::AccessError;
+use crate::error::{AccessError, LoginError, Outage};
 
 /// How long a throttled client waits for its check before it gets `too_many_logins`.
 const THROTTLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -113,7 +113,7 @@ impl Access {
             let _permit = permit;
             access.verify(&proof, client)
         });
-        let stopping = |_| AccessError::Unavailable("the node is stopping".to_owned());
+        let stopping = |_| AccessError::Unavailable(Outage::Stopping);
         checked.await.map_err(stopping)?
     }
 
@@ -208,21 +208,19 @@ impl Access {
         let why = match (self.session(catalog, proof, client), proof) {
             (Some(session), _) => match session.is_admin(catalog, self.node.time()) {
                 Ok(_) => return Ok(Principal(Who::User(Arc::new(session)))),
-                Err(ended) => ended.to_string(),
+                Err(ended) => ended,
             },
-            (None, Proof::Token(_)) => "the token is unknown, or was revoked".to_owned(),
+            (None, Proof::Token(_)) => LoginError::UnknownToken,
             (None, Proof::Certificate { user, .. }) if user.is_empty() => {
-                "the certificate names no user: issue it with exactly one common name (CN) in its subject, or with a \
-                 directory path such as CN=ann,CN=Users,DC=example; alternative names are not used"
-                    .to_owned()
+                LoginError::CertificateWithoutUser
             }
-            (None, Proof::Certificate { user, .. }) => {
-                format!("the certificate is for '{user}', and there is no such user")
-            }
-            (None, Proof::Malformed(why)) => (*why).to_owned(),
-            (None, _) => "the name or the password is wrong".to_owned(),
+            (None, Proof::Certificate { user, .. }) => LoginError::UnknownCertificateUser {
+                user: user.as_str().into(),
+            },
+            (None, Proof::Malformed(why)) => LoginError::Malformed(why),
+            (None, _) => LoginError::WrongPassword,
         };
-        self.record_failure(catalog, attempt, &why);
+        self.record_failure(catalog, attempt, &why.to_string());
         Err(AccessError::NoLogin(why))
     }
 

@@ -7,7 +7,7 @@ use catalog::{Catalog, User};
 use login::{Account, Hash};
 use model::Timestamp;
 
-use crate::error::Denied;
+use crate::error::{Denied, LoginError, PermissionError};
 
 /// Who a client has proved to be. The default is one that has not logged in.
 #[derive(Debug, Clone, Default)]
@@ -55,28 +55,23 @@ impl Principal {
     /// Checks that this login may set its own user's password. A password never expires, and an administrator may have
     /// left it out on purpose, so only a password can replace one.
     pub(crate) fn check_own_password(&self) -> Result<(), Denied> {
-        let means = match self.session().map(|session| session.means) {
-            Some(Means::Token(_)) => "token",
-            Some(Means::Certificate) => "certificate",
-            Some(Means::Password(_)) | None => return Ok(()),
-        };
-        Err(Denied::Right(format!(
-            "a {means} cannot set the password of its own user; log in with the password, or ask another administrator"
-        )))
+        match self.session().map(|session| session.means) {
+            Some(Means::Token(_)) => Err(PermissionError::PasswordByToken.into()),
+            Some(Means::Certificate) => Err(PermissionError::PasswordByCertificate.into()),
+            Some(Means::Password(_)) | None => Ok(()),
+        }
     }
 
     /// Checks that this login may create a token for its own user that expires at this time.
     pub(crate) fn check_own_token(&self, expires: Option<Timestamp>) -> Result<(), Denied> {
         let why = match self.session().map(|it| (it.means, it.expires)) {
-            Some((Means::Token(_), _)) => {
-                "a token cannot create tokens for its own user; log in with the password, or ask another administrator"
-            }
+            Some((Means::Token(_), _)) => PermissionError::TokenByToken,
             Some((_, Some(end))) if expires.is_none_or(|expires| expires > end) => {
-                "a token cannot outlive the certificate that creates it; choose a shorter --expires (expires_in_ms)"
+                PermissionError::TokenOutlivesCertificate
             }
             _ => return Ok(()),
         };
-        Err(Denied::Right(why.to_owned()))
+        Err(Denied::Right(why))
     }
 
     /// Until its login expires, if it does.
@@ -95,27 +90,24 @@ impl Principal {
 
 impl Session {
     /// Whether its user is an administrator now; an error if the login has ended.
-    pub(super) fn is_admin(&self, catalog: &Catalog, now: Timestamp) -> Result<bool, Denied> {
-        let ended = |why: &str| Denied::Login(format!("the login has ended: {why}"));
+    pub(super) fn is_admin(&self, catalog: &Catalog, now: Timestamp) -> Result<bool, LoginError> {
         if self.expires.is_some_and(|end| end <= now) {
-            return Err(ended(match self.means {
-                Means::Certificate => "the certificate has expired",
-                _ => "the token has expired",
-            }));
+            return Err(match self.means {
+                Means::Certificate => LoginError::CertificateExpired,
+                _ => LoginError::TokenExpired,
+            });
         }
         let user = catalog.user(&self.user.name);
-        let user = user.ok_or_else(|| ended("the user was deleted"))?;
+        let user = user.ok_or(LoginError::UserDeleted)?;
         if Arc::ptr_eq(user, &self.user) {
             return Ok(self.is_admin);
         }
         let account = account_of(user);
         match self.means {
             Means::Password(salt) if account.password.as_ref().map(|it| it.salt) != Some(salt) => {
-                Err(ended("the password was changed"))
+                Err(LoginError::PasswordChanged)
             }
-            Means::Token(hash) if account.token(&hash).is_none() => {
-                Err(ended("the token was revoked"))
-            }
+            Means::Token(hash) if account.token(&hash).is_none() => Err(LoginError::TokenRevoked),
             _ => Ok(account.is_admin),
         }
     }

@@ -1,6 +1,5 @@
 //! Adds, changes and removes users, their tokens, and rules.
 
-use std::fmt::Display;
 use std::sync::Arc;
 
 use catalog::{Catalog, Command, Refusal, User};
@@ -12,7 +11,7 @@ use super::principal::account_of;
 use super::{Access, Permit};
 use crate::api::{TokenDescription, UserChanges, UserDescription};
 use crate::blocking::unblock;
-use crate::error::{AccessError, Denied};
+use crate::error::{AccessError, Denied, Limit, Outage};
 use crate::remote::version::VERSION_OF_USERS;
 use crate::seams::ProposeError;
 
@@ -90,7 +89,7 @@ impl Access {
     ) -> Result<(), AccessError> {
         let name = name.to_owned();
         if self.catalog_to_change(permit).await?.user(&name).is_none() {
-            return Err(AccessError::UnknownUser(name));
+            return Err(AccessError::UnknownUser { name });
         }
         let command = Command::RemoveUser { name, may_be_last };
         Ok(self.propose(command, permit).await??)
@@ -117,11 +116,12 @@ impl Access {
             let is_full = tokens.len() >= TOKENS_PER_USER_MAX;
             tokens.retain(|it| !(it.has_expired(now) && (is_full || it.name == name)));
             if tokens.iter().any(|it| it.name == name) {
-                return Err(AccessError::TokenExists(name.to_owned()));
+                return Err(AccessError::TokenExists {
+                    name: name.to_owned(),
+                });
             }
             if tokens.len() >= TOKENS_PER_USER_MAX {
-                let why = format!("a user has at most {TOKENS_PER_USER_MAX} tokens; revoke some");
-                return Err(AccessError::Limit(why));
+                return Err(AccessError::Limit(Limit::Tokens));
             }
             tokens.push(entry.clone());
             Ok(())
@@ -138,7 +138,9 @@ impl Access {
     ) -> Result<(), AccessError> {
         let revoked = self.change_account(user, false, permit, |Account { tokens, .. }| {
             let at = tokens.iter().position(|it| it.name == name);
-            tokens.remove(at.ok_or_else(|| AccessError::UnknownToken(name.to_owned()))?);
+            tokens.remove(at.ok_or_else(|| AccessError::UnknownToken {
+                name: name.to_owned(),
+            })?);
             Ok(())
         });
         revoked.await.map(drop)
@@ -185,8 +187,16 @@ impl Access {
             let mut account = match (before, is_new) {
                 (None, true) => Account::default(),
                 (Some(user), false) => account_of(user),
-                (None, false) => return Err(AccessError::UnknownUser(name.to_owned())),
-                (Some(_), true) => return Err(AccessError::UserExists(name.to_owned())),
+                (None, false) => {
+                    return Err(AccessError::UnknownUser {
+                        name: name.to_owned(),
+                    });
+                }
+                (Some(_), true) => {
+                    return Err(AccessError::UserExists {
+                        name: name.to_owned(),
+                    });
+                }
             };
             change(&mut account)?;
             let user = User {
@@ -249,13 +259,13 @@ impl Access {
             let _turn = turn;
             PasswordKeys::new(password.exposed(), &*entropy)
         });
-        let stopping = |_| AccessError::Unavailable("the node is stopping".to_owned());
+        let stopping = |_| AccessError::Unavailable(Outage::Stopping);
         keys.await.map_err(stopping)
     }
 }
 
-fn unavailable(error: impl Display) -> AccessError {
-    AccessError::Unavailable(error.to_string())
+fn unavailable(error: impl Into<Outage>) -> AccessError {
+    AccessError::Unavailable(error.into())
 }
 
 fn described(name: &str, account: Account) -> UserDescription {

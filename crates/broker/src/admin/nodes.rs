@@ -81,7 +81,7 @@ impl Admin {
     /// The last start of a node.
     async fn incarnation(&self, id: NodeId) -> Result<Incarnation, NodeError> {
         let catalog = self.node.cluster.fresh().await;
-        let catalog = catalog.map_err(|error| NodeError::Unavailable(error.to_string()))?;
+        let catalog = catalog.map_err(|error| NodeError::Unavailable(error.into()))?;
         let node = catalog.node(id).ok_or(NodeError::Unknown(id))?;
         Ok(node.incarnation)
     }

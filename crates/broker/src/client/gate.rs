@@ -17,7 +17,7 @@ use crate::api::{
     TopicDescription, TopicSubscribers, UserDescription,
 };
 use crate::directory::{NodeNames, NodeSyntax};
-use crate::error::{AccessError, Denied, FetchError, NodeError};
+use crate::error::{AccessError, Denied, FetchError, NodeError, Outage, PermissionError};
 use crate::seams::ClusterError;
 use crate::services::Services;
 
@@ -121,9 +121,9 @@ impl Client {
         let (_, permit) = self.authorize_change(Right::To(operation, resource))?;
         match permit.confirm().await? {
             Ok(()) => Ok(&self.services),
-            Err(ClusterError::Unavailable(why)) => Err(FetchError::Unavailable(format!(
-                "nothing was changed, because the cluster cannot confirm the client's right: {why}"
-            ))),
+            Err(ClusterError::Unavailable(why)) => Err(FetchError::Unavailable(
+                Outage::RightUnconfirmed(why.into()),
+            )),
         }
     }
 
@@ -179,8 +179,7 @@ impl Client {
         let topic = Resource::Topic(&name);
         let checked = self.check(Operation::Read, topic);
         if checked.is_err() && self.check(Operation::Describe, topic).is_err() {
-            let why = "the client lacks the right 'read' on the topic of this cursor";
-            return Err(Denied::Right(why.to_owned()).into());
+            return Err(Denied::Right(PermissionError::CursorTopic).into());
         }
         Ok(checked?)
     }

@@ -6,10 +6,8 @@ use std::sync::Arc;
 use catalog::Catalog;
 use model::NodeId;
 
-use crate::error::NodeError;
+use crate::error::{NodeError, NodeNameError};
 
-/// Most names that an error message lists.
-const LISTED_MAX: usize = 12;
 /// Most characters of the caller's input that an error message repeats.
 const QUOTED_CHARS_MAX: usize = 64;
 
@@ -106,31 +104,18 @@ impl NodeNames {
         let matching = similar.filter(|(_, name)| !has_exact || *name == text);
         let nodes: Vec<NodeId> = matching.map(|(node, _)| *node).collect();
         if nodes.len() > 1 {
-            let ids = listed(nodes.iter().map(ToString::to_string));
-            let why = format!("several nodes are named '{text}'; use one of their ids: {ids}");
-            return Err(NodeError::Name(why));
+            let name = text.to_owned();
+            return Err(NodeNameError::Ambiguous { name, ids: nodes }.into());
         }
         Ok(nodes.first().copied())
     }
 
     fn unknown(&self, text: &str) -> NodeError {
-        let text: String = text.chars().take(QUOTED_CHARS_MAX).collect();
-        let nodes = self.catalog.nodes().map(|node| match self.of(node.id) {
-            Some(name) => format!("{name} ({})", node.id),
-            None => node.id.to_string(),
-        });
-        NodeError::Name(format!(
-            "no node has the name or id '{}'; the nodes are {}",
-            text.escape_debug(),
-            listed(nodes)
-        ))
-    }
-}
-
-fn listed(mut items: impl Iterator<Item = String>) -> String {
-    let shown: Vec<String> = items.by_ref().take(LISTED_MAX).collect();
-    match items.count() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
+        let name = text.chars().take(QUOTED_CHARS_MAX).collect();
+        let nodes = self.catalog.nodes().map(|node| node.id);
+        let nodes = nodes
+            .map(|id| (id, self.of(id).map(str::to_owned)))
+            .collect();
+        NodeNameError::Unknown { name, nodes }.into()
     }
 }

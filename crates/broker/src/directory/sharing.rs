@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{Directory, Profile};
+use crate::error::Outage;
 use crate::revision::News;
 
 /// The interval between checks for started nodes, and between retries of failed calls.
@@ -138,14 +139,14 @@ impl Directory {
             }
             Ok(false) => peer.retry_at = Some(now.after(UPGRADE_CHECK_INTERVAL)),
             Err(reason) => {
-                tracing::debug!(node = %delivery.to, reason, "node profiles were not delivered");
+                tracing::debug!(node = %delivery.to, reason = reason.to_string(), "node profiles were not delivered");
                 peer.retry_at = Some(now.after(CHECK_INTERVAL));
             }
         }
     }
 
     /// Sends the profiles. Returns false if the node's release does not have profiles.
-    async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, String> {
+    async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, Outage> {
         let is_known = self.peers.lock().get(to).and_then(|it| it.has_profiles);
         if is_known != Some(true) && !self.remote.supports_profiles(*to).await? {
             return Ok(false);

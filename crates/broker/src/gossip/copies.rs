@@ -11,7 +11,7 @@ use overlay::Peer;
 use tokio::time::{Instant, timeout_at};
 
 use super::Gossip;
-use crate::error::{PublishError, TopicError};
+use crate::error::{InvalidSetting, Outage, PublishError, TopicError, TopicRef};
 use crate::remote::Response;
 use crate::topic::GossipedTopic;
 
@@ -39,8 +39,11 @@ impl Gossip {
         keepers.insert(self.node.id());
         match usize::from(wanted) > keepers.len() {
             true => {
-                let (name, there) = (&topic.name, keepers.len());
-                let why = format!("acks=copies={wanted}: only {there} nodes keep '{name}'");
+                let why = InvalidSetting::CopiesAboveNodes {
+                    topic: Box::new(topic.name.clone()),
+                    wanted,
+                    nodes: keepers.len() as u16,
+                };
                 Err(TopicError::Setting(why).into())
             }
             false => Ok(()),
@@ -59,7 +62,7 @@ impl Gossip {
             Disks::Own => return Ok(1),
             Disks::AtLeast(_) | Disks::All => match self.topics.gossiped_by_id(log.topic) {
                 Some(topic) => self.others_nearest_first(&topic),
-                None => return Err(TopicError::Unknown(log.topic.to_string()).into()),
+                None => return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into()),
             },
         };
         let wanted = match disks {
@@ -83,10 +86,10 @@ impl Gossip {
         if confirmed >= wanted {
             return Ok(there);
         }
-        Err(PublishError::OutcomeUnknown(format!(
-            "it is on {there} of {} disks; the other nodes get it later",
-            wanted + 1
-        )))
+        Err(PublishError::OutcomeUnknown(Outage::NotSpread {
+            disks: there,
+            wanted: wanted + 1,
+        }))
     }
 
     /// Waits a moment until another node has what this one has written: it may not start again. Alone, it keeps all there is.

@@ -29,7 +29,7 @@ pub use self::quiet::quietly;
 pub(crate) use self::record::reread;
 use self::record::{Subscriptions, Why};
 use super::Gossip;
-use crate::error::TopicError;
+use crate::error::{Outage, TopicError};
 use crate::revision::News;
 use crate::topic::GossipedTopic;
 use crate::topic::lookup::last_of;
@@ -242,7 +242,8 @@ impl Gossip {
             return Ok(());
         }
         let appended = self.append_internal(log, &record_of(&subscriptions)).await;
-        let end = appended.map_err(|error| TopicError::Unavailable(error.to_string()))?;
+        let end =
+            appended.map_err(|error| TopicError::Unavailable(Outage::Publish(Box::new(error))))?;
         self.interests.note(own, Said { end, subscriptions });
         // Messages are taken again only after this was taken back.
         self.interests
@@ -299,7 +300,6 @@ fn has_subscribed(
     said.is_some_and(|said| said.subscriptions.contains_key(&topic))
 }
 
-fn not_known_yet() -> TopicError {
-    let why = "this node has just started and does not know its subscriptions yet";
-    TopicError::Unavailable(why.to_owned())
+const fn not_known_yet() -> TopicError {
+    TopicError::Unavailable(Outage::SubscriptionsNotLoaded)
 }

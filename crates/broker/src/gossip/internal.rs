@@ -9,7 +9,7 @@ use wire::BatchBuilder;
 
 use super::Gossip;
 use crate::api::Acks;
-use crate::error::PublishError;
+use crate::error::{Outage, PublishError};
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
@@ -40,7 +40,7 @@ impl Gossip {
         builder.push(record)?;
         let batch = builder.build().ok_or(PublishError::Empty)?;
         let appended = log.append(&*self.node.store, batch, Acks::Leader, ())?;
-        let slow = |_| PublishError::OutcomeUnknown("the disk does not answer".to_owned());
+        let slow = |_| PublishError::OutcomeUnknown(Outage::DiskTimeout);
         let receipt = timeout(PATIENCE, appended).await.map_err(slow)?;
         let receipt = receipt.map_err(|_| PublishError::stopping())??;
         Ok(receipt.offset.saturating_add(1))

@@ -8,7 +8,7 @@ use model::{NodeId, Offset, PartitionIndex};
 use tokio::time::{sleep, timeout};
 
 use super::Gossip;
-use crate::error::{PublishError, TopicError};
+use crate::error::{PublishError, StoreFailure, TopicError, TopicRef};
 use crate::replica::Replica;
 use crate::topic::GossipedTopic;
 
@@ -29,7 +29,7 @@ impl Gossip {
             return Ok(log);
         }
         let mut inventory = self.topics.applied.inventory.lock().await;
-        let stopping = || TopicError::Stopped("the node is stopping".to_owned());
+        let stopping = || TopicError::Stopped(StoreFailure::Stopping);
         if self.node.is_closed() {
             return Err(stopping());
         }
@@ -40,7 +40,7 @@ impl Gossip {
                 .open_replicas(topic, &agreed, &[index], &mut inventory, None)
                 .await?;
         }
-        local().ok_or_else(|| TopicError::Unknown(topic.name.to_string()))
+        local().ok_or_else(|| TopicError::Unknown(TopicRef::from(&topic.name)))
     }
 
     /// Makes sure that this node can write its own log, and gives its number.
@@ -52,7 +52,7 @@ impl Gossip {
             return Ok(own);
         }
         if topic.is_former() {
-            return Err(PublishError::Succeeded);
+            return Err(PublishError::Superseded);
         }
         self.node.registration.check_alone()?;
         let own = self.node.own_slot().ok_or_else(PublishError::stopping)?;
@@ -61,7 +61,7 @@ impl Gossip {
         let _line = partition.lock_appends().await;
         if topic.gossip.own().is_none() {
             if self.node.catalog().is_signed(topic.id) {
-                let signer = self.signer().await.map_err(PublishError::Stopped)?;
+                let signer = self.signer().await.map_err(PublishError::store_failed)?;
                 log.origin.signer.get_or_init(|| signer);
             }
             let elsewhere = self.recover_own_log(topic, &log).await;

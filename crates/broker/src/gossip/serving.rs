@@ -10,7 +10,7 @@ use wire::{Batch, BatchHeader};
 use super::Gossip;
 use super::sending::Head;
 use crate::api::FetchedPartition;
-use crate::error::FetchError;
+use crate::error::{FetchError, TopicRef};
 use crate::remote::{Answered, Pushed, Response};
 use crate::replica::Replica;
 use crate::topic::lookup::read_failed;
@@ -156,7 +156,10 @@ impl Gossip {
         let topic = self.topics.any_by_id(id.topic);
         let log = topic.as_ref().and_then(|topic| topic.replica(id.index));
         let (Some(topic), Some(log)) = (topic, log) else {
-            return Response::FetchFailed(FetchError::UnknownTopic(id.to_string())).into();
+            return Response::FetchFailed(FetchError::UnknownTopic(TopicRef::Partition(Box::new(
+                id,
+            ))))
+            .into();
         };
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         let mut answered = Answered::to(to);

@@ -147,7 +147,9 @@ impl Coordinator {
     /// A consumer as a member. After a restart the coordinator still knows it by its name.
     pub(super) fn known_membership(&self, slot: &Slot) -> Result<Arc<Membership>, GroupError> {
         let known = slot.membership().or_else(|| self.described(slot));
-        known.ok_or_else(|| GroupError::NotMember(slot.consumer.as_str().to_owned()))
+        known.ok_or_else(|| GroupError::NotMember {
+            consumer: slot.consumer.as_str().to_owned(),
+        })
     }
 
     /// Returns the same member in a later generation that it has not heard of yet.

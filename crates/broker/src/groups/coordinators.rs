@@ -16,7 +16,7 @@ use super::coordinator::Coordinator;
 use super::log::{Log, read_back};
 use super::stand_in::STAND_IN;
 use crate::api::SilentCoordinator;
-use crate::error::GroupError;
+use crate::error::{GroupError, Outage};
 use crate::replica::Replica;
 use crate::revision::{News, Revision};
 use crate::topic::Topic;
@@ -29,10 +29,6 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a coordinator may take to start before its clients are told.
 const START_PATIENCE: Duration = Duration::from_secs(5);
-
-/// Why a coordinator is not there, although this node leads its partition.
-const NOT_READ_YET: &str = "this node has not read yet what it knows of its groups: copies on other nodes \
-    may be needed for that";
 
 /// The coordinators that run, by their partitions.
 #[derive(Debug, Default)]
@@ -138,7 +134,7 @@ impl Groups {
         let mut started = self.coordinators.started.news();
         let mut changes = self.node.cluster.changes();
         let until = Instant::now() + START_PATIENCE;
-        let unavailable = |why: &str| Err(GroupError::CoordinatorUnavailable(why.to_owned()));
+        let unavailable = |why| Err(GroupError::CoordinatorUnavailable(why));
         loop {
             started.mark_seen();
             changes.mark_unchanged();
@@ -146,20 +142,20 @@ impl Groups {
                 return Ok(groups);
             }
             if self.node.is_closed() {
-                return unavailable("the node is stopping");
+                return unavailable(Outage::Stopping);
             }
             if !self.leads_groups(index) {
-                return unavailable("another node coordinates the group by now");
+                return unavailable(Outage::CoordinatorMoved);
             }
             if let Some(why) = self.hindrance_of(index) {
-                return unavailable(&why);
+                return unavailable(why);
             }
             tokio::select! {
                 biased;
                 () = started.changed() => {}
                 // This node may have handed the group over to another one.
                 Ok(()) = changes.changed() => {}
-                () = sleep_until(until) => return unavailable(NOT_READ_YET),
+                () = sleep_until(until) => return unavailable(Outage::CoordinatorLoading),
             }
         }
     }
@@ -189,7 +185,7 @@ impl Groups {
         let is_any_late = topic.indexes().any(is_late);
         is_any_late.then(|| SilentCoordinator {
             node: Some(self.node.id()),
-            reason: NOT_READ_YET.to_owned(),
+            reason: Outage::CoordinatorLoading.to_string(),
         })
     }
 

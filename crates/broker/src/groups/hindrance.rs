@@ -4,7 +4,7 @@ use model::{NodeId, PartitionIndex};
 
 use super::Groups;
 use super::route::partition_of;
-use crate::error::{FetchError, GroupError, NO_MAJORITY};
+use crate::error::{FetchError, GroupError, Outage};
 use crate::remote::GroupAsk;
 use crate::topics::internal::GROUPS_ID;
 
@@ -21,25 +21,23 @@ impl Groups {
         }
     }
 
-    fn hindrance(&self, group: &str) -> Option<String> {
+    fn hindrance(&self, group: &str) -> Option<Outage> {
         let catalog = self.node.catalog();
         let topic = catalog.topic_by_id(GROUPS_ID)?;
         self.hindrance_of(partition_of(topic, group))
     }
 
     /// The same for all groups of a partition of `__groups`.
-    pub(super) fn hindrance_of(&self, index: PartitionIndex) -> Option<String> {
+    pub(super) fn hindrance_of(&self, index: PartitionIndex) -> Option<Outage> {
         let catalog = self.node.catalog();
         let state = catalog.topic_by_id(GROUPS_ID)?.partition(index)?;
         let me = self.node.id();
         let is_down = |id: &NodeId| *id != me && self.node.cluster.is_down(*id);
         let down = state.isr.iter().find(|id| is_down(id))?;
         if state.isr.iter().all(is_down) {
-            return Some(format!(
-                "node {down} coordinates the group and is down, and no node that is up has a copy of what it knows"
-            ));
+            return Some(Outage::CoordinatorDown(*down));
         }
-        let why = format!("{NO_MAJORITY}, and node {down}, which is down, is needed for the group");
+        let why = Outage::GroupReplicaDown(*down);
         (!self.node.cluster.has_majority()).then_some(why)
     }
 }

@@ -90,7 +90,9 @@ impl Coordinator {
         session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
         if slot.has_left() {
-            return Err(GroupError::NotMember(slot.consumer.as_str().to_owned()));
+            return Err(GroupError::NotMember {
+                consumer: slot.consumer.as_str().to_owned(),
+            });
         }
         let answer = self.request(Request::Join(Join {
             group: slot.group.clone(),

@@ -153,7 +153,7 @@ fn is_incomplete(owned: &Result<bool, GroupError>) -> bool {
 }
 
 const fn is_fenced(error: &GroupError) -> bool {
-    matches!(error, GroupError::NotMember(_) | GroupError::Rebalanced)
+    matches!(error, GroupError::NotMember { .. } | GroupError::Rebalanced)
 }
 
 /// Keeps the positions that lie beyond the group's commits.

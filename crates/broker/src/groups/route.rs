@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::coordinator::Coordinator;
 use super::{GROUPS_TOPIC, Groups, STAND_IN, old_log};
 use crate::api::{GroupPoll, MemberOptions, NewTopic, Start, deadline};
-use crate::error::{FetchError, GroupError, NO_MAJORITY};
+use crate::error::{FetchError, GroupError, Outage};
 use crate::node::budget::AnswerMemory;
 use crate::remote::message::{Ask, GroupAnswer, GroupAsk, Led, Response};
 use crate::remote::{Remote, Trouble, nobody, unfitting};
@@ -71,7 +71,7 @@ impl Groups {
                     let _ = Box::pin(timeout(RETRY_INTERVAL, changes.changed())).await;
                     ask.shorten_wait(asked.elapsed());
                 }
-                Err(GroupError::NotMember(_) | GroupError::Unknown(_))
+                Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
                     if retry_until.is_some() && ask.ends_something() =>
                 {
                     return Ok(GroupAnswer::Done);
@@ -281,9 +281,9 @@ impl Groups {
         }
         let made = timeout(MAKE_PATIENCE, self.create_groups_topic()).await;
         let why = match made {
-            Ok(Ok(())) => "the cluster has not told this node who it is".to_owned(),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => NO_MAJORITY.to_owned(),
+            Ok(Ok(())) => Outage::CoordinatorUnknown,
+            Ok(Err(error)) => error.into(),
+            Err(_) => Outage::NoMajority,
         };
         let known = self.remote.coordinator(group);
         let known = known.unwrap_or(Err(Trouble::Unavailable(why)));
@@ -369,5 +369,5 @@ pub(crate) fn partition_of(topic: &Topic, group: &str) -> PartitionIndex {
 }
 
 fn unavailable(trouble: Trouble) -> GroupError {
-    GroupError::CoordinatorUnavailable(trouble.into_text())
+    GroupError::CoordinatorUnavailable(trouble.into_cause())
 }

@@ -18,7 +18,7 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::log::Log;
 use super::route::partition_of;
-use crate::error::GroupError;
+use crate::error::{GroupError, Outage};
 use crate::remote::GroupAsk;
 use crate::seams::Cluster;
 use crate::topics::internal::GROUPS_ID;
@@ -78,8 +78,9 @@ impl Groups {
             return Err(stopping());
         }
         if !is_needed(&*self.node.cluster, Some(group)) {
-            let why = "the group's own coordinator can be reached again";
-            return Err(GroupError::CoordinatorUnavailable(why.to_owned()));
+            return Err(GroupError::CoordinatorUnavailable(
+                Outage::CoordinatorRestored,
+            ));
         }
         let inventory = self.topics.applied.inventory.lock().await;
         if let Some(known) = self.coordinators.at(STAND_IN) {

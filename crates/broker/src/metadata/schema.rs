@@ -5,7 +5,7 @@ use std::path::Path;
 use rusqlite::{Connection, Transaction};
 use statedb::StateDb;
 
-use crate::error::OpenError;
+use crate::error::{Corruption, ForeignData, OpenError};
 
 /// What `PRAGMA user_version` says.
 const VERSION: i64 = 4;
@@ -108,10 +108,10 @@ pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateD
         1..VERSION => control("bringing it up", bring_up(&mut database, version))?,
         VERSION => {}
         newer => {
-            return Err(OpenError::Corrupt(format!(
-                "hark.db has the schema version {newer}, this program knows {VERSION}; \
-                 use the program that made it, or a newer one"
-            )));
+            return Err(OpenError::Corrupt(Corruption::NewerSchema {
+                found: newer,
+                supported: VERSION,
+            }));
         }
     }
     control("adding the ages", add_ages(&mut database))?;
@@ -130,13 +130,8 @@ fn add_ages(database: &mut StateDb) -> rusqlite::Result<()> {
 }
 
 /// There is none, and none may be made.
-fn missing() -> OpenError {
-    OpenError::Foreign(
-        "hark.db is missing or empty, but this node has run before, so acknowledged records would \
-         be lost; restore the whole data directory, or run `hark node replace ID` \
-         on another node of its cluster, empty this directory, and start the node with --id ID"
-            .to_owned(),
-    )
+const fn missing() -> OpenError {
+    OpenError::Foreign(ForeignData::Missing)
 }
 
 fn version_of(connection: &Connection) -> rusqlite::Result<i64> {

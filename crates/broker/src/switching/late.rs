@@ -92,7 +92,7 @@ impl Switching {
         let taken = self
             .node
             .try_on_disk(move |store| taking.take_back(store, end));
-        taken.await.map_err(PublishError::Stopped)?;
+        taken.await.map_err(PublishError::store_failed)?;
         self.gossip.tell_machine(Input::Forget(topic.id));
         self.gossip.enter_topic(topic);
         Ok(())

@@ -45,7 +45,7 @@ fn registration(claim: &Claim) -> Command {
 
 fn refused(dir: &TempDir, claim: &Claim) -> String {
     match bind(dir.path(), claim) {
-        Err(OpenError::Foreign(why)) => why,
+        Err(OpenError::Foreign(why)) => why.to_string(),
         other => panic!("not refused: {other:?}"),
     }
 }
@@ -161,5 +161,5 @@ async fn nothing_is_served_before_the_start_is_registered() {
     let Err(OpenError::Foreign(why)) = opened.await else {
         panic!("it was opened");
     };
-    assert!(why.contains("registered"), "{why}");
+    assert!(why.to_string().contains("registered"), "{why}");
 }

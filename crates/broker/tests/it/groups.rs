@@ -215,7 +215,12 @@ async fn a_member_takes_over_from_one_that_left(engine: Engine) {
     let two = poll_until(&node.broker, group_poll(&name, "two"), 2).await;
     assert_eq!(texts(&two.polled.records), ["a"]);
     let again = node.broker.group_unsubscribe("g", "one").await.unwrap_err();
-    assert_eq!(again, GroupError::NotMember("one".to_owned()));
+    assert_eq!(
+        again,
+        GroupError::NotMember {
+            consumer: "one".to_owned()
+        }
+    );
 }
 
 async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
@@ -244,7 +249,7 @@ async fn a_member_takes_over_from_one_that_is_silent(engine: Engine) {
         .await
         .unwrap_err();
     assert!(
-        matches!(late, GroupError::Rebalanced | GroupError::NotMember(_)),
+        matches!(late, GroupError::Rebalanced | GroupError::NotMember { .. }),
         "{late}"
     );
     let late = GroupPoll {
@@ -295,7 +300,12 @@ async fn commits_and_members_outlive_a_restart(engine: Engine) {
     let stranger = commit(&node, Some("two"), next.polled.cursor)
         .await
         .unwrap_err();
-    assert_eq!(stranger, GroupError::NotMember("two".to_owned()));
+    assert_eq!(
+        stranger,
+        GroupError::NotMember {
+            consumer: "two".to_owned()
+        }
+    );
 }
 
 async fn latest_means_the_latest_of_the_first_poll(engine: Engine) {

@@ -188,7 +188,7 @@ async fn an_unknown_topic_is_refused_where_none_is_made(engine: Engine) {
     let node = Arc::new(Node::with(engine, options).await);
     let name = node.topic("t", 1).await;
     node.say(&name, &["a"]).await;
-    let unknown = FetchError::UnknownTopic("u".to_owned());
+    let unknown = FetchError::UnknownTopic("u".into());
     let refused = node.poll(&crate::node::topic("u"), Start::Latest).await;
     assert_eq!(refused.unwrap_err(), unknown);
     let waiting = {
@@ -201,7 +201,7 @@ async fn an_unknown_topic_is_refused_where_none_is_made(engine: Engine) {
     .await;
     node.broker.delete_topic(&name).await.unwrap();
     let told = waiting.await.unwrap().unwrap_err();
-    assert_eq!(told, FetchError::UnknownTopic("t".to_owned()));
+    assert_eq!(told, FetchError::UnknownTopic("t".into()));
 }
 
 async fn every_partition_has_its_turn(engine: Engine) {

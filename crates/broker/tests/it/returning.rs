@@ -166,7 +166,7 @@ async fn a_part_that_is_lost_stops_the_start() {
     let Err(OpenError::Corrupt(why)) = opened.map(|_| ()) else {
         panic!("it was opened");
     };
-    assert!(why.contains("topic 't'"), "{why}");
+    assert!(why.to_string().contains("topic 't'"), "{why}");
 }
 
 #[tokio::test]

@@ -66,7 +66,7 @@ async fn topics_outlive_a_restart(engine: Engine) {
 
     let again = NewTopic::named(name);
     let exists = node.broker.create_topic(again).await.unwrap_err();
-    assert_eq!(exists, TopicError::Exists("b".to_owned()));
+    assert_eq!(exists, TopicError::Exists("b".into()));
 }
 
 async fn settings_can_be_changed(engine: Engine) {
@@ -273,7 +273,7 @@ async fn records_without_a_control_database_are_kept_and_refused() {
         let Err(OpenError::Foreign(why)) = Node::open(Engine::Log, &dir).await else {
             panic!("it was opened");
         };
-        assert!(why.contains("hark.db is missing"), "{why}");
+        assert!(why.to_string().contains("hark.db is missing"), "{why}");
     }
     // As if the node had never been one.
     std::fs::rename(&catalog, &catalog_aside).unwrap();
@@ -281,7 +281,10 @@ async fn records_without_a_control_database_are_kept_and_refused() {
         let Err(OpenError::Corrupt(why)) = Node::open(Engine::Log, &dir).await else {
             panic!("it was opened");
         };
-        assert!(why.contains("but the store has records"), "{why}");
+        assert!(
+            why.to_string().contains("but the store has records"),
+            "{why}"
+        );
     }
     std::fs::rename(&catalog_aside, &catalog).unwrap();
     std::fs::rename(&aside, &path).unwrap();
@@ -299,7 +302,7 @@ async fn a_store_without_the_topics_partitions_is_refused() {
     let Err(OpenError::Corrupt(why)) = refused.map(|_| ()) else {
         panic!("it was opened");
     };
-    assert!(why.contains("topic 't'"), "{why}");
+    assert!(why.to_string().contains("topic 't'"), "{why}");
 }
 
 #[tokio::test]

@@ -144,14 +144,18 @@ impl Refusal {
 
     /// The store has stopped, as the answer to a question of readiness: try elsewhere, or later.
     pub(crate) fn not_ready(why: String) -> Self {
-        let mut refusal = Self::from(PublishError::Stopped(why));
+        let mut refusal = Self::from(PublishError::Stopped(broker::StoreFailure::Reported(
+            why.into(),
+        )));
         refusal.0.status = StatusCode::SERVICE_UNAVAILABLE;
         refusal
     }
 
     /// The cluster has not registered this start of the node, as the same answer.
     pub(crate) fn not_registered(what: &str) -> Self {
-        let mut refusal = Self::from(TopicError::NotRegistered(String::new()));
+        let mut refusal = Self::from(TopicError::NotRegistered(broker::NotRegistered::Reported(
+            what.into(),
+        )));
         refusal.0.body.message = printable(format!("not ready: waiting for {what}"));
         refusal
     }
@@ -169,7 +173,7 @@ impl Refusal {
     }
 
     fn unavailable(why: &str) -> Self {
-        let mut refusal = Self::from(TopicError::Unavailable(String::new()));
+        let mut refusal = Self::from(TopicError::Unavailable(broker::Outage::NoMajority));
         refusal.0.body.message = format!("not ready: {why}");
         refusal
     }

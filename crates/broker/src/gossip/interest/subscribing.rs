@@ -9,7 +9,7 @@ use model::{NodeId, TopicId, TopicName};
 
 use super::not_known_yet;
 use crate::directory::Profile;
-use crate::error::TopicError;
+use crate::error::{InvalidSetting, TopicError, TopicRef};
 use crate::gossip::Gossip;
 use crate::topics::internal::SUBSCRIPTIONS_ID;
 
@@ -27,8 +27,7 @@ impl Gossip {
             }
         }
         if self.node.catalog().node(node).is_none() {
-            let why = format!("there is no node {node}; list them with `hark node list`");
-            return Err(TopicError::Setting(why));
+            return Err(TopicError::Setting(InvalidSetting::UnknownNode(node)));
         }
         let was_pending = !is_on && self.cancel_pending(topics, node).await?;
         if node == self.node.id() {
@@ -62,7 +61,7 @@ impl Gossip {
     /// Serves the request of an earlier release, which names a gossiped topic by its id.
     pub(crate) async fn subscribe_by_id(&self, id: TopicId, is_on: bool) -> Result<(), TopicError> {
         let topic = self.topics.by_id(id);
-        let topic = topic.ok_or_else(|| TopicError::Unknown(id.to_string()))?;
+        let topic = topic.ok_or(TopicError::Unknown(TopicRef::Id(id)))?;
         let topics = std::slice::from_ref(&topic.name);
         self.change_subscriptions(self.node.id(), topics, is_on)
             .await

@@ -334,7 +334,7 @@ async fn groups_are_changed_and_refused_through_any_node() {
         assert_eq!(beyond.unwrap_err().code().as_str(), "offset_out_of_range");
         first.delete_group(&group).await.unwrap();
         let gone = second.group(&group).await.unwrap_err();
-        assert_eq!(gone, GroupError::Unknown(group));
+        assert_eq!(gone, GroupError::Unknown { group });
     }
 }
 

@@ -120,7 +120,8 @@ async fn members_and_lists_of_groups_say_what_is_missing() {
     ];
     for refusal in refusals {
         assert!(refusal.to_string().contains("node 2"), "{refusal}");
-        let unavailable = broker::GroupError::Fetch(FetchError::Unavailable(String::new()));
+        let unavailable =
+            broker::GroupError::Fetch(FetchError::Unavailable(broker::Outage::NoMajority));
         assert_eq!(refusal.code().as_str(), unavailable.code().as_str());
     }
     assert!(begun.elapsed() < std::time::Duration::from_secs(1));

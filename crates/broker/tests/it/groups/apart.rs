@@ -40,7 +40,7 @@ impl<'a> Member<'a> {
                 }
                 self.polling.done = Some(polled.polled.cursor);
             }
-            Err(GroupError::NotMember(_) | GroupError::Rebalanced) => self.polling.done = None,
+            Err(GroupError::NotMember { .. } | GroupError::Rebalanced) => self.polling.done = None,
             Err(GroupError::CoordinatorUnavailable(_)) => {}
             Err(error) => panic!("{error}"),
         }

@@ -65,7 +65,7 @@ async fn a_late_commit_needs_a_known_consumer_and_no_reset() {
         let result = commit(&node, Some(consumer), one.cursor.clone()).await;
         matches!(
             result,
-            Err(GroupError::NotMember(_) | GroupError::Rebalanced)
+            Err(GroupError::NotMember { .. } | GroupError::Rebalanced)
         )
     };
     assert!(is_refused("stranger").await);

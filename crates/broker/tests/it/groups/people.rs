@@ -41,7 +41,9 @@ async fn people_look_and_change(engine: Engine) {
     assert_eq!(node.broker.groups().await.groups, []);
     assert_eq!(
         node.broker.group("g").await.unwrap_err(),
-        GroupError::Unknown("g".to_owned())
+        GroupError::Unknown {
+            group: "g".to_owned()
+        }
     );
     let subscribe = GroupSubscribe {
         group: "g".to_owned(),

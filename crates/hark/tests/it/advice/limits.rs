@@ -86,13 +86,13 @@ fn of_the_broker() -> Vec<Refusal> {
         };
     }
     rows! {
-        TopicError::TooMany(String::new()) => FIXED,
-        TopicError::TooManyTopics(String::new()) => FIXED,
+        TopicError::TooMany(broker::Limit::Reported("".into())) => FIXED,
+        TopicError::TooManyTopics(broker::Limit::Reported("".into())) => FIXED,
         TopicError::Full => "--retention",
         PublishError::Full => "--retention",
-        GroupError::Limit(String::new()) => FIXED,
+        GroupError::Limit(broker::Limit::Groups) => FIXED,
         GroupError::SessionTimeout => "--session-timeout",
-        AccessError::Limit(String::new()) => FIXED,
+        AccessError::Limit(broker::Limit::Tokens) => FIXED,
         AccessError::TooManyLogins => FIXED,
     }
 }

@@ -208,6 +208,6 @@ pub(super) async fn append(
     batch: Batch,
 ) -> Result<Receipt, PublishError> {
     let appended = broker.append(topic, Some(id), index, batch, Acks::Usual);
-    let missing = || PublishError::OutcomeUnknown("there is no receipt".to_owned());
+    let missing = || PublishError::OutcomeUnknown(broker::Outage::LeaderTimeout);
     appended.await?.ok_or_else(missing)
 }
